@@ -19,7 +19,7 @@ pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf
                                  of a service, or `--ulimit nofile=65536` for Docker";
 
 /// Raises the soft limit as far as the hard one allows. Child processes inherit it.
-pub(crate) fn raise() {
+pub(crate) fn raise_limit() {
     // macOS refuses more, whatever its hard limit is.
     let wanted = if cfg!(target_os = "macos") { 10_240 } else { WANTED_LIMIT };
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {

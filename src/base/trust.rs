@@ -149,8 +149,10 @@ impl Trust {
     }
 
     /// Lets a copy of a folder of the repository count as a part of it.
-    pub(crate) fn admit_copy(&self, folder: &Path) {
-        self.with_confinement(|confinement| confinement.copies.push(resolved(folder, &self.root)));
+    pub(crate) fn record_copy(&self, folder: &Path) {
+        self.with_confinement(|confinement| {
+            confinement.copies.push(absolute_path(folder, &self.root))
+        });
     }
 
     /// Whether the path is in the repository or in a copy of a part of it. Always true if there are
@@ -161,7 +163,7 @@ impl Trust {
         else {
             return true;
         };
-        let path = resolved(path, &self.root);
+        let path = absolute_path(path, &self.root);
         path.starts_with(repository_root) || copies.iter().any(|copy| path.starts_with(copy))
     }
 
@@ -169,7 +171,7 @@ impl Trust {
     /// every path is admitted, and one outside the repository is recorded for the change.
     pub(crate) fn admits_path(&self, path: &Path) -> bool {
         self.is_inside_repository(path)
-            || self.admits_reference(&resolved(path, &self.root).display().to_string())
+            || self.admits_reference(&absolute_path(path, &self.root).display().to_string())
     }
 
     /// Whether the base uses this URL or outside path too. While the base is read, every reference
@@ -224,7 +226,7 @@ impl Trust {
     /// Whether a command of the base names this file of the repository, or a link to it.
     pub(crate) fn is_named_by_base_command(&self, file: &Path) -> bool {
         self.with_confinement(|confinement| {
-            let absolute = |path: &Path| resolved(&confinement.top.join(path), &self.root);
+            let absolute = |path: &Path| absolute_path(&confinement.top.join(path), &self.root);
             confinement
                 .named
                 .iter()
@@ -239,7 +241,7 @@ impl Trust {
     }
 
     /// Refuses all scripts from now on, because they might run this changed file.
-    pub(crate) fn note_altered_program(&self, file: &Path) {
+    pub(crate) fn refuse_scripts_because_of(&self, file: &Path) {
         self.with_confinement(|confinement| confinement.altered_program = Some(file.to_owned()));
     }
 
@@ -247,7 +249,7 @@ impl Trust {
     ///
     /// # Errors
     /// The message that says why the script may not run.
-    pub(crate) fn admit_script(&self, script: &str) -> Result<(), String> {
+    pub(crate) fn check_script(&self, script: &str) -> Result<(), String> {
         let objection =
             self.with_confinement(|confinement| confinement.objection_to_script(script)).flatten();
         match objection {
@@ -257,7 +259,7 @@ impl Trust {
     }
 
     /// Records the variables that a Compose file of the base names.
-    pub(crate) fn note_compose_variables(&self, text: &str) {
+    pub(crate) fn record_compose_variables(&self, text: &str) {
         self.with_confinement(|confinement| {
             if confinement.is_base {
                 confinement.compose_variables.extend(variables_named_in(text));
@@ -281,7 +283,7 @@ impl Trust {
 }
 
 /// The absolute path, with links followed as far as it exists.
-fn resolved(path: &Path, root: &BaseFolder) -> PathBuf {
+fn absolute_path(path: &Path, root: &BaseFolder) -> PathBuf {
     let mut absolute = root.folder().unwrap_or_default();
     for part in path.components() {
         match part {
@@ -346,7 +348,7 @@ mod tests {
 
     fn of_folder(top: &Path, is_base: bool) -> Trust {
         Trust::confined(Confinement {
-            top: resolved(top, BaseFolder::CURRENT),
+            top: absolute_path(top, BaseFolder::CURRENT),
             is_base,
             ..Confinement::default()
         })
@@ -370,7 +372,7 @@ mod tests {
                 [&new, &used, &old, &other].map(|path| trust.admits_path(path)),
                 [true, true, false, false]
             );
-            let refusal = trust.admit_script("true").unwrap_err();
+            let refusal = trust.check_script("true").unwrap_err();
             assert!(trust.refusals().contains(&refusal));
         }
     }

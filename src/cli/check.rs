@@ -163,7 +163,7 @@ struct Checker<'c> {
 
 impl Checker<'_> {
     fn check_all(mut self, inventory: Inventory) -> Result<Predicted, CommandError> {
-        self.predicted.without_redis = inventory.without_redis;
+        self.predicted.without_redis = inventory.no_redis_messages;
         self.predicted.remarks = inventory.remarks;
 
         let has_kubernetes_redis = inventory
@@ -305,7 +305,7 @@ impl Checker<'_> {
         applications.register_secrets(redactor);
 
         // For a Helm release, a finding points at the values that fix it.
-        if !releases.is_empty() {
+        if !releases.has_no_rendered_chart() {
             let runtime = runtime()?;
             for finding in &mut findings {
                 let Some(redis) = rules::concerned_redis(&roles, finding).next() else {

@@ -41,7 +41,7 @@ use tokio::{
 };
 
 /// The tag of scenarios that are worth showing, written `@demo` in a feature file.
-const TAG: &str = "demo";
+const DEMO_TAG: &str = "demo";
 /// The maximum number of scenes if no scenario has the tag.
 const MAX_UNTAGGED_SCENES: usize = 5;
 /// How long viewers see the healthy system before a fault is injected.
@@ -59,7 +59,7 @@ struct TourStop {
     title: &'static str,
 }
 
-fn tour() -> impl Iterator<Item = TourStop> {
+fn tour_stops() -> impl Iterator<Item = TourStop> {
     BUILT_INS.systems().flat_map(|system| {
         system.tour.iter().map(|&(guarantee, title)| TourStop {
             system: system.name,
@@ -164,7 +164,7 @@ async fn show_and_record(
 ) -> Recording<io::Stdout> {
     let mut recording = Recording::of(io::stdout(), &style);
     if is_tour {
-        let screen = Tour::new(style, tour().map(|stop| stop.title).collect());
+        let screen = Tour::new(style, tour_stops().map(|stop| stop.title).collect());
         show(events, screen, &mut recording).await;
     } else {
         show(events, Narrator::new(style), &mut recording).await;
@@ -198,7 +198,7 @@ impl Demo {
             return self.selection_args.clone();
         }
 
-        let mut systems: Vec<String> = tour().map(|stop| stop.system.to_owned()).collect();
+        let mut systems: Vec<String> = tour_stops().map(|stop| stop.system.to_owned()).collect();
         systems.dedup();
         self.selection_args.with_names(systems)
     }
@@ -343,7 +343,7 @@ impl Demo {
     /// worked.
     fn next_commands(&self, width: Option<usize>) -> String {
         let program = program_name_or_path();
-        let last_stop = tour().last().unwrap_or_default();
+        let last_stop = tour_stops().last().unwrap_or_default();
 
         let verify = self.quoted_command(&[&program, "verify", "."]);
         let mut demo = self.quoted_command(&[
@@ -376,11 +376,12 @@ impl Demo {
 
     fn run_tour(session: &mut RunSession) -> Result<Vec<ScenarioResult>, CommandError> {
         let mut cases = Vec::new();
-        for TourStop { system, guarantee: id, .. } in tour() {
+        for TourStop { system, guarantee: id, .. } in tour_stops() {
             let candidates =
                 Case::of(&session.subjects.all, REPEAT, |guarantee, _| guarantee == id);
             // `false` sorts first, so a tagged scenario wins.
-            let Some(case) = candidates.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
+            let Some(case) = candidates.into_iter().min_by_key(|case| !case.is_tagged(DEMO_TAG))
+            else {
                 // End the progress display before the error is printed.
                 session.finish();
                 return Err(CommandError::usage(format!(
@@ -429,7 +430,7 @@ impl Demo {
         let cases = session.wait_for(Case::known_to_compose(cases));
 
         let (tagged, untagged): (Vec<Case>, Vec<Case>) =
-            cases.into_iter().partition(|case| case.is_tagged(TAG));
+            cases.into_iter().partition(|case| case.is_tagged(DEMO_TAG));
         let scenes = if tagged.is_empty() { pick_untagged_scenes(untagged) } else { tagged };
         session.wait_for(Case::for_each_redis(scenes))
     }

@@ -158,7 +158,7 @@ fn get_images(
     selection: &Selection,
     color: ColorWhen,
 ) -> Result<ImageDelivery, CommandError> {
-    docker::check().map_err(anyhow::Error::from)?;
+    docker::require_daemon().map_err(anyhow::Error::from)?;
     let runtime = Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -199,7 +199,8 @@ fn get_images(
 /// Returns the name that Docker knows an image by, and its pull policy. An image that Compose has
 /// built has another name in Docker, and no registry has it.
 fn as_in_docker(image: String, policy: Pull) -> (String, Pull) {
-    BuiltImage::from_reference(&image).map_or((image, policy), |built| (built.name(), Pull::Never))
+    BuiltImage::from_reference(&image)
+        .map_or((image, policy), |built| (built.docker_name(), Pull::Never))
 }
 
 /// The files and folders that the command reads.
@@ -211,7 +212,7 @@ fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selectio
         paths.push(PathBuf::from(config_file::FILE));
     }
 
-    let root = config.root();
+    let root = config.repository_root();
     for (name, source) in &config.systems.sources {
         let variants = selection.with_variants(name, config);
         paths.extend(variants.iter().flat_map(|variant| variant.input_paths(config)));

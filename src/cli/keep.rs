@@ -19,7 +19,7 @@ pub(super) const MAX_KEPT_SCENARIOS: usize = 4;
 ///
 /// If the run was interrupted, everything is removed at once.
 pub(super) fn hold(session: &RunSession, style: &Style) {
-    let (mut kept, removed_count) = session.kept();
+    let (mut kept, removed_count) = session.take_kept();
     if session.interrupted() {
         return session.wait_for(take_down(kept));
     }

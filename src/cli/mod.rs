@@ -139,7 +139,7 @@ pub fn main() -> ExitCode {
         return code;
     }
     init_logging();
-    open_files::raise();
+    open_files::raise_limit();
 
     let run = || match parse(env::args_os()) {
         Ok(arguments) => arguments.dispatch(),
@@ -228,7 +228,7 @@ impl CliArguments {
         match outcome {
             Ok(code) => code,
             Err(problem) => {
-                let exit = self.fail(&problem);
+                let exit = self.report_problem(&problem);
                 if exit == Exit::Unusable {
                     // If the cause is that this machine cannot run pods, this points to `check`.
                     without_pods::explain(self);
@@ -260,11 +260,11 @@ impl CliArguments {
             CliCommand::Images(images) => images.run(self),
             _ => Err(CommandError::usage("only verify, mutate, demo and images run in the node")),
         };
-        outcome.unwrap_or_else(|problem| self.fail(&problem))
+        outcome.unwrap_or_else(|problem| self.report_problem(&problem))
     }
 
     /// Reports the problem to the user, and to the calling program if there is one.
-    fn fail(&self, problem: &CommandError) -> Exit {
+    fn report_problem(&self, problem: &CommandError) -> Exit {
         if matches!(&self.command, CliCommand::Verify(verify) if verify.request.is_some()) {
             reply_failed(&problem.message_with_causes());
         }

@@ -128,7 +128,7 @@ impl Mutate {
             // The targeted mutants are known only once the manifests are read. Until then, any name
             // with their prefix passes, and `check_targeted_names` checks it later.
             let wanted = self.mutants.iter().map(String::as_str);
-            available.extend(wanted.filter(|name| TargetedMutant::is_possible_name(name)));
+            available.extend(wanted.filter(|name| TargetedMutant::has_targeted_prefix(name)));
         }
 
         for wanted in self.mutants.iter().map(String::as_str) {
@@ -179,7 +179,7 @@ impl Mutate {
         let notes = session.remarks();
         let evidence = nearby(session.folder());
 
-        let trials = self.select_mutants(&session, &config);
+        let trials = self.select_built_in_mutants(&session, &config);
         let mistake_experiments = self.select_mistakes(&session, &config);
         if let Err(problem) = self.check_targeted_names(&mistake_experiments) {
             session.finish();
@@ -205,7 +205,7 @@ impl Mutate {
 
     /// Returns the selected mutants of the built-in systems and of the generic features, which
     /// apply to any manifests.
-    fn select_mutants(&self, session: &RunSession, config: &Config) -> Vec<Trial> {
+    fn select_built_in_mutants(&self, session: &RunSession, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
         let mut trials = Trial::for_selected_mutants(BUILT_INS, &session.subjects.all, |mutant| {
             selection.includes_guarantee(mutant.guarantee) && self.selects(mutant)
@@ -229,7 +229,7 @@ impl Mutate {
         let mistakes: Vec<&GeneralMistake> =
             MISTAKES.iter().filter(|mistake| self.selects(&mistake.mutant)).collect();
         let names_targeted_mutant =
-            self.mutants.iter().any(|name| TargetedMutant::is_possible_name(name));
+            self.mutants.iter().any(|name| TargetedMutant::has_targeted_prefix(name));
         let has_mutants = !mistakes.is_empty() || names_targeted_mutant;
 
         let mut mistake_experiments = Vec::new();
@@ -296,10 +296,9 @@ impl Mutate {
             .flat_map(MistakeExperiment::mutant_names)
             .chain(BUILT_INS.mutants().map(|mutant| mutant.name))
             .collect();
-        let unknown = self
-            .mutants
-            .iter()
-            .find(|name| TargetedMutant::is_possible_name(name) && !known.contains(&name.as_str()));
+        let unknown = self.mutants.iter().find(|name| {
+            TargetedMutant::has_targeted_prefix(name) && !known.contains(&name.as_str())
+        });
         match unknown {
             Some(name) => Err(CommandError::usage(format!(
                 "the selected guarantees have no mutant {name}; a run without --mutant lists \
@@ -349,10 +348,10 @@ impl Mutate {
         let has_all_guarantees = self.what.selection().guarantees.is_empty();
         let has_all_mutants = self.mutants.is_empty();
         match (has_all_guarantees, has_all_mutants) {
-            (false, true) => MutationScope::Guarantees,
-            (true, false) => MutationScope::Mistakes,
-            (false, false) => MutationScope::Selected,
-            (true, true) => MutationScope::Both,
+            (false, true) => MutationScope::SomeGuarantees,
+            (true, false) => MutationScope::SomeMistakes,
+            (false, false) => MutationScope::SomeOfBoth,
+            (true, true) => MutationScope::Everything,
         }
     }
 

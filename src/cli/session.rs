@@ -83,13 +83,13 @@ impl RunSession {
         keep_running: bool,
         keeper: ScenarioKeeper,
     ) -> Result<Self, CommandError> {
-        Self::open_for(selection_args, config, show, keep_running, keeper, |_| None)
+        Self::open_for_planned_cases(selection_args, config, show, keep_running, keeper, |_| None)
     }
 
     /// Like [`Self::open`], but the cluster is made no larger than the cases of the run need.
     /// `planned` returns these cases, or `None` if they are not known yet. It is called before the
     /// target starts.
-    pub(super) fn open_for(
+    pub(super) fn open_for_planned_cases(
         selection_args: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
@@ -142,7 +142,7 @@ impl RunSession {
             if let Some(cases) = planned(&session) {
                 session.announce_demand(&session.demand(&cases));
             }
-            session.prepare(selection_args)
+            session.prepare_target(selection_args)
         });
         if let Err(problem) = prepared {
             // The progress thread uses the session's runtime, so it must end before that is
@@ -204,7 +204,7 @@ impl RunSession {
 
     /// Prepares the part of the target that all cases share. If that fails, it is cleaned up here.
     /// After an interruption, [`Self::close`] cleans it up.
-    fn prepare(&mut self, selection_args: &SelectionArgs) -> Result<(), CommandError> {
+    fn prepare_target(&mut self, selection_args: &SelectionArgs) -> Result<(), CommandError> {
         if self.subjects.all.is_empty() {
             return Ok(());
         }
@@ -448,7 +448,7 @@ impl RunSession {
     }
 
     /// Returns a function that gives the remarks of the run so far, on any thread.
-    pub(super) fn remarks_so_far(&self) -> impl Fn() -> BTreeSet<String> + Send + Sync + use<> {
+    pub(super) fn remarks_reader(&self) -> impl Fn() -> BTreeSet<String> + Send + Sync + use<> {
         let provider = Arc::clone(&self.runner.provider);
         let subjects = self.subjects.all.clone();
         let initial = self.remarks();
@@ -477,7 +477,7 @@ impl RunSession {
     /// Takes the scenarios that `--keep` left running, which the caller must tear down. It also
     /// returns the number of failed scenarios that could not be kept, for example because of its
     /// limit.
-    pub(super) fn kept(&self) -> (Vec<KeptScenario>, usize) {
+    pub(super) fn take_kept(&self) -> (Vec<KeptScenario>, usize) {
         (self.runner.keeping.take(), self.runner.keeping.let_go())
     }
 

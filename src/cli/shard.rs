@@ -82,7 +82,7 @@ type ShardLoad = [u128; 2];
 pub(super) struct ShardSplit {
     shard: ShardNumber,
     /// The number of each unit's shard.
-    numbers: BTreeMap<ShardUnit, usize>,
+    shard_of_unit: BTreeMap<ShardUnit, usize>,
     /// A warning if this run could not read some manifests. A run that can read them splits
     /// differently.
     pub(super) unread_warning: Option<String>,
@@ -111,13 +111,17 @@ impl ShardSplit {
             let warning = unread_warning(case).await;
             first_warning = first_warning.or(warning);
         }
-        Some(Self { shard, numbers: assign(loads, shard.count), unread_warning: first_warning })
+        Some(Self {
+            shard,
+            shard_of_unit: assign(loads, shard.count),
+            unread_warning: first_warning,
+        })
     }
 
     /// Returns a split that gives everything to the first shard. It is for a run that has no case
     /// until an operator has created its objects.
     pub(super) fn all_in_the_first(shard: ShardNumber) -> Self {
-        Self { shard, numbers: BTreeMap::new(), unread_warning: None }
+        Self { shard, shard_of_unit: BTreeMap::new(), unread_warning: None }
     }
 
     /// Removes the cases of the other shards, and returns them.
@@ -127,7 +131,7 @@ impl ShardSplit {
     pub(super) fn take_others(&self, cases: &mut Vec<Case>) -> Vec<Case> {
         cases
             .extract_if(.., |case| {
-                self.numbers.get(&unit(case)).copied().unwrap_or(1) != self.shard.number
+                self.shard_of_unit.get(&unit(case)).copied().unwrap_or(1) != self.shard.number
             })
             .collect()
     }
@@ -143,7 +147,7 @@ impl ShardSplit {
 
         // The first shard never counts as empty, because it gets the cases that are found later.
         let is_first = self.shard.number == 1;
-        let has_unit = self.numbers.values().any(|number| *number == self.shard.number);
+        let has_unit = self.shard_of_unit.values().any(|number| *number == self.shard.number);
         let is_empty = !is_first && !has_unit;
         ShardScope { name: self.shard.to_string(), is_empty, events_of_other_shards: elsewhere }
     }

@@ -57,7 +57,7 @@ impl World {
     /// the scenario tests no such event.
     #[must_use]
     pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {
-        self.event_row(&result.engine())
+        self.take_event_row(&result.engine())
     }
 }
 

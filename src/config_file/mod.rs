@@ -362,7 +362,7 @@ impl Config {
 
     /// Returns the top of the Git repository that the config file is in, as an absolute path.
     /// Outside a repository, returns the folder of the config file.
-    pub(crate) fn root(&self) -> PathBuf {
+    pub(crate) fn repository_root(&self) -> PathBuf {
         let folder = self.root_of_paths.canonicalize(&self.folder);
         folder
             .ancestors()

@@ -135,17 +135,17 @@ impl Reason<'_, '_> {
 
     /// Returns the message and the suggested config of a skipped scenario, if it has both. Such a
     /// scenario's reason is one line of message, followed by lines to add to the config file.
-    pub(super) fn snippet(&self) -> Option<(&str, &str)> {
+    pub(super) fn config_suggestion(&self) -> Option<(&str, &str)> {
         if self.standing != Standing::Undecided {
             return None;
         }
-        let (first, rest) = reason_of(self.scenario).trim_end().split_once('\n')?;
+        let (first, rest) = cause_text(self.scenario).trim_end().split_once('\n')?;
         Some((first, rest.trim_start_matches('\n')))
     }
 
     /// Returns the text of the cause, without the ids of its guarantees or any other details.
     pub(super) fn text(&self) -> String {
-        strip_control_chars(reason_of(self.scenario))
+        strip_control_chars(cause_text(self.scenario))
     }
 }
 
@@ -161,7 +161,7 @@ pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
 }
 
 /// Returns why a scenario did not pass: its cause if that is known, or else the step's message.
-pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
+pub(super) fn cause_text(scenario: &ScenarioResult) -> &str {
     match &scenario.cause {
         Some(Cause { text, .. }) => text,
         None => {

@@ -112,12 +112,12 @@ pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
     if let Some(why) = &scenario.retried {
         lines.push(format!("retried: {why}"));
     }
-    lines.extend(scenario.qualifier_phrases());
+    lines.extend(scenario.qualifier_descriptions());
     lines.extend(scenario.not_asked_reasons().map(str::to_owned));
     if let Some(survival) = scenario.survival.as_deref() {
-        lines.extend(super::survival::details(survival));
+        lines.extend(super::survival::detail_lines(survival));
     }
-    lines.extend(verdict.findings_of(scenario).iter().map(ToString::to_string));
+    lines.extend(verdict.revised_findings_of(scenario).iter().map(ToString::to_string));
     lines.extend(scenario.notes.iter().cloned());
     lines
 }

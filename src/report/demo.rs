@@ -7,12 +7,12 @@
 
 use super::{
     Event, Screen, Style,
-    causes::{reason_of, sign},
+    causes::{cause_text, sign},
     caveats::departures,
     effects,
     pulls::Pulls,
     style::{Paint, capitalize, seconds, strip_control_chars},
-    survival::{details, progress_line},
+    survival::{detail_lines, progress_line},
 };
 use crate::verdicts::{History, Outcome, ScenarioResult, Standing};
 use std::{
@@ -103,7 +103,7 @@ impl Narrator {
 
     /// Returns the explanations of the [`GLOSSARY`] words in `text`, and marks those words as
     /// explained. Each word is explained only once in a demo.
-    fn explain(&mut self, indent: &str, text: &str) -> Vec<String> {
+    fn explain_new_words(&mut self, indent: &str, text: &str) -> Vec<String> {
         let text = text.to_lowercase();
         let mut lines = Vec::new();
         for (word, meaning) in GLOSSARY {
@@ -138,7 +138,7 @@ impl Narrator {
             }
         }
 
-        lines.extend(self.explain("      ", &text));
+        lines.extend(self.explain_new_words("      ", &text));
         lines
     }
 
@@ -162,7 +162,7 @@ impl Narrator {
 
         let prefix = format!("  {} ", self.style.paint(Paint::Bad, "▼ Broken on purpose:"));
         let mut lines = self.style.paragraph(&prefix, Some(Paint::Strong), &words);
-        lines.extend(self.explain("      ", &words));
+        lines.extend(self.explain_new_words("      ", &words));
         lines
     }
 
@@ -172,7 +172,7 @@ impl Narrator {
         let mut lines = vec![String::new()];
         lines.extend(self.style.paragraph("", Some(Paint::Quiet), title));
         lines.extend(self.style.paragraph(&label, Some(Paint::Strong), guarantee));
-        lines.extend(self.explain("  ", guarantee));
+        lines.extend(self.explain_new_words("  ", guarantee));
         lines.push(String::new());
         lines
     }
@@ -188,7 +188,7 @@ impl Narrator {
         lines.extend(self.style.paragraph("  ", paint, &text));
 
         if let Some(survival) = result.survival.as_deref() {
-            for text in details(survival) {
+            for text in detail_lines(survival) {
                 lines.extend(self.style.paragraph("    ", None, &strip_control_chars(&text)));
             }
         }
@@ -244,7 +244,7 @@ impl Narrator {
 /// `None` if the text is coloured already.
 pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Paint>, String) {
     let standing = result.outcome.standing();
-    let reason = strip_control_chars(reason_of(result));
+    let reason = strip_control_chars(cause_text(result));
     let text = match (&result.survival, &result.outcome) {
         // A built-in disruption has no guarantee. Its line says what became of Redis and its data.
         (Some(survival), _) => {

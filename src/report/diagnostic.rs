@@ -6,7 +6,7 @@
 
 use super::{
     shared::{self, FindingGroup, FindingNumbers},
-    style::{Paint, Style, plural, strip_control_chars, wrapped},
+    style::{Paint, Style, plural, strip_control_chars, wrap_to_width},
 };
 use crate::{
     manifest::Place,
@@ -42,7 +42,7 @@ pub(super) fn references_to(indices: &[usize], numbers: &FindingNumbers) -> Stri
 
 /// Renders the finding's location, with an excerpt if its line is known. Returns `None` if the
 /// finding has no location.
-pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String> {
+pub(super) fn render_location(reported: &Reported, width: Option<usize>) -> Option<String> {
     let place = reported.finding.place.as_ref()?;
     let (Some(line), Ok(line_number)) = (&reported.excerpt, usize::try_from(place.line)) else {
         return Some(strip_control_chars(&format!("  --> {place}")));
@@ -65,18 +65,20 @@ pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String
 
 /// Renders all findings. A fault that several findings share is shown once, under the number that
 /// [`shared::numbers`] gives it.
-pub(super) fn all(findings: &[Reported], style: &Style) -> String {
+pub(super) fn render_all(findings: &[Reported], style: &Style) -> String {
     let has_several_systems = findings.iter().any(|reported| reported.system != findings[0].system);
     shared::group(findings)
         .iter()
         .zip(1..)
-        .map(|(finding_group, number)| text(number, finding_group, has_several_systems, style))
+        .map(|(finding_group, number)| {
+            render_finding(number, finding_group, has_several_systems, style)
+        })
         .collect()
 }
 
 /// Returns the line that counts the hints and names their rules, or `None` if there are none. A
 /// hint is a minor finding, which by default is counted instead of shown.
-pub(super) fn hints(hints: &[Reported]) -> Option<String> {
+pub(super) fn hints_line(hints: &[Reported]) -> Option<String> {
     const MOST_IDS: usize = 3;
 
     let count = shared::group(hints).len();
@@ -116,7 +118,7 @@ pub(super) fn one_line(heading: &str, place: Option<&Place>, style: &Style) -> S
 
 /// Renders the whole finding below an empty line. `show_system` adds the name of the finding's
 /// system to its subject.
-pub(super) fn text(
+pub(super) fn render_finding(
     number: usize,
     group: &FindingGroup<'_>,
     show_system: bool,
@@ -159,10 +161,10 @@ pub(super) fn body(
     let width = style.width.unwrap_or(usize::MAX);
     // For a Compose file, `display_text` names services in place of pods.
     let description = reported.display_text(&with_subject(reported, show_system));
-    let mut lines = vec![format!("    {}", wrapped(&description, INDENT, width))];
+    let mut lines = vec![format!("    {}", wrap_to_width(&description, INDENT, width))];
 
     let excerpt_width = style.width.map(|width| width.saturating_sub(INDENT));
-    if let Some(excerpt) = source(reported, excerpt_width) {
+    if let Some(excerpt) = render_location(reported, excerpt_width) {
         lines.push(format!("    {}", excerpt.replace('\n', "\n    ")));
     }
 
@@ -201,6 +203,6 @@ fn named_row(reported: &Reported, name: &str, text: &str, style: &Style) -> Stri
     format!(
         "    {}  {}",
         style.paint(Paint::Quiet, format!("{name:8}")),
-        wrapped(&reported.display_text(text), ROW_TEXT_COLUMN, width)
+        wrap_to_width(&reported.display_text(text), ROW_TEXT_COLUMN, width)
     )
 }

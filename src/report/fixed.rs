@@ -14,9 +14,9 @@ use std::{fmt::Write as _, path::PathBuf};
 pub(crate) struct FixReport {
     pub(crate) fixes: Vec<VerifiedFix>,
     /// The findings that still fail the run after all fixes.
-    pub(crate) unfixed: Vec<Reported>,
+    pub(crate) remaining_findings: Vec<Reported>,
     /// For each finding for which no fix was kept, the reason and the change that was tried.
-    pub(crate) not_fixed: Vec<NotFixed>,
+    pub(crate) reasons_not_fixed: Vec<NotFixed>,
     /// All applied fixes as a unified diff, without secrets.
     pub(crate) diff: String,
     /// The verdict and the exit status of the run before the fixes, then those of the run after
@@ -67,12 +67,12 @@ pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
         write_comparison(&mut out, verdict_before, verdict_after, style);
     }
 
-    if !fix_report.unfixed.is_empty() {
+    if !fix_report.remaining_findings.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
-        out.push_str(&diagnostic::all(&fix_report.unfixed, style));
+        out.push_str(&diagnostic::render_all(&fix_report.remaining_findings, style));
     }
-    for explanation in &fix_report.not_fixed {
-        write_not_fixed(&mut out, explanation, &fix_report.unfixed);
+    for explanation in &fix_report.reasons_not_fixed {
+        write_not_fixed(&mut out, explanation, &fix_report.remaining_findings);
     }
 
     let files = describe_written_files(fix_report);
@@ -148,7 +148,7 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
         } else {
             format!(" in {}", escape_ci_commands(redis.system))
         };
-        let name = style.paint(Paint::Strong, escape_ci_commands(&survival::name(redis)));
+        let name = style.paint(Paint::Strong, escape_ci_commands(&survival::redis_name(redis)));
         let _ = writeln!(out, "\n{name}{system}: before → after");
 
         for row in survival::rows(redis, &findings_after) {
@@ -203,7 +203,8 @@ fn describe_written_files(fix_report: &FixReport) -> String {
     }
 
     if fix_report.diff.is_empty() {
-        let has_no_findings = fix_report.unfixed.is_empty() && fix_report.fixes.is_empty();
+        let has_no_findings =
+            fix_report.remaining_findings.is_empty() && fix_report.fixes.is_empty();
         if has_no_findings && ending_after.exit != Exit::Violated {
             return "No finding calls for a change.".into();
         }
@@ -225,8 +226,8 @@ fn as_json(fix_report: &FixReport, _: &Style) -> String {
         "tool": json::tool(crate::base::build::VERSION),
         "exit": after["exit"],
         "fixes": fix_report.fixes,
-        "unfixed": fix_report.unfixed,
-        "not_fixed": fix_report.not_fixed,
+        "unfixed": fix_report.remaining_findings,
+        "not_fixed": fix_report.reasons_not_fixed,
         "diff": fix_report.diff,
         "written": fix_report.written,
         "before": before,

@@ -2,7 +2,7 @@
 
 use super::{
     RunReport,
-    causes::reason_of,
+    causes::cause_text,
     problems::{ProblemInputs, ReportedProblem, Urgency},
 };
 use crate::{
@@ -63,12 +63,12 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
     // it is not about. Its qualifiers are caveats, such as `without the container stats`.
     report["counts"]["blocked"] = verdict.blocked_count().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
-        let qualifiers = guarantee.qualifiers();
+        let qualifiers = guarantee.qualifier_descriptions();
         if !qualifiers.is_empty() {
             report["guarantees"][index]["qualifiers"] = json!(qualifiers);
         }
         if let Some(scenario) = guarantee.blocked_by() {
-            report["guarantees"][index]["blocked_by"] = reason_of(scenario).into();
+            report["guarantees"][index]["blocked_by"] = cause_text(scenario).into();
         }
     }
     format!("{report:#}\n")

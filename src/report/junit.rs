@@ -53,7 +53,7 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
         status.set_type("exempt").set_message(exemption.to_string());
         let class = format!("{}.{}", exemption.system, exemption.guarantee);
         let mut suite = TestSuite::new(exemption.system.as_str());
-        suite.add_test_case(case(&class, "exempt", status, &[]));
+        suite.add_test_case(new_test_case(&class, "exempt", status, &[]));
         report.add_test_suite(suite);
     }
     xml(&report)
@@ -117,9 +117,9 @@ fn finding_case(reported: &Reported, problems: &[ReportedProblem<'_, '_>]) -> Te
     if finding.severity == Severity::Error {
         let mut status = Status::non_success(Failure);
         status.set_type("violated").set_message(headline).set_description(finding.to_string());
-        case(system, &name, status, &[])
+        new_test_case(system, &name, status, &[])
     } else {
-        case(system, &name, Status::success(), &[headline, finding.to_string()])
+        new_test_case(system, &name, Status::success(), &[headline, finding.to_string()])
     }
 }
 
@@ -135,13 +135,17 @@ pub(super) fn change(comparison: &Compared, _: &Style) -> String {
     }
 
     for reason in &all_results.undecided {
-        suite.add_test_case(gate_case("not tested", Status::skipped(), reason));
+        suite.add_test_case(not_compared_case("not tested", Status::skipped(), reason));
     }
     for omitted in &all_results.not_run {
-        suite.add_test_case(gate_case("not run", Status::skipped(), &omitted.system));
+        suite.add_test_case(not_compared_case("not run", Status::skipped(), &omitted.system));
     }
     if let Some(error) = &all_results.error {
-        suite.add_test_case(gate_case("not tested", Status::non_success(Error), &error.reason));
+        suite.add_test_case(not_compared_case(
+            "not tested",
+            Status::non_success(Error),
+            &error.reason,
+        ));
     }
     xml(Report::new("redis-conformance gate").add_test_suite(suite))
 }
@@ -170,13 +174,13 @@ fn change_case(change: &Change, comparison: &Compared, headlines: &[String]) -> 
         output.push(headlines[index].clone());
         output.push(all_results.findings[index].finding.to_string());
     }
-    case(&change.system, &format!("{}: {}", change.subject, change.what), status, &output)
+    new_test_case(&change.system, &format!("{}: {}", change.subject, change.what), status, &output)
 }
 
 /// Returns a test case for something that the gate could not compare.
-fn gate_case(name: &str, mut status: Status, reason: &str) -> TestCase {
+fn not_compared_case(name: &str, mut status: Status, reason: &str) -> TestCase {
     status.set_message(reason);
-    case("gate", name, status, &[])
+    new_test_case("gate", name, status, &[])
 }
 
 /// Renders the report of `check`: a case for each finding, and one that always passes and has the
@@ -184,7 +188,7 @@ fn gate_case(name: &str, mut status: Status, reason: &str) -> TestCase {
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     const NAME: &str = "redis-conformance check";
     let mut suite = TestSuite::new(NAME);
-    suite.add_test_case(case("check", &predicted.exit().reason, Status::success(), &[]));
+    suite.add_test_case(new_test_case("check", &predicted.exit().reason, Status::success(), &[]));
 
     let problem_numbers = shared::numbers(&predicted.findings);
     for (index, reported) in predicted.findings.iter().enumerate() {
@@ -194,9 +198,9 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
         let test_case = if predicted.fails(reported) {
             let mut status = Status::non_success(Failure);
             status.set_message(headline).set_description(text);
-            case(&reported.system, &name, status, &[])
+            new_test_case(&reported.system, &name, status, &[])
         } else {
-            case(&reported.system, &name, Status::success(), &[headline, text])
+            new_test_case(&reported.system, &name, Status::success(), &[headline, text])
         };
         suite.add_test_case(test_case);
     }
@@ -240,7 +244,7 @@ fn scenario_case(
     let name = format!("{}: {}{repetition}", scenario.promise, scenario.scenario);
     let class = format!("{}.{}", scenario.system, scenario.guarantee);
 
-    let mut case = case(&class, &name, status, &output);
+    let mut case = new_test_case(&class, &name, status, &output);
     case.set_time(scenario.took);
     case
 }
@@ -256,12 +260,12 @@ fn scenario_status(
                 return Status::success();
             };
             let message = format!("--require {}: {}", survival.event, describe_survival(survival));
-            let description = details(scenario, None, &message);
+            let description = describe_ending(scenario, None, &message);
             with_explanation(Status::non_success(Failure), "lost", &message, description)
         }
         Outcome::Failed { step, message } => {
             let headline = scenario_headline(scenario, problems);
-            let description = details(scenario, Some(step.as_str()), message);
+            let description = describe_ending(scenario, Some(step.as_str()), message);
             let status = Status::non_success(Failure);
             // A scenario is blocked if it failed because of a fault that its guarantee is not
             // about, such as a Redis that does not start.
@@ -274,17 +278,20 @@ fn scenario_status(
         // The test itself failed, so there is no verdict on the manifests.
         Outcome::Broken { step, message } => {
             let headline = scenario_headline(scenario, problems);
-            let description = details(scenario, Some(step.as_str()), message);
+            let description = describe_ending(scenario, Some(step.as_str()), message);
             with_explanation(Status::non_success(Error), "broken", &headline, description)
         }
         Outcome::Unsupported { capability, reason } => {
             let message = format!("not tested: {capability}");
-            let description = details(scenario, None, reason);
+            let description = describe_ending(scenario, None, reason);
             with_explanation(Status::skipped(), "not-proven-here", &message, description)
         }
-        Outcome::Skipped { reason } => {
-            with_explanation(Status::skipped(), "left-out", reason, details(scenario, None, reason))
-        }
+        Outcome::Skipped { reason } => with_explanation(
+            Status::skipped(),
+            "left-out",
+            reason,
+            describe_ending(scenario, None, reason),
+        ),
     }
 }
 
@@ -319,7 +326,7 @@ fn scenario_output(
 
     // Each problem is named once, in the order of the numbers.
     let mut headlines = BTreeMap::new();
-    for finding in &run.verdict.findings_of(scenario) {
+    for finding in &run.verdict.revised_findings_of(scenario) {
         if let Some(problem) = problems::find_for_finding(problems, &scenario.system, finding) {
             headlines.insert(problem.number, problem.headline());
         }
@@ -332,7 +339,7 @@ fn scenario_output(
 }
 
 /// Creates a test case. `output` becomes its `system-out`.
-fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase {
+fn new_test_case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase {
     let mut case = TestCase::new(name, status);
     case.set_classname(class);
     if !output.is_empty() {
@@ -342,7 +349,7 @@ fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase 
 }
 
 /// Describes where and why a scenario ended. `step` is the step that ended it, if one did.
-fn details(scenario: &ScenarioResult, step: Option<&str>, message: &str) -> String {
+fn describe_ending(scenario: &ScenarioResult, step: Option<&str>, message: &str) -> String {
     let mut lines = vec![scenario.place.to_string()];
     for line in [step.unwrap_or_default(), message] {
         if !line.is_empty() {

@@ -178,7 +178,7 @@ impl DeploymentList {
             .iter()
             .map(|deployment| ListedDeployment::with_options(deployment, options))
             .collect();
-        Self { deployments, without_redis: inventory.without_redis.clone() }
+        Self { deployments, without_redis: inventory.no_redis_messages.clone() }
     }
 }
 

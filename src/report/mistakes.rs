@@ -9,7 +9,7 @@ use super::{
     Style,
     causes::sign,
     mark::OutcomeMark,
-    style::{Paint, strip_control_chars, wrapped},
+    style::{Paint, strip_control_chars, wrap_to_width},
     terminal::shell_words,
 };
 use crate::verdicts::{
@@ -61,8 +61,11 @@ pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
         out.push_str(&heading(system, "Mistakes", style));
         for result in results {
             let ((sign, paint), detail) = describe_mistake(result, mistakes.scope);
-            let detail =
-                wrapped(&detail, name_width + ENTRY_MARGIN, style.width.unwrap_or(usize::MAX));
+            let detail = wrap_to_width(
+                &detail,
+                name_width + ENTRY_MARGIN,
+                style.width.unwrap_or(usize::MAX),
+            );
             let _ = writeln!(
                 out,
                 "  {} {:name_width$}  {}",
@@ -86,7 +89,7 @@ fn heading(system: &str, title: &str, style: &Style) -> String {
 fn guarantee_lines(guarantee: &ChallengedGuarantee, scope: MutationScope, style: &Style) -> String {
     let ((sign, paint), summary) = describe_proof(guarantee, scope);
     let width = style.width.unwrap_or(usize::MAX);
-    let statement = wrapped(&guarantee.promise, guarantee.id.len() + ENTRY_MARGIN, width);
+    let statement = wrap_to_width(&guarantee.promise, guarantee.id.len() + ENTRY_MARGIN, width);
     let mut out = format!(
         "  {} {}  {statement}\n",
         style.paint(paint, sign),
@@ -120,12 +123,12 @@ fn describe_proof(
     match guarantee.proof() {
         Proof::TurnsRed => (GOOD, None),
         // A few selected mistakes need not turn every guarantee red.
-        Proof::NeverRed | Proof::NotTried if scope == MutationScope::Mistakes => {
+        Proof::NeverRed | Proof::NotTried if scope == MutationScope::SomeMistakes => {
             (NOT_COUNTED, Some("no selected mistake turns it red"))
         }
         // The user selected both this guarantee and the mistakes, so one of them should turn it
         // red.
-        Proof::NeverRed if scope == MutationScope::Selected => {
+        Proof::NeverRed if scope == MutationScope::SomeOfBoth => {
             (BAD, Some("no selected mistake turns it red"))
         }
         // The guarantee reads the writes back, and still held under a mistake that loses data.
@@ -171,11 +174,11 @@ fn describe_mistake(
             (GOOD, format!("turns {} red", guarantees.join(", ")))
         }
         // A few selected guarantees need not notice every mistake.
-        MistakeFate::Survived if scope == MutationScope::Guarantees => {
+        MistakeFate::Survived if scope == MutationScope::SomeGuarantees => {
             (NOT_COUNTED, format!("no selected guarantee notices: {}", result.change))
         }
         // The user selected both this mistake and the guarantees, so one of them should notice it.
-        MistakeFate::Survived if scope == MutationScope::Selected => {
+        MistakeFate::Survived if scope == MutationScope::SomeOfBoth => {
             (BAD, format!("no selected guarantee notices: {}", result.change))
         }
         MistakeFate::Survived => (BAD, format!("no guarantee notices: {}", result.change)),
@@ -212,7 +215,7 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
          guarantees with --guarantee.",
         shell_words(systems.iter().map(String::as_str))
     );
-    let _ = writeln!(out, "{}", wrapped(&advice, 0, style.width.unwrap_or(usize::MAX)));
+    let _ = writeln!(out, "{}", wrap_to_width(&advice, 0, style.width.unwrap_or(usize::MAX)));
     out
 }
 

@@ -80,7 +80,7 @@ impl Predicted {
             format!("0 Redis {}", searched.trim_start_matches("no Redis "))
         } else {
             let faults = shared::group(&self.findings);
-            format!("{redis_count} Redis: {}; nothing was run", counts(&faults, None))
+            format!("{redis_count} Redis: {}; nothing was run", describe_counts(&faults, None))
         };
         Ending { exit, reason }
     }
@@ -113,7 +113,7 @@ pub(crate) const PREDICTED_FORMATS: &[Format<Predicted>] = &[
 
 /// Counts the faults of the deployment named `system`, or of all deployments if it is `None`:
 /// `1 error, 2 warnings`.
-fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
+fn describe_counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
     let mut errors = 0;
     let mut warnings = 0;
     let mut untested: usize = 0;
@@ -138,7 +138,11 @@ fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
 /// Renders a line for each deployment, then the outlook of each of its Redis (what data it keeps
 /// and which clients reach it), then its details. A short report does not repeat what it has shown
 /// for an earlier deployment.
-fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style) -> String {
+fn list_of_deployments(
+    predicted: &Predicted,
+    faults: &[FindingGroup<'_>],
+    style: &Style,
+) -> String {
     let verbose = predicted.verbose;
     let mut sorted: Vec<&ListedDeployment> = predicted.deployments.iter().collect();
     // Deployments without a Redis come last, because a finding already describes them.
@@ -187,7 +191,7 @@ fn summary_line(
     style: &Style,
 ) -> String {
     let title = deployment.title(style);
-    let counts = counts(faults, Some(&deployment.name));
+    let counts = describe_counts(faults, Some(&deployment.name));
     let overlays_note = if deployment.same.is_empty() {
         String::new()
     } else {
@@ -234,7 +238,7 @@ fn write_details<'a>(
 fn list_of_faults(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style) -> String {
     let mut out = String::new();
     if faults.len() > MAX_SHOWN_IN_FULL {
-        let _ = writeln!(out, "{}", counts(faults, None));
+        let _ = writeln!(out, "{}", describe_counts(faults, None));
     }
 
     let has_several_deployments = predicted.deployments.len() > 1;
@@ -242,7 +246,7 @@ fn list_of_faults(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &St
         if predicted.verbose { faults.len() } else { faults.len().min(MAX_SHOWN_IN_FULL) };
     let (in_full, abridged) = faults.split_at(full_count);
     for (fault, number) in in_full.iter().zip(1..) {
-        out.push_str(&diagnostic::text(number, fault, has_several_deployments, style));
+        out.push_str(&diagnostic::render_finding(number, fault, has_several_deployments, style));
     }
 
     if !abridged.is_empty() {
@@ -264,9 +268,9 @@ pub(crate) fn predictions(predicted: &Predicted, style: &Style) -> String {
 
     let has_deployments = !predicted.deployments.is_empty();
     if has_deployments {
-        let _ = write!(out, "\n{}", deployments(predicted, &faults, style));
+        let _ = write!(out, "\n{}", list_of_deployments(predicted, &faults, style));
     }
-    if let Some(line) = diagnostic::hints(&predicted.hints) {
+    if let Some(line) = diagnostic::hints_line(&predicted.hints) {
         let _ = writeln!(out, "{}", style.paint(Paint::Quiet, line));
     }
 

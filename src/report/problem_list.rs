@@ -10,7 +10,7 @@
 
 use super::{
     RunReport, Style,
-    causes::{Reason, ids, reason_of, sign, step_and_message},
+    causes::{Reason, cause_text, ids, sign, step_and_message},
     command_line, diagnostic, nearby,
     problems::{MAX_SHOWN_IN_FULL, ProblemSource, ReportedProblem},
     shell_words,
@@ -129,7 +129,7 @@ fn write_problem(
     style: &Style,
 ) {
     let _ = writeln!(out, "{}", style.wrap(&heading(problem, style), 0, 4));
-    write_details(out, run, &problem.source, detail, style);
+    write_source_rows(out, run, &problem.source, detail, style);
     for source in &problem.further_sources {
         write_further_source(out, run, problem, source, detail, style);
     }
@@ -197,12 +197,12 @@ fn write_further_source(
         _ => return,
     }
     if detail == Detail::Verbose {
-        write_details(out, run, source, detail, style);
+        write_source_rows(out, run, source, detail, style);
     }
 }
 
 /// Writes the rows that explain a failure or finding. An abridged report cuts long evidence.
-fn write_details(
+fn write_source_rows(
     out: &mut String,
     run: &RunReport,
     source: &ProblemSource<'_, '_>,
@@ -242,7 +242,7 @@ type NamedRow = (&'static str, String);
 fn rows_of_crash(scenario: &ScenarioResult) -> Vec<NamedRow> {
     let mut rows = violation::rows(scenario);
     rows.retain(|(name, _)| matches!(*name, "log" | "manifest"));
-    rows.insert(0, ("seen", reason_of(scenario).to_owned()));
+    rows.insert(0, ("seen", cause_text(scenario).to_owned()));
     rows
 }
 

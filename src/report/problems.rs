@@ -10,7 +10,7 @@
 //! findings in `ProblemInputs`.
 
 use super::{
-    causes::{Reason, mask_numbered_words, reason_of, reasons, sorted_guarantees},
+    causes::{Reason, cause_text, mask_numbered_words, reasons, sorted_guarantees},
     shared::{self, FindingGroup},
     style::strip_control_chars,
     survival::has_event_table,
@@ -230,11 +230,13 @@ pub(super) fn find_for_finding<'p, 'g, 'v>(
     finding: &Finding,
 ) -> Option<&'p ReportedProblem<'g, 'v>> {
     let exact = problems.iter().find(|problem| problem.lists_finding(system, finding));
-    exact.or_else(|| problems.iter().find(|problem| problem.covers(system, finding)))
+    exact.or_else(|| {
+        problems.iter().find(|problem| problem.has_finding_with_cause_of(system, finding))
+    })
 }
 
 /// Maps the index of each finding to the number of its problem.
-pub(super) fn numbers(problems: &[ReportedProblem<'_, '_>]) -> shared::FindingNumbers {
+pub(super) fn numbers_by_finding(problems: &[ReportedProblem<'_, '_>]) -> shared::FindingNumbers {
     problems
         .iter()
         .flat_map(|problem| problem.findings.iter().map(|index| (*index, problem.number)))
@@ -251,7 +253,7 @@ fn urgency_of_reason(reason: &Reason<'_, '_>, interrupted: bool) -> Option<Urgen
         Standing::Broken => Some(Urgency::NoVerdict),
         Standing::Undecided => {
             let manifests_lack_it = reason.scenario.is_absent();
-            let config_file_lacks_it = reason.snippet().is_some();
+            let config_file_lacks_it = reason.config_suggestion().is_some();
             if interrupted || manifests_lack_it || config_file_lacks_it {
                 None
             } else {
@@ -350,7 +352,7 @@ impl<'v> ProblemSource<'_, 'v> {
     }
 
     /// Whether one of its findings has the same cause as `finding`.
-    fn covers(&self, system: &str, finding: &Finding) -> bool {
+    fn has_finding_with_cause_of(&self, system: &str, finding: &Finding) -> bool {
         self.findings().into_iter().any(|(own_system, own_finding)| {
             own_system == system && is_same_cause(own_finding, finding)
         })
@@ -360,7 +362,9 @@ impl<'v> ProblemSource<'_, 'v> {
     fn explains(&self, other: &Self) -> bool {
         let other_findings = other.findings();
         if !other_findings.is_empty()
-            && other_findings.iter().all(|(system, finding)| self.covers(system, finding))
+            && other_findings
+                .iter()
+                .all(|(system, finding)| self.has_finding_with_cause_of(system, finding))
         {
             return true;
         }
@@ -487,8 +491,8 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
     }
 
     /// Whether its details show a finding with the same cause.
-    fn covers(&self, system: &str, finding: &Finding) -> bool {
-        self.sources().any(|source| source.covers(system, finding))
+    fn has_finding_with_cause_of(&self, system: &str, finding: &Finding) -> bool {
+        self.sources().any(|source| source.has_finding_with_cause_of(system, finding))
     }
 
     /// Whether it made the scenario fail, or is a crash that had to be left out for it to pass.
@@ -499,7 +503,10 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
     /// Whether it ended the scenario or is the cause of one of the scenario's findings.
     fn affects_scenario(&self, scenario: &ScenarioResult) -> bool {
         self.caused_failure_of(scenario)
-            || scenario.findings.iter().any(|finding| self.covers(&scenario.system, finding))
+            || scenario
+                .findings
+                .iter()
+                .any(|finding| self.has_finding_with_cause_of(&scenario.system, finding))
     }
 
     /// Returns the number and title, such as `[1] Sentinel cannot resolve its master's name`.
@@ -515,7 +522,7 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
             ProblemSource::Crash(scenario) => scenario,
         };
         let cause = scenario.rule_errors().next().or(scenario.errors().next());
-        strip_control_chars(cause.map_or(reason_of(scenario), |cause| &cause.text))
+        strip_control_chars(cause.map_or(cause_text(scenario), |cause| &cause.text))
     }
 
     pub(super) fn affects(&self, guarantee: &Guarantee<'_>) -> bool {

@@ -10,7 +10,7 @@
 
 use super::{
     Event, Purpose, Style,
-    causes::{CauseKey, reason_of, sign, word},
+    causes::{CauseKey, cause_text, sign, word},
     pulls::Pulls,
     style::{Paint, escape_ci_commands, plural, seconds, strip_control_chars},
     survival::progress_line,
@@ -55,10 +55,10 @@ pub trait Screen: Send {
 #[derive(Debug)]
 pub struct Progress {
     style: Style,
-    started: Instant,
+    run_started: Instant,
     purpose: Purpose,
     /// The guarantee id or event name of each scenario of the run.
-    selected: Vec<String>,
+    scenario_names: Vec<String>,
     /// The running scenarios, by their index in the list of all scenarios above.
     running: BTreeMap<usize, RunningScenario>,
     /// The container images that are being downloaded.
@@ -76,13 +76,13 @@ struct RunningScenario {
     /// The text of the current step. It is empty until the first step starts.
     step: String,
     /// When the current step started, or the scenario if no step has.
-    since: Instant,
+    step_started: Instant,
     waiting: Option<Waiting>,
 }
 
 impl RunningScenario {
     fn new(step: &str, since: Instant) -> Self {
-        Self { step: strip_control_chars(step), since, waiting: None }
+        Self { step: strip_control_chars(step), step_started: since, waiting: None }
     }
 
     fn step(&self) -> &str {
@@ -129,9 +129,10 @@ impl ActivityGroup<'_> {
                 format!("{} · waits for {}", running.step(), waiting.what),
                 time_left(waiting, now),
             ),
-            None => {
-                (running.step().to_owned(), seconds(now.saturating_duration_since(running.since)))
-            }
+            None => (
+                running.step().to_owned(),
+                seconds(now.saturating_duration_since(running.step_started)),
+            ),
         }
     }
 }
@@ -148,9 +149,9 @@ impl Progress {
     pub fn new(style: Style, now: Instant) -> Self {
         Self {
             style,
-            started: now,
+            run_started: now,
             purpose: Purpose::Verify,
-            selected: Vec::new(),
+            scenario_names: Vec::new(),
             running: BTreeMap::new(),
             pulls: Pulls::default(),
             finished_count: 0,
@@ -163,14 +164,14 @@ impl Progress {
     /// longest comes first.
     fn groups(&self) -> Vec<ActivityGroup<'_>> {
         let mut oldest_first: Vec<(&usize, &RunningScenario)> = self.running.iter().collect();
-        oldest_first.sort_by_key(|(_, running)| running.since);
+        oldest_first.sort_by_key(|(_, running)| running.step_started);
 
         let mut groups: Vec<ActivityGroup<'_>> = Vec::new();
         for (index, running) in oldest_first {
             match groups.iter_mut().find(|group| group.running.activity() == running.activity()) {
                 Some(group) => group.others += 1,
                 None => groups.push(ActivityGroup {
-                    id: self.selected.get(*index).map_or("", String::as_str),
+                    id: self.scenario_names.get(*index).map_or("", String::as_str),
                     running,
                     others: 0,
                 }),
@@ -183,7 +184,7 @@ impl Progress {
     /// that ended for the same reason.
     fn finished_line(&self, result: &ScenarioResult, same_cause_as: Option<&str>) -> String {
         let standing = result.outcome.standing();
-        let total = self.selected.len();
+        let total = self.scenario_names.len();
         let digits = total.to_string().len();
         let number =
             self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.finished_count));
@@ -207,9 +208,11 @@ impl Progress {
     }
 
     fn start_step(&mut self, index: usize, text: &str, now: Instant) {
-        let is_built_in_disruption =
-            self.selected.get(index).is_some_and(|name| name.parse::<survival::Event>().is_ok());
-        let step = if is_built_in_disruption { phase(text) } else { text };
+        let is_built_in_disruption = self
+            .scenario_names
+            .get(index)
+            .is_some_and(|name| name.parse::<survival::Event>().is_ok());
+        let step = if is_built_in_disruption { disruption_phase(text) } else { text };
         self.running.insert(index, RunningScenario::new(step, now));
     }
 
@@ -277,8 +280,8 @@ impl Progress {
         let mut counts = format!(
             "{}/{} scenarios · {}",
             self.finished_count,
-            self.selected.len(),
-            seconds(now.duration_since(self.started))
+            self.scenario_names.len(),
+            seconds(now.duration_since(self.run_started))
         );
         for (standing, number) in &self.outcome_counts {
             let (sign, _) = sign(*standing);
@@ -306,7 +309,7 @@ impl Progress {
 /// A scenario is blocked if it failed because of a fault that its guarantee is not about.
 fn outcome_suffix(result: &ScenarioResult, same_cause_as: Option<&str>) -> String {
     let standing = result.outcome.standing();
-    let reason = reason_of(result).lines().next().unwrap_or_default();
+    let reason = cause_text(result).lines().next().unwrap_or_default();
     match (&result.outcome, same_cause_as) {
         (Outcome::Passed, _) => String::new(),
         (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
@@ -329,13 +332,13 @@ impl Screen for Progress {
             Event::RunStarted { run_id, purpose, selected, jobs } => {
                 // A run can have several rounds, such as the unchanged manifests and then their
                 // mutants. Each round counts from zero.
-                *self = Self { purpose, selected, ..Self::new(self.style, now) };
+                *self = Self { purpose, scenario_names: selected, ..Self::new(self.style, now) };
                 let variant = match purpose {
                     Purpose::Verify => "",
                     Purpose::Baseline => ", unchanged",
                     Purpose::Mutants => ", under mutants",
                 };
-                let scenarios = plural(self.selected.len(), "scenario");
+                let scenarios = plural(self.scenario_names.len(), "scenario");
                 let line = format!("run {run_id}: {scenarios}{variant}, {jobs} at once");
                 lines.push(self.style.paint(Paint::Quiet, line));
             }
@@ -376,12 +379,12 @@ impl Screen for Progress {
 
     fn frame(&self, now: Instant) -> Vec<String> {
         let groups = self.groups();
-        let id_widths = self.selected.iter().map(String::len);
+        let id_widths = self.scenario_names.iter().map(String::len);
         let group_widths = groups.iter().map(|group| group.name().len());
         let name_width = id_widths.chain(group_widths).fold(MIN_NAME_WIDTH, usize::max);
 
         let mut lines = Vec::new();
-        if !self.selected.is_empty() {
+        if !self.scenario_names.is_empty() {
             lines.push(self.counts_line(now));
         }
         for group in groups.iter().take(MAX_RUNNING_ROWS) {
@@ -410,7 +413,7 @@ impl Screen for Progress {
         if lines.is_empty() {
             lines.push("reading the manifests and preparing the target".into());
         }
-        let elapsed_seconds = now.duration_since(self.started).as_secs_f64().round();
+        let elapsed_seconds = now.duration_since(self.run_started).as_secs_f64().round();
         lines
             .iter()
             .map(|line| format!("still running after {elapsed_seconds} s: {line}"))
@@ -420,7 +423,7 @@ impl Screen for Progress {
 
 /// Describes a step of a built-in event by its Gherkin keyword. The user did not write that feature
 /// file, so the step's own text would mean nothing to them.
-fn phase(step: &str) -> &str {
+fn disruption_phase(step: &str) -> &str {
     match step.split(' ').next() {
         Some("Given") => "starting Redis",
         Some("And") => "writing data",

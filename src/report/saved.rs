@@ -57,7 +57,7 @@ impl WholeReport {
 
     pub(crate) fn for_fix(fixed: &FixReport) -> Option<Self> {
         let passes = fixed.results.iter().all(|(_, ending)| ending.exit == Exit::Conformant);
-        if passes && fixed.fixes.is_empty() && fixed.unfixed.is_empty() {
+        if passes && fixed.fixes.is_empty() && fixed.remaining_findings.is_empty() {
             return None;
         }
 
@@ -69,7 +69,7 @@ impl WholeReport {
             "Redis with the proposed fixes",
             ending_after,
             is_green,
-            &fixed.unfixed,
+            &fixed.remaining_findings,
             &text,
         );
         Some(Self { text, page })
@@ -119,8 +119,8 @@ mod tests {
             .map(|exit| (Verdict::default(), Ending { exit, reason: "it ran".into() }));
         let fixed = FixReport {
             fixes: Vec::new(),
-            unfixed: Vec::new(),
-            not_fixed: Vec::new(),
+            remaining_findings: Vec::new(),
+            reasons_not_fixed: Vec::new(),
             diff: String::new(),
             results,
             written: Vec::new(),

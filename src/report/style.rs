@@ -208,7 +208,7 @@ pub(crate) fn plural(number: usize, word: &str) -> String {
 
 /// Breaks a text that starts at column `indent` between words, so that it fits `width` columns.
 /// Control characters are removed.
-pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
+pub(super) fn wrap_to_width(text: &str, indent: usize, width: usize) -> String {
     let style = Style { width: Some(width), ..Style::PLAIN };
     let mut indented = style.hanging(&" ".repeat(indent), &strip_control_chars(text));
     // Drop the blanks before the first line: the caller has already filled those columns.

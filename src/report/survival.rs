@@ -13,7 +13,7 @@ use super::{
     RunReport, Style,
     diagnostic::references_to,
     shared::FindingNumbers,
-    style::{Paint, plural, seconds, strip_control_chars, wrapped},
+    style::{Paint, plural, seconds, strip_control_chars, wrap_to_width},
 };
 use crate::{
     manifest::compose::in_compose_words,
@@ -38,7 +38,7 @@ pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
 }
 
 /// Returns the name of a Redis as the table shows it.
-pub(super) fn name(redis: &Survivals<'_>) -> String {
+pub(super) fn redis_name(redis: &Survivals<'_>) -> String {
     in_native_terms(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
 }
 
@@ -130,7 +130,7 @@ fn event_row(
     }
     // Describe the worst repetition, but with the failovers and workers of all of them.
     let survival = Survival { details: result.details.clone(), ..result.worst.clone() };
-    lines.extend(details(&survival));
+    lines.extend(detail_lines(&survival));
 
     EventRow {
         event: label,
@@ -200,7 +200,7 @@ fn workers_result(survival: &Survival) -> &'static str {
 }
 
 /// Returns the lines below a row: one for each further measurement.
-pub(super) fn details(survival: &Survival) -> Vec<String> {
+pub(super) fn detail_lines(survival: &Survival) -> Vec<String> {
     let details = &survival.details;
     let mut lines = Vec::new();
 
@@ -339,7 +339,7 @@ pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
 }
 
 /// Returns the lines that say how clients and applications connected to this Redis.
-pub(super) fn clients(redis: &Survivals<'_>) -> Vec<String> {
+pub(super) fn client_lines(redis: &Survivals<'_>) -> Vec<String> {
     let routes: BTreeSet<&str> =
         redis.results.values().filter_map(|result| result.details.clients.as_deref()).collect();
 
@@ -420,7 +420,7 @@ fn summary(
         }
         None => String::new(),
     };
-    format!("{} {}{worker_note}", strip_control_chars(&name(redis)), line.trim_end())
+    format!("{} {}{worker_note}", strip_control_chars(&redis_name(redis)), line.trim_end())
 }
 
 /// Renders the table of each Redis. Several deployments get one line each, unless `verbose` is
@@ -447,7 +447,8 @@ pub(super) fn text(
     }
 
     if let Some(line) = not_run_line(run) {
-        let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, wrapped(&line, 0, line_width)));
+        let _ =
+            writeln!(out, "\n{}", style.paint(Paint::Quiet, wrap_to_width(&line, 0, line_width)));
     }
     out
 }
@@ -480,7 +481,7 @@ fn write_table(
     style: &Style,
 ) {
     let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
-    let title = style.paint(Paint::Strong, strip_control_chars(&name(redis)));
+    let title = style.paint(Paint::Strong, strip_control_chars(&redis_name(redis)));
     let _ = writeln!(out, "\n{title} in {}", strip_control_chars(&origin(redis)));
 
     let rows = rows(redis, findings);
@@ -494,8 +495,9 @@ fn write_table(
         write_row(out, row, event_width, numbers, style);
     }
 
-    for line in clients(redis) {
-        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, wrapped(&line, 2, line_width)));
+    for line in client_lines(redis) {
+        let _ =
+            writeln!(out, "  {}", style.paint(Paint::Quiet, wrap_to_width(&line, 2, line_width)));
     }
 }
 
@@ -520,13 +522,13 @@ fn write_row(
     let suffix_fits = indent + row.words.len() + 1 + Style::columns(suffix) <= line_width;
 
     let before_result = if row.event.len() > event_width { next_line.as_str() } else { "  " };
-    let words = style.paint(row.paint, wrapped(&row.words, indent, line_width));
+    let words = style.paint(row.paint, wrap_to_width(&row.words, indent, line_width));
     let before_suffix = if suffix_fits { " " } else { next_line.as_str() };
     let line = format!("  {:event_width$}{before_result}{words}{before_suffix}{suffix}", row.event);
     let _ = writeln!(out, "{}", line.trim_end());
 
     for detail in &row.details {
-        let _ = writeln!(out, "    - {}", wrapped(detail, 6, line_width));
+        let _ = writeln!(out, "    - {}", wrap_to_width(detail, 6, line_width));
     }
 }
 
@@ -613,7 +615,7 @@ mod tests {
             .into_iter()
             .collect();
 
-        assert_eq!(details(&survival), ["redis-0 keeps its writes"]);
+        assert_eq!(detail_lines(&survival), ["redis-0 keeps its writes"]);
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub(super) fn render(
     let inputs = ProblemInputs::new(&run.verdict);
     let guarantees = &inputs.guarantees;
     let problems = inputs.problems();
-    let detail = detail(verbose, guarantees, &problems);
+    let detail = choose_detail(verbose, guarantees, &problems);
     let has_events = run.verdict.event_and_worker_results().next().is_some();
     // A verbose report has the notes of all scenarios, so it lists the common ones only once.
     let notes_as_remarks = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
@@ -74,10 +74,15 @@ pub(super) fn render(
     write_totals(&mut out, run, guarantees, style);
     write_header(&mut out, run, style);
     if has_events {
-        out.push_str(&survival::text(run, &problems::numbers(&problems), style, verbose));
+        out.push_str(&survival::text(
+            run,
+            &problems::numbers_by_finding(&problems),
+            style,
+            verbose,
+        ));
     }
     out.push_str(&problem_list::text(run, &problems, detail, style));
-    if has_events && let Some(line) = diagnostic::hints(&run.verdict.hints()) {
+    if has_events && let Some(line) = diagnostic::hints_line(&run.verdict.hints()) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, line));
     }
     write_guarantees(&mut out, guarantees, &problems, &notes_as_remarks, detail, style);
@@ -92,7 +97,7 @@ pub(super) fn render(
     out
 }
 
-fn detail(
+fn choose_detail(
     verbose: bool,
     guarantees: &[Guarantee<'_>],
     problems: &[ReportedProblem<'_, '_>],
@@ -276,7 +281,7 @@ fn write_not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Styl
 
     let need_input: Vec<_> = reasons
         .iter()
-        .filter(|reason| reason.snippet().is_some() && !reason.scenario.is_absent())
+        .filter(|reason| reason.config_suggestion().is_some() && !reason.scenario.is_absent())
         .collect();
     write_untested_section(out, "Not tested: more information is needed", &need_input, style);
 }
@@ -494,7 +499,7 @@ fn longest_time(guarantee: &Guarantee<'_>) -> String {
 fn status_paint(guarantee: &Guarantee<'_>, sign_paint: Paint) -> Paint {
     let holds_without_limits = guarantee.standing == Standing::Holds
         && !guarantee.holds_with_warning()
-        && guarantee.qualifiers().is_empty();
+        && guarantee.qualifier_descriptions().is_empty();
     if holds_without_limits {
         return Paint::Quiet;
     }
@@ -536,7 +541,7 @@ fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
         .flat_map(|scenario| &scenario.findings)
         .all(|finding| finding.repaired_in_copy);
 
-    let mut limits = guarantee.qualifiers();
+    let mut limits = guarantee.qualifier_descriptions();
     if guarantee.holds_with_warning() && !is_only_repaired {
         limits.push("warning".to_owned());
     }
@@ -616,7 +621,7 @@ fn write_untested_section(
     for reason in reasons {
         let ids = style.paint(Paint::Strong, format!("{:width$}", reason.ids()));
         let prefix = format!("  {ids}  ");
-        if let Some((intro, snippet)) = reason.snippet() {
+        if let Some((intro, snippet)) = reason.config_suggestion() {
             let intro = style.hanging(&prefix, &strip_control_chars(intro));
             // The snippet is not indented, so that it can be pasted into a YAML file.
             let _ = writeln!(out, "{intro}\n\n{}\n", strip_control_chars(snippet));

@@ -21,7 +21,7 @@ pub(crate) struct Tour {
     /// The results so far, by the scenario's index in `titles`.
     finished: BTreeMap<usize, Box<ScenarioResult>>,
     /// The number of scenarios that are printed, which is also the index of the next one.
-    printed: usize,
+    printed_count: usize,
     /// The container images that are being downloaded.
     pulls: Pulls,
     started: Instant,
@@ -33,7 +33,7 @@ impl Tour {
             style,
             titles,
             finished: BTreeMap::new(),
-            printed: 0,
+            printed_count: 0,
             pulls: Pulls::default(),
             started: Instant::now(),
         }
@@ -54,7 +54,7 @@ impl Tour {
 
         let (sign, sign_paint) = sign(result.outcome.standing());
         let (paint, text) = if result.outcome == Outcome::Passed {
-            (None, strip_control_chars(&observed(result)))
+            (None, strip_control_chars(&describe_passed_scenario(result)))
         } else {
             conclusion(result, style)
         };
@@ -71,7 +71,7 @@ impl Tour {
 
     /// Wraps a message from the runner. An indented line is a command, and stays whole so that it
     /// can be copied.
-    fn remark(&self, text: &str) -> Vec<String> {
+    fn remark_lines(&self, text: &str) -> Vec<String> {
         let mut lines = vec![String::new()];
         for line in text.lines() {
             if line.starts_with(' ') {
@@ -85,7 +85,7 @@ impl Tour {
 }
 
 /// Returns what the clients measured, or else the text of the last step without its keyword.
-fn observed(result: &ScenarioResult) -> String {
+fn describe_passed_scenario(result: &ScenarioResult) -> String {
     if let Some(measured) = result.history.as_deref().and_then(measurements) {
         return measured;
     }
@@ -145,9 +145,9 @@ impl Screen for Tour {
                 self.finished.insert(index, result);
                 let mut lines = Vec::new();
                 // A result waits until all scenarios before it are printed.
-                while let Some(result) = self.finished.get(&self.printed) {
-                    lines.extend(self.scenario_lines(self.printed, result));
-                    self.printed += 1;
+                while let Some(result) = self.finished.get(&self.printed_count) {
+                    lines.extend(self.scenario_lines(self.printed_count, result));
+                    self.printed_count += 1;
                 }
                 lines
             }
@@ -156,7 +156,7 @@ impl Screen for Tour {
                 // A live screen shows the pulls in its frame.
                 if self.style.live { Vec::new() } else { line.into_iter().collect() }
             }
-            Event::Remark(remark) => self.remark(&strip_control_chars(&remark)),
+            Event::Remark(remark) => self.remark_lines(&strip_control_chars(&remark)),
             Event::Interrupted { .. } => {
                 vec![self.style.paint(Paint::Warning, "interrupted; taking everything down")]
             }

@@ -2,7 +2,7 @@
 //! explain a scenario that did not pass.
 
 use super::{
-    causes::{reason_of, step_and_message},
+    causes::{cause_text, step_and_message},
     nearby,
 };
 use crate::verdicts::{Outcome, ScenarioResult, finding::Finding};
@@ -16,7 +16,7 @@ const KEPT_CHARS_PER_END: usize = 220;
 /// scenario cites, the expected and the actual result, the cause, the manifest lines and the fix.
 pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let (step, _message) = step_and_message(&scenario.outcome);
-    let reason = reason_of(scenario);
+    let reason = cause_text(scenario);
 
     let mut rows = Vec::new();
     if let Some(citation) = scenario.citation() {

@@ -216,7 +216,7 @@ impl ManifestFacts<'_> {
             return false;
         }
         let server = &self.redis.server;
-        let Some(claim) = self.own_claim_behind(server, text(mount, "/name")) else {
+        let Some(claim) = self.own_claim_of_volume(server, text(mount, "/name")) else {
             return false;
         };
 
@@ -228,7 +228,7 @@ impl ManifestFacts<'_> {
 
     /// Returns the name of the claim or claim template behind a volume of the server's pod. `None`
     /// if the volume is no claim, or if the claim may belong to another workload.
-    fn own_claim_behind<'n>(&'n self, server: &Server, volume_name: &'n str) -> Option<&'n str> {
+    fn own_claim_of_volume<'n>(&'n self, server: &Server, volume_name: &'n str) -> Option<&'n str> {
         let workload = self.workload(server)?;
         if workload.claim_template(volume_name).is_some() {
             return Some(volume_name);

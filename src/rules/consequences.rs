@@ -63,7 +63,9 @@ pub(super) fn sort_key(context: &SymptomContext<'_>) -> (bool, SymptomRank) {
             SymptomRank::AnswersButNotReady
         }
         Some(Kind::NotReady) => SymptomRank::NotAnswering,
-        Some(Kind::MissingPod) if waits_for_a_pod(context) => SymptomRank::WaitsForEarlierPod,
+        Some(Kind::MissingPod) if stateful_set_is_blocked(context) => {
+            SymptomRank::WaitsForEarlierPod
+        }
         Some(Kind::MissingPod) => SymptomRank::MissingPod,
         Some(Kind::NoMaster | Kind::SeveralMasters | Kind::ClusterSplit) => {
             SymptomRank::NoSingleMaster
@@ -156,7 +158,7 @@ fn problem_follows(
         || root.has_problem(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]);
 
     // A broken Sentinel keeps its pod from being ready, so the StatefulSet creates no replica.
-    let sentinel_delays_redis = sentinel_down && waits_for_a_pod(root) && same_workload;
+    let sentinel_delays_redis = sentinel_down && stateful_set_is_blocked(root) && same_workload;
     let lacks_replica =
         redis_down || sentinel_delays_redis || root_problem.kind == Kind::ReplicaNotSynced;
     let lacks_master_or_replica = no_single_master || lacks_replica;
@@ -170,7 +172,9 @@ fn problem_follows(
         | Kind::SeveralMasters
         | Kind::SentinelTilt => false,
         Kind::MissingPod => {
-            same_workload && is_missing_or_not_serving(root_problem) && waits_for_a_pod(effect)
+            same_workload
+                && is_missing_or_not_serving(root_problem)
+                && stateful_set_is_blocked(effect)
         }
         Kind::NotReady => same_pod,
         Kind::NoMaster | Kind::ClusterSplit => redis_down,
@@ -201,7 +205,7 @@ fn problem_follows(
 
 /// Whether the server's workload is a StatefulSet with a pod that is not ready. It then creates no
 /// further pod.
-fn waits_for_a_pod(context: &SymptomContext<'_>) -> bool {
+fn stateful_set_is_blocked(context: &SymptomContext<'_>) -> bool {
     let workload = &context.server().id.workload;
     if workload.kind != "StatefulSet" {
         return false;

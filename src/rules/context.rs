@@ -134,7 +134,7 @@ impl<'a> SymptomContext<'a> {
         // If every master since the event was already running before it, none has loaded its data
         // from disk.
         let has_restarted_master = self
-            .later_views()
+            .views_since_event()
             .flat_map(HealthView::masters)
             .any(|(master, _)| !self.ran_before_event(master));
         if !has_restarted_master {
@@ -173,7 +173,7 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the server that holds the shard's data after the event. That is the one from which
     /// the run read its writes back, or else the one with the symptom.
-    pub(super) fn new_server(&self) -> &'a Server {
+    pub(super) fn server_after_event(&self) -> &'a Server {
         let pod = self.read_back_pod();
         match self.view().redis().find(|(member, _)| Some(&member.pod) == pod) {
             Some((member, _)) => self.facts.server_of(member),
@@ -188,7 +188,7 @@ impl<'a> SymptomContext<'a> {
     }
 
     /// Returns the views since the event began.
-    pub(super) fn later_views(&self) -> impl Iterator<Item = &'a HealthView> {
+    pub(super) fn views_since_event(&self) -> impl Iterator<Item = &'a HealthView> {
         self.observation.views.iter().chain(self.observation.after.iter().map(|after| &after.view))
     }
 
@@ -273,12 +273,12 @@ impl<'a> SymptomContext<'a> {
     }
 
     /// Returns the log of the process that the event hit.
-    pub(super) fn old_log(&self) -> Option<&'a ContainerLog> {
+    pub(super) fn log_before_event(&self) -> Option<&'a ContainerLog> {
         self.logs().rfind(|log| log.before_event)
     }
 
     /// Returns the log of the process that replaced the shard's master.
-    pub(super) fn new_log(&self) -> Option<&'a ContainerLog> {
+    pub(super) fn log_after_event(&self) -> Option<&'a ContainerLog> {
         let pod = self.read_back_pod()?;
         let container = &self.server().id.name;
         // The new process runs either in the same pod or in the one that took over.

@@ -71,7 +71,7 @@ impl DataFiles {
     /// Locates files as the container of `script` sees them. `names` are relative to `directory`,
     /// which is a path in the container of `server`. An init container may mount the same volume at
     /// another path. `None` if it does not mount the files at all.
-    pub(super) fn named(
+    pub(super) fn locate_named(
         facts: &ManifestFacts<'_>,
         server: &Server,
         directory: &str,
@@ -99,11 +99,11 @@ impl DataFiles {
     }
 
     /// Locates all data files of the Redis under test in the script's container.
-    pub(super) fn all(facts: &ManifestFacts<'_>, script: &Script) -> Option<Self> {
+    pub(super) fn locate_all(facts: &ManifestFacts<'_>, script: &Script) -> Option<Self> {
         let server = &facts.redis.server;
         let mut names = append_only_files(server);
         names.push(server.config.value("dbfilename").unwrap_or("dump.rdb").to_owned());
-        Self::named(facts, server, &facts.redis.data.dir, &names, script)
+        Self::locate_named(facts, server, &facts.redis.data.dir, &names, script)
     }
 
     /// Returns the worst effect of the command's program and of the redirection of its output.

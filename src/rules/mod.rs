@@ -188,7 +188,7 @@ pub(crate) fn diagnose(
     let (mut drafts, causes) = explain_symptoms(facts, observation, symptoms);
     explain_signs(facts, observation, symptoms, &mut drafts);
     add_risks(facts, observation, &mut drafts);
-    let findings = finalize_findings(facts, drafts, Some(observation));
+    let findings = finish_with_connection_findings(facts, drafts, Some(observation));
 
     let race = findings
         .iter()
@@ -378,7 +378,7 @@ fn add_risks(
     // already confirmed it.
     let confirmed_count = drafts.len();
     for rule in causes::RULES {
-        let mut risks = predictions(rule, facts, observation);
+        let mut risks = unrefuted_predictions(rule, facts, observation);
         risks.extend((rule.inspect)(facts, observation));
 
         for mut risk in risks {
@@ -400,7 +400,7 @@ fn add_risks(
 }
 
 /// Returns the predictions of a rule that stand although a run did not show them.
-fn predictions(
+fn unrefuted_predictions(
     rule: &CauseRule,
     facts: &ManifestFacts<'_>,
     observation: &EventObservation,
@@ -440,7 +440,7 @@ fn is_reported_with(rule: &CauseRule, risk: &Explanation, observation: &EventObs
 
 /// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds the
 /// findings about its connections.
-fn finalize_findings(
+fn finish_with_connection_findings(
     facts: &ManifestFacts<'_>,
     drafts: Vec<FindingDraft>,
     observation: Option<&EventObservation>,

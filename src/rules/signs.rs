@@ -105,7 +105,7 @@ pub(super) fn all(observation: &EventObservation) -> Vec<Sign<'_>> {
     for (pod, container) in observation.faults.iter().flat_map(|fault| &fault.overdue) {
         let kill = Sign::new(SignKind::Killed, observation, pod, Some(container.clone()));
         // A server may have exited by itself at the last moment.
-        let has_exited = kill.log().is_some_and(|log| log.has(Logged::Exits));
+        let has_exited = kill.log_before_event().is_some_and(|log| log.has(Logged::Exits));
         if !has_exited {
             signs.push(kill);
         }
@@ -247,7 +247,9 @@ impl<'o> Sign<'o> {
             // so is part of the loss.
             (SignKind::Killed, SymptomKind::Lost { shard }) => {
                 let shard = &self.observation.shards[*shard];
-                self.is_of_redis() && self.is_in_pod(&shard.pod) && !shard.persistence.append_only
+                self.is_in_redis_container()
+                    && self.is_in_pod(&shard.pod)
+                    && !shard.persistence.append_only
             }
             _ => false,
         }
@@ -298,7 +300,7 @@ impl<'o> Sign<'o> {
 
     /// Whether the container has crashed after being healthy, more often than the faults explain.
     /// `false` means that the restarts come from faults or from starts that never succeeded.
-    pub(super) fn had_been_up(&self, restarted: &Restarted) -> bool {
+    pub(super) fn crashed_after_being_healthy(&self, restarted: &Restarted) -> bool {
         // Each restart count stands for one run of the container. If it was seen healthy at the
         // counts 0 and 1, and the count is now 2, then two healthy runs have ended.
         let earlier_healthy_runs: BTreeSet<u64> = members_of_all_views(self.observation)
@@ -340,7 +342,7 @@ impl<'o> Sign<'o> {
         self.member.filter(|member| self.container.as_ref() == Some(&member.container))
     }
 
-    pub(super) fn is_of_redis(&self) -> bool {
+    pub(super) fn is_in_redis_container(&self) -> bool {
         self.server().is_some_and(|server| !server.is_sentinel)
     }
 
@@ -363,7 +365,7 @@ impl<'o> Sign<'o> {
     }
 
     /// Returns the log of the container's last process that ran before the disruption.
-    pub(super) fn log(&self) -> Option<&'o ContainerLog> {
+    pub(super) fn log_before_event(&self) -> Option<&'o ContainerLog> {
         self.logs().rfind(|log| log.before_event)
     }
 

@@ -83,7 +83,7 @@ impl<'a> ImageStandIn<'a> {
 
         let mut lines = vec![error];
         lines.extend(log.iter().map(String::as_str));
-        if let Some(gap) = self.find_missing_program(lines.iter().copied()) {
+        if let Some(gap) = self.find_missing_start_command(lines.iter().copied()) {
             return Some(gap);
         }
         if let Some(line) = lines.iter().find(|line| Logged::ModuleNotOpened.is_in(line)) {
@@ -127,7 +127,7 @@ impl<'a> ImageStandIn<'a> {
 
     /// Finds a command that a start script could not find, whatever its path is: the image may have
     /// even `/opt/vendor/run.sh`. [`Self::find_missing_tool`] is stricter.
-    pub(crate) fn find_missing_program<'l>(
+    pub(crate) fn find_missing_start_command<'l>(
         self,
         log: impl IntoIterator<Item = &'l str>,
     ) -> Option<StandInGap> {
@@ -212,7 +212,8 @@ impl<'a> ImageStandIn<'a> {
     /// Whether the Redis in the real image may accept a setting that the stand-in refuses.
     fn image_may_know(self, setting: &str) -> bool {
         let may_be_of_other_version = self.is_other_version && is_plausible_setting(setting);
-        may_be_of_other_version || ImageRef::parse(self.image).adds_setting(setting)
+        may_be_of_other_version
+            || ImageRef::parse(self.image).may_have_setting_after_oldest_version(setting)
     }
 
     /// Returns the gap that the stand-in lacks `missing`, as the log line `line` shows. The gap has

@@ -97,7 +97,7 @@ fn selecting_services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&
         return Vec::new();
     }
     let Some(workload) = Workload::of(object) else { return Vec::new() };
-    set.selectors("Service", &workload)
+    set.selecting_objects("Service", &workload)
         .filter(|service| service_selects(service, &workload))
         .collect()
 }

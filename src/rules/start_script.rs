@@ -104,7 +104,7 @@ fn build_script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
         // The config names no master, so by default each other pod follows pod 0.
         lines.push(format!(
             "case $HOSTNAME in *-0) ;; *) role='--replicaof {} {}' ;; esac",
-            facts.pod_name(server, 0)?,
+            facts.pod_dns_name(server, 0)?,
             server.port
         ));
     }
@@ -133,7 +133,7 @@ fn fill_template(
     let server = &sentinel.server;
     let monitor = sentinel.monitors.first()?;
     let pod_names: Option<Vec<String>> =
-        (0..server.replicas?).map(|ordinal| facts.pod_name(server, ordinal)).collect();
+        (0..server.replicas?).map(|ordinal| facts.pod_dns_name(server, ordinal)).collect();
     let hosts = match pod_names {
         Some(names) => names.join(" "),
         None => server.services.first()?.key.name.clone(),

@@ -122,7 +122,7 @@ fn must_keep_data(context: &SymptomContext<'_>, event: Event) -> bool {
             // A queue must survive everyday events and a full memory. It need not survive events
             // that stop or cordon nodes, or that run only on request (opt-in).
             let is_routine = !event.spec().disrupts_nodes && !event.is_opt_in();
-            is_routine || context.observation.filled(FilledResource::Memory)
+            is_routine || context.observation.event_fills(FilledResource::Memory)
         }
         _ => false,
     }
@@ -145,7 +145,7 @@ pub(super) fn weigh_by_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) 
         _ => {}
     }
 
-    if usage.hides_findings && is_harmless(facts, draft) {
+    if usage.hides_findings && can_be_lowered_to_hint(facts, draft) {
         // Two masters give clients different answers, whatever the use.
         let had_two_masters =
             draft.is_from_rule(&split_brain_writes::RULE) && draft.finding.basis == Basis::Observed;
@@ -190,7 +190,7 @@ fn emphasize_for_use(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut Fin
 
 /// Whether the draft can be lowered to a hint, because nothing shows that it matters for this
 /// Redis.
-fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
+fn can_be_lowered_to_hint(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
     let usage = facts.usage;
     let is_about_data =
         draft.category.is_loss_or_eviction() || draft.category == Category::DataRisk;

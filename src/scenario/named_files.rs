@@ -40,7 +40,7 @@ impl Config {
             Document::read_all_with_remarks(&system.features, &self.root_of_paths)
                 .unwrap_or_default();
 
-        let root = self.root();
+        let root = self.repository_root();
         documents
             .iter()
             .flat_map(|document| &document.guarantees)

@@ -105,7 +105,7 @@ async fn why_not_started(names: &[String], subjects: &Subjects, cases: &[Case]) 
     let mut has_applications = false;
     for subject in &subjects.all {
         let runnable_applications = subject.workers().await;
-        unknown_names.retain(|name| !runnable_applications.starts(name));
+        unknown_names.retain(|name| !runnable_applications.starts_workload(name));
         has_applications |= !runnable_applications.is_empty();
     }
 

@@ -103,7 +103,7 @@ impl Timeouts {
     }
 
     /// Returns how long running servers may take to solve this problem by themselves.
-    fn repair_ms(&self, problem: &HealthProblem, view: &HealthView) -> u64 {
+    fn self_healing_ms(&self, problem: &HealthProblem, view: &HealthView) -> u64 {
         let rejoin_ms =
             if view.topology() == RedisTopology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
         let usual_ms =
@@ -412,7 +412,7 @@ impl WaitProgress {
                     last_progress_ms + timeouts.margin_ms / 2 + timeouts.probes_ms
                 }
             }
-            _ => last_progress_ms + timeouts.repair_ms(problem, view),
+            _ => last_progress_ms + timeouts.self_healing_ms(problem, view),
         }
     }
 
@@ -563,7 +563,7 @@ mod tests {
             HealthView { at_ms: 0, members: vec![replica] },
         );
         assert_eq!(
-            (timeouts.takeover_ms(&view), timeouts.repair_ms(&problem, &view)),
+            (timeouts.takeover_ms(&view), timeouts.self_healing_ms(&problem, &view)),
             (election, repair)
         );
     }

@@ -127,7 +127,7 @@ pub(crate) struct LiveDeployment {
     /// The processes that faults have ended. The status of a pod may still show one as ready.
     pub(super) ended_by_faults: RefCell<Vec<Member>>,
     /// The moment from which [`Self::now_ms`] counts.
-    began: Instant,
+    clock_start: Instant,
     /// The latest version of each pod that a poll has seen, by UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
 }
@@ -145,7 +145,7 @@ impl LiveDeployment {
             monitored_names: Vec::new(),
             outdated_pod_uids: BTreeSet::new(),
             ended_by_faults: RefCell::default(),
-            began: Instant::now(),
+            clock_start: Instant::now(),
             pods: RefCell::default(),
         }
     }
@@ -159,7 +159,7 @@ impl LiveDeployment {
     ) -> Self {
         Self {
             outdated_pod_uids,
-            began: self.began,
+            clock_start: self.clock_start,
             pods: self.pods.clone(),
             ..Self::new(Arc::clone(&self.target), Arc::clone(&self.client), servers)
         }
@@ -167,7 +167,7 @@ impl LiveDeployment {
 
     /// Returns the current time on the clock that views and observations use.
     pub(crate) fn now_ms(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.clock_start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Lists the pods, and asks every member for its state once.
@@ -473,7 +473,7 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
 
 /// Counts the restarts of the init containers, and of the sidecar that `container` is waiting for.
 fn restarts_of_prerequisites(pod: &Value, container: &str) -> u64 {
-    let awaited = ContainerStatus::awaited_by(pod, container).next();
+    let awaited = ContainerStatus::blocking_start_of(pod, container).next();
     ContainerStatus::all(pod)
         .filter(|status| status.kind == ContainerKind::Init || Some(*status) == awaited)
         .map(|status| status.restarts)
@@ -515,7 +515,7 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
     if !member.ip.is_empty() && container.is_running() {
         return None;
     }
-    let reason = match ContainerStatus::awaited_by(&pod.json, &member.container).next() {
+    let reason = match ContainerStatus::blocking_start_of(&pod.json, &member.container).next() {
         Some(init) => format!("init container {} has not finished", init.name),
         None => "its container is not running".into(),
     };
@@ -525,7 +525,7 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
 /// Returns the obstacle, such as a crash loop or a missing image, that keeps this container or an
 /// init container before it from running. The pod's other containers do not count.
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
-    let mut needed = ContainerStatus::awaited_by(pod, container)
+    let mut needed = ContainerStatus::blocking_start_of(pod, container)
         .chain([ContainerStatus::for_container(pod, container)]);
     // Any crash loop counts, however few restarts it has had.
     let restart_limit = 0;

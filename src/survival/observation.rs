@@ -154,7 +154,7 @@ impl EventObservation {
     }
 
     /// Whether the event is one that fills this resource, such as the memory or the volume.
-    pub(crate) fn filled(&self, resource: FilledResource) -> bool {
+    pub(crate) fn event_fills(&self, resource: FilledResource) -> bool {
         self.event.is_some_and(|event| event.traits().fills == Some(resource))
     }
 

@@ -314,7 +314,7 @@ impl Member {
     }
 
     /// Whether the host is this pod's address or DNS name.
-    pub(crate) fn is_at(&self, host: &str) -> bool {
+    pub(crate) fn has_own_address(&self, host: &str) -> bool {
         !host.is_empty() && (host == self.ip || host.split('.').next() == Some(&self.pod))
     }
 
@@ -322,7 +322,8 @@ impl Member {
     /// Services. A Service may lead to other pods too.
     pub(super) fn is_reached_by(&self, host: &str) -> bool {
         let first_label = host.split('.').next().unwrap_or_default();
-        self.is_at(host) || self.services.iter().any(|name| name.eq_ignore_ascii_case(first_label))
+        self.has_own_address(host)
+            || self.services.iter().any(|name| name.eq_ignore_ascii_case(first_label))
     }
 }
 
@@ -345,7 +346,7 @@ impl MonitoredMaster {
         if member.is_sentinel {
             return false;
         }
-        member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id)
+        member.has_own_address(&self.host) || member.run_id.as_ref() == Some(&self.run_id)
     }
 
     /// Whether the master's address is a loopback address, which means a different server in every

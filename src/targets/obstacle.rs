@@ -132,7 +132,7 @@ impl ContainerStatus<'_> {
         if needs_image && self.lacks_image() {
             return true;
         }
-        self.kind == ContainerKind::Init && self.lacks_registry()
+        self.kind == ContainerKind::Init && self.is_registry_unavailable()
     }
 
     /// Returns the runtime's error if the container's program is missing or not executable.

@@ -101,7 +101,7 @@ impl<'p> ContainerStatus<'p> {
     /// have not completed, and sidecars that have not started.
     ///
     /// Sidecars only delay the first start. If one crashes later, `container` does not wait for it.
-    pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
+    pub(crate) fn blocking_start_of(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
         let own_status = Self::for_container(pod, container);
         let is_waiting = matches!(own_status.state, ContainerState::Waiting { .. });
         // A container that waits after a crash has run too.
@@ -153,7 +153,7 @@ impl<'p> ContainerStatus<'p> {
     /// Whether the image is missing because the network is down or the registry limits pulls. The
     /// status has no code for that, so this searches its message for the errors of container
     /// runtimes.
-    pub(crate) fn lacks_registry(&self) -> bool {
+    pub(crate) fn is_registry_unavailable(&self) -> bool {
         const REGISTRY_ERRORS: [&str; 6] = [
             "failed to do request",
             "dial tcp",
@@ -285,7 +285,7 @@ mod tests {
         #[case] awaited: &[&str],
     ) {
         assert_eq!(
-            ContainerStatus::awaited_by(&pod(&app), name)
+            ContainerStatus::blocking_start_of(&pod(&app), name)
                 .map(|status| status.name)
                 .collect::<Vec<_>>(),
             awaited

@@ -325,7 +325,7 @@ impl Verdict {
     fn findings_and_hints(&self) -> Vec<Reported> {
         let mut merged: Vec<Reported> = Vec::new();
         for (scenario, survival) in self.event_and_worker_results() {
-            for finding in self.findings_of(scenario) {
+            for finding in self.revised_findings_of(scenario) {
                 add_event_finding(&mut merged, finding, &scenario.system, survival);
             }
         }
@@ -378,7 +378,7 @@ impl Verdict {
     /// Returns the findings of a scenario, revised with what the other events of its Redis have
     /// shown. Adds the finding `not-tested` if the scenario was skipped or no event could be tried
     /// on its Redis.
-    pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
+    pub(crate) fn revised_findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
         let mut findings = scenario.findings();
         if self.interrupted {
             return findings;

@@ -30,10 +30,10 @@ impl SurvivalLimits {
     pub(crate) fn describe_long_outage(&self, survival: &Survival) -> Option<String> {
         let loses_too_much = matches!(
             self.max_loss.map(|limit| compare_loss(survival, limit)),
-            Some(LimitCheck::TooLong(_) | LimitCheck::Exceeded(_))
+            Some(LimitCheck::MeasuredTooLong(_) | LimitCheck::CertainlyExceeded(_))
         );
         match compare_outage(survival, self.max_outage?) {
-            LimitCheck::TooLong(description) if !loses_too_much => Some(description),
+            LimitCheck::MeasuredTooLong(description) if !loses_too_much => Some(description),
             _ => None,
         }
     }
@@ -45,22 +45,24 @@ enum LimitCheck {
     NotMeasured,
     WithinLimit,
     /// A measured time is over the limit. A stalled machine can cause this.
-    TooLong(String),
+    MeasuredTooLong(String),
     /// The limit is exceeded in a way that timing cannot explain.
-    Exceeded(String),
+    CertainlyExceeded(String),
 }
 
 fn compare_outage(survival: &Survival, limit: Duration) -> LimitCheck {
     if survival.stays_down() {
-        return LimitCheck::Exceeded("Redis did not recover".into());
+        return LimitCheck::CertainlyExceeded("Redis did not recover".into());
     }
     if survival.fate == Fate::Waits {
-        return LimitCheck::Exceeded("Redis is down until its node or master returns".into());
+        return LimitCheck::CertainlyExceeded(
+            "Redis is down until its node or master returns".into(),
+        );
     }
 
     match survival.down_ms.map(Duration::from_millis) {
         Some(down) if down > limit => {
-            LimitCheck::TooLong(format!("clients could not write for {down:?}"))
+            LimitCheck::MeasuredTooLong(format!("clients could not write for {down:?}"))
         }
         Some(_) => LimitCheck::WithinLimit,
         None => LimitCheck::NotMeasured,
@@ -69,7 +71,7 @@ fn compare_outage(survival: &Survival, limit: Duration) -> LimitCheck {
 
 fn compare_loss(survival: &Survival, limit: Duration) -> LimitCheck {
     if survival.loses_earlier_writes() {
-        return LimitCheck::Exceeded("writes made before the event are lost".into());
+        return LimitCheck::CertainlyExceeded("writes made before the event are lost".into());
     }
     let Some(in_flight) = &survival.details.in_flight else { return LimitCheck::NotMeasured };
 
@@ -78,9 +80,9 @@ fn compare_loss(survival: &Survival, limit: Duration) -> LimitCheck {
         LimitCheck::WithinLimit
     } else if limit.is_zero() {
         // `--max-loss 0s` allows no lost write, however short its stretch was.
-        LimitCheck::Exceeded("writes made during the event are lost".into())
+        LimitCheck::CertainlyExceeded("writes made during the event are lost".into())
     } else if lost_time > limit {
-        LimitCheck::TooLong(format!("{lost_time:?} of writes are lost"))
+        LimitCheck::MeasuredTooLong(format!("{lost_time:?} of writes are lost"))
     } else {
         LimitCheck::WithinLimit
     }
@@ -121,7 +123,7 @@ impl Verdict {
             let (mut tried, mut untried): (Vec<_>, Vec<_>) =
                 results.into_iter().partition(|scenario| was_tried(scenario));
             for scenario in &mut tried {
-                scenario.check_limits(&limits);
+                scenario.apply_limits(&limits);
             }
 
             let shard = self.shard.as_ref();
@@ -178,24 +180,24 @@ fn report_untried_events(survival: &mut Survival, events: Vec<Event>) {
 
 impl ScenarioResult {
     /// Checks the event of this scenario against each of the limits.
-    fn check_limits(&mut self, limits: &SurvivalLimits) {
+    fn apply_limits(&mut self, limits: &SurvivalLimits) {
         if let Some(limit) = limits.max_outage {
             let setting = format!("max-outage {limit:?}");
-            self.check_limit("outage-too-long", &setting, |survival| {
+            self.apply_limit("outage-too-long", &setting, |survival| {
                 compare_outage(survival, limit)
             });
         }
         if let Some(limit) = limits.max_loss {
             let setting = format!("max-loss {limit:?}");
-            self.check_limit("loss-too-large", &setting, |survival| compare_loss(survival, limit));
+            self.apply_limit("loss-too-large", &setting, |survival| compare_loss(survival, limit));
         }
 
         // `--require` needs no measurement, but is reported like a limit that is exceeded.
         let Some(survival) = &self.survival else { return };
         let is_required = limits.require.contains(&survival.event);
         if is_required && survival.fails_requirement() {
-            self.check_limit("required-event-failed", "require", |_| {
-                LimitCheck::Exceeded("acknowledged writes do not survive".into())
+            self.apply_limit("required-event-failed", "require", |_| {
+                LimitCheck::CertainlyExceeded("acknowledged writes do not survive".into())
             });
         }
 
@@ -209,7 +211,7 @@ impl ScenarioResult {
 
     /// Checks one limit, and updates the outcome and the findings. `finding_id` is the id of the
     /// finding if the limit is exceeded, and `limit_name` names the limit in messages.
-    fn check_limit(
+    fn apply_limit(
         &mut self,
         finding_id: &str,
         limit_name: &str,
@@ -225,7 +227,9 @@ impl ScenarioResult {
         match (measure(survival), &survival.details.stalled) {
             (LimitCheck::WithinLimit, _) => return,
             // An inconclusive measurement adds nothing to an event that has failed anyway.
-            (LimitCheck::NotMeasured, _) | (LimitCheck::TooLong(_), Some(_)) if failed => return,
+            (LimitCheck::NotMeasured, _) | (LimitCheck::MeasuredTooLong(_), Some(_)) if failed => {
+                return;
+            }
             (LimitCheck::NotMeasured, _) => {
                 let text = format!(
                     "`{limit_name}` could not be checked: nothing was measured at {event}."
@@ -233,13 +237,17 @@ impl ScenarioResult {
                 findings.push(survival.finding("limit-not-measured", Severity::Untested, text));
             }
             // The machine itself stalled, so the time says nothing about Redis.
-            (LimitCheck::TooLong(description), Some(stall)) => {
+            (LimitCheck::MeasuredTooLong(description), Some(stall)) => {
                 self.outcome = Outcome::Broken {
                     step: limit_name.into(),
                     message: format!("{description}, but the machine stalled: {stall}"),
                 };
             }
-            (LimitCheck::TooLong(description) | LimitCheck::Exceeded(description), _) => {
+            (
+                LimitCheck::MeasuredTooLong(description)
+                | LimitCheck::CertainlyExceeded(description),
+                _,
+            ) => {
                 let text = format!("`{limit_name}` is not met at {event}: {description}.");
                 if !failed {
                     self.outcome =

@@ -139,15 +139,15 @@ pub(crate) struct MistakeResult {
 pub(crate) enum MutationScope {
     /// All guarantees run against all mistakes, and both are judged.
     #[default]
-    Both,
+    Everything,
     /// Some guarantees run against all mistakes. Only the guarantees are judged, because a few of
     /// them need not notice every mistake.
-    Guarantees,
+    SomeGuarantees,
     /// All guarantees run against some mistakes. Only the mistakes are judged, because a few of
     /// them need not turn every guarantee red.
-    Mistakes,
+    SomeMistakes,
     /// Some guarantees run against some mistakes. Both are judged, against each other.
-    Selected,
+    SomeOfBoth,
 }
 
 /// The general mistakes in the systems of the config file.
@@ -256,16 +256,16 @@ impl Mistakes {
         };
 
         let summary = match (exit, self.scope) {
-            (Exit::Conformant, MutationScope::Both) if !untested_mistakes.is_empty() => {
+            (Exit::Conformant, MutationScope::Everything) if !untested_mistakes.is_empty() => {
                 Some("every guarantee turns red, and no tested mistake goes unnoticed")
             }
-            (Exit::Conformant, MutationScope::Both) => {
+            (Exit::Conformant, MutationScope::Everything) => {
                 Some("every guarantee turns red, and no mistake goes unnoticed")
             }
-            (Exit::Conformant, MutationScope::Guarantees | MutationScope::Selected) => {
+            (Exit::Conformant, MutationScope::SomeGuarantees | MutationScope::SomeOfBoth) => {
                 Some("every selected guarantee turns red")
             }
-            (Exit::Conformant, MutationScope::Mistakes) => {
+            (Exit::Conformant, MutationScope::SomeMistakes) => {
                 Some("no selected mistake goes unnoticed")
             }
             (Exit::Undecided, _) if noticed_count == 0 => Some("no mistake proves anything here"),
@@ -273,7 +273,7 @@ impl Mistakes {
         };
 
         let (never_red_prefix, survivors_prefix) = match self.scope {
-            MutationScope::Selected => {
+            MutationScope::SomeOfBoth => {
                 ("no selected mistake turns", "no selected guarantee notices")
             }
             _ => ("nothing turns", "no guarantee notices"),
@@ -291,7 +291,7 @@ impl Mistakes {
 
     /// Returns the ids of the guarantees with this proof, or none if the run cannot judge them.
     fn guarantees_with(&self, proof: Proof) -> Vec<&str> {
-        if self.scope == MutationScope::Mistakes {
+        if self.scope == MutationScope::SomeMistakes {
             return Vec::new();
         }
         self.guarantees
@@ -304,7 +304,7 @@ impl Mistakes {
     /// Returns the names of the mistakes whose fate `is_wanted` accepts, or none if the run cannot
     /// judge the mistakes.
     fn mistakes_with(&self, is_wanted: fn(&MistakeFate) -> bool) -> Vec<&str> {
-        if self.scope == MutationScope::Guarantees {
+        if self.scope == MutationScope::SomeGuarantees {
             return Vec::new();
         }
         self.results
@@ -368,17 +368,17 @@ mod tests {
     }
 
     #[rstest]
-    #[case(vec![red()], vec![killed()], MutationScope::Both, 0, "every guarantee turns red")]
-    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Both, 5, "nothing turns A-2 red")]
-    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Guarantees, 5, "nothing turns A-2 red")]
-    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Mistakes, 0, "no selected mistake goes unnoticed")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Survived], MutationScope::Both, 5, "no guarantee notices b")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Survived], MutationScope::Guarantees, 0, "every selected guarantee turns red")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Stillborn { reason: String::new() }], MutationScope::Both, 0, "every guarantee")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Undecided { reason: String::new() }], MutationScope::Both, 0, "not tested: b")]
-    #[case(vec![red(), Reaction::Blocked { reason: String::new() }], vec![killed()], MutationScope::Both, 4, "not tested: A-2")]
-    #[case(vec![], vec![MistakeFate::NotApplicable { reason: String::new() }], MutationScope::Mistakes, 4, "no mistake proves anything")]
-    #[case(vec![Reaction::Holds, Reaction::Broken { reason: String::new() }], vec![killed()], MutationScope::Both, 3, "failed for A-2; nothing")]
+    #[case(vec![red()], vec![killed()], MutationScope::Everything, 0, "every guarantee turns red")]
+    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Everything, 5, "nothing turns A-2 red")]
+    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::SomeGuarantees, 5, "nothing turns A-2 red")]
+    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::SomeMistakes, 0, "no selected mistake goes unnoticed")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Survived], MutationScope::Everything, 5, "no guarantee notices b")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Survived], MutationScope::SomeGuarantees, 0, "every selected guarantee turns red")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Stillborn { reason: String::new() }], MutationScope::Everything, 0, "every guarantee")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Undecided { reason: String::new() }], MutationScope::Everything, 0, "not tested: b")]
+    #[case(vec![red(), Reaction::Blocked { reason: String::new() }], vec![killed()], MutationScope::Everything, 4, "not tested: A-2")]
+    #[case(vec![], vec![MistakeFate::NotApplicable { reason: String::new() }], MutationScope::SomeMistakes, 4, "no mistake proves anything")]
+    #[case(vec![Reaction::Holds, Reaction::Broken { reason: String::new() }], vec![killed()], MutationScope::Everything, 3, "failed for A-2; nothing")]
     fn guarantees_and_mistakes_make_an_exit_code(
         #[case] reactions: Vec<Reaction>,
         #[case] fates: Vec<MistakeFate>,
@@ -411,7 +411,7 @@ mod tests {
             ..Mutation::default()
         };
         let run = MutationRun {
-            mistakes: mistakes(vec![red()], vec![killed()], MutationScope::Both),
+            mistakes: mistakes(vec![red()], vec![killed()], MutationScope::Everything),
             ..MutationRun::from(&mutation)
         };
         assert_eq!(run.exit().exit, Exit::Survived);

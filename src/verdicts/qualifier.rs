@@ -82,7 +82,7 @@ impl Qualifier {
 
 impl ScenarioResult {
     /// Adds caveats, each once. If a member was not asked, the guarantee holds only in part.
-    pub(crate) fn qualify(&mut self, qualifiers: Vec<Qualifier>) {
+    pub(crate) fn add_qualifiers(&mut self, qualifiers: Vec<Qualifier>) {
         for qualifier in qualifiers {
             if !self.qualifiers.contains(&qualifier) {
                 self.qualifiers.push(qualifier);
@@ -110,7 +110,7 @@ impl ScenarioResult {
     }
 
     /// Returns the short descriptions of the scenario's caveats.
-    pub(crate) fn qualifier_phrases(&self) -> Vec<String> {
+    pub(crate) fn qualifier_descriptions(&self) -> Vec<String> {
         short_descriptions(&self.qualifiers)
     }
 }
@@ -118,7 +118,7 @@ impl ScenarioResult {
 impl Guarantee<'_> {
     /// Returns the short descriptions of the caveats of the guarantee's passed scenarios, such as
     /// `without the container stats`. Empty if there are no caveats.
-    pub(crate) fn qualifiers(&self) -> Vec<String> {
+    pub(crate) fn qualifier_descriptions(&self) -> Vec<String> {
         let passed = self.scenarios.iter().filter(|scenario| scenario.outcome == Outcome::Passed);
         short_descriptions(passed.flat_map(|scenario| &scenario.qualifiers))
     }
@@ -197,7 +197,7 @@ mod tests {
 
     fn passed(qualifiers: Vec<Qualifier>) -> ScenarioResult {
         let mut scenario = ScenarioResult::sample("A-1", Outcome::Passed);
-        scenario.qualify(qualifiers);
+        scenario.add_qualifiers(qualifiers);
         scenario
     }
 
@@ -213,7 +213,7 @@ mod tests {
         let guarantee = &verdict.guarantees()[0];
         assert_eq!(guarantee.standing, Standing::Holds);
         assert_eq!(
-            guarantee.qualifiers(),
+            guarantee.qualifier_descriptions(),
             [
                 "in a variant with the password, TLS and policy that the run added",
                 "without the container stats"
@@ -246,7 +246,7 @@ mod tests {
         );
         let read: ScenarioResult =
             serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
-        assert_eq!(read.qualifier_phrases(), ["not asked: a, b, c and 2 more"]);
+        assert_eq!(read.qualifier_descriptions(), ["not asked: a, b, c and 2 more"]);
         let without_field = ScenarioResult::from_stored(ScenarioResult {
             qualifiers: Vec::new(),
             ..scenario.into_stored()

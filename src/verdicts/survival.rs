@@ -180,7 +180,7 @@ impl Survival {
 
     /// Whether the report lists this event under another Redis. See [`Details::failover_under`].
     pub(crate) fn is_listed_under_other_redis(&self, event: Event) -> bool {
-        self.details.failover_under.is_some() && event.spec().needs.has_several_pods()
+        self.details.failover_under.is_some() && event.spec().needs.requires_several_pods()
     }
 
     /// Whether the event did not run, or an application has no result.
@@ -382,7 +382,7 @@ impl Verdict {
         // The results of workers come last, because they are added to those of their events.
         for (scenario, system, survival) in event_results.into_iter().chain(worker_results) {
             let mut finding_indices = Vec::new();
-            for finding in self.findings_of(scenario) {
+            for finding in self.revised_findings_of(scenario) {
                 if let Some(index) =
                     reported.iter().position(|known| known.is_same_finding(system, &finding))
                 {
@@ -455,7 +455,7 @@ fn find_or_add_group<'g, 'v>(
 /// Orders the repetitions of an event from good to bad. Earlier fields weigh more.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct OutcomeRank {
-    loses: bool,
+    fails_requirement: bool,
     fate: Fate,
     standing: Standing,
     stays_down: bool,
@@ -468,7 +468,7 @@ struct OutcomeRank {
 impl OutcomeRank {
     fn new(survival: &Survival, standing: Standing) -> Self {
         Self {
-            loses: survival.fails_requirement(),
+            fails_requirement: survival.fails_requirement(),
             fate: survival.fate,
             standing,
             stays_down: survival.stays_down(),

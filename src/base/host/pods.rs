@@ -101,7 +101,7 @@ fn uid_range(host: &dyn Host) -> HostCheckStatus {
         (Err(failure), _) => HostCheckStatus::Fails(failure),
         (Ok(_), Some(NamespaceTrial::Entered { no_other_users: Some(reason), .. })) => {
             // A failure of `newuidmap` already ends with the remedy, which must not appear twice.
-            let remedy = users_remedy(host);
+            let remedy = uid_range_remedy(host);
             HostCheckStatus::fails(reason.trim_end_matches(&format!("; {remedy}")), remedy)
         }
         (Ok(range), _) => HostCheckStatus::Works(range),
@@ -135,7 +135,7 @@ fn privileged_remedy(host: &dyn Host) -> &'static str {
 
 /// The remedy for a user who has a uid range and cannot use it. In a container, a setuid
 /// `newuidmap` lacks `CAP_SYS_ADMIN`.
-pub(crate) fn users_remedy(host: &dyn Host) -> &'static str {
+pub(crate) fn uid_range_remedy(host: &dyn Host) -> &'static str {
     if is_root(host) {
         "give this container or user namespace 65536 user ids"
     } else if is_container(host) {

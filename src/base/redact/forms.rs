@@ -1,7 +1,7 @@
 //! Searches a text for known secrets, so that the redactor can replace them. A "form" is one way in
 //! which a secret can appear: plain, or encoded such as in base64.
 
-use super::{LONG_SECRET_LENGTH, compiled, literal};
+use super::{LONG_SECRET_LENGTH, compile_or_match_all, literal_pattern};
 use regex::bytes::Regex;
 use std::{cmp::Reverse, collections::BTreeSet, sync::OnceLock};
 
@@ -72,14 +72,14 @@ impl SecretForms {
             alternatives.push((form.len(), pattern_for_any_quoting(form)));
         }
         for word in &self.words {
-            let pattern = format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word));
+            let pattern = format!(r"\b{{start-half}}{}\b{{end-half}}", literal_pattern(word));
             alternatives.push((word.len(), pattern));
         }
 
         // The longest form comes first, so that a shorter one does not leave its tail visible.
         alternatives.sort_by_key(|(length, _)| Reverse(*length));
         let patterns: Vec<String> = alternatives.into_iter().map(|(_, pattern)| pattern).collect();
-        compiled(&patterns.join("|"))
+        compile_or_match_all(&patterns.join("|"))
     }
 }
 
@@ -97,16 +97,16 @@ fn runs(secret: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// Each run of [`QUOTING`] characters inside the secret matches any other such run.
 fn pattern_for_any_quoting(secret: &[u8]) -> String {
     if secret.len() > LONG_SECRET_LENGTH {
-        return literal(secret);
+        return literal_pattern(secret);
     }
     let runs: Vec<&[u8]> = runs(secret).collect();
     let mut pattern = String::new();
     for (index, run) in runs.iter().enumerate() {
         let is_inner = index > 0 && index + 1 < runs.len();
         let part = if is_inner && QUOTING.contains(&run[0]) {
-            format!("[{}]+", literal(QUOTING))
+            format!("[{}]+", literal_pattern(QUOTING))
         } else {
-            literal(run)
+            literal_pattern(run)
         };
         pattern.push_str(&part);
     }

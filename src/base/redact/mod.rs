@@ -57,7 +57,7 @@ struct KnownSecrets {
     ordinary: OrdinaryWords,
     /// The hashes of the sets of objects that were searched. Most scenarios bring the same objects,
     /// which need no second search.
-    searched: HashSet<u64>,
+    searched_object_hashes: HashSet<u64>,
     /// The patterns that find these secrets in a text. They are compiled on first use, and reset
     /// whenever a secret or a name is added.
     patterns: OnceLock<Patterns>,
@@ -102,8 +102,8 @@ impl Redactor {
     pub fn objects<'v>(&self, objects: impl IntoIterator<Item = &'v Value>) {
         let objects: Vec<&Value> = objects.into_iter().collect();
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        let hash = known.searched.hasher().hash_one(&objects);
-        if known.searched.insert(hash) {
+        let hash = known.searched_object_hashes.hasher().hash_one(&objects);
+        if known.searched_object_hashes.insert(hash) {
             known.learn(objects);
         }
     }
@@ -255,7 +255,7 @@ impl KnownSecrets {
                 percent_decoded(&password.value),
                 password.value.into(),
             ]);
-            self.ordinary.learn_key(password.name);
+            self.ordinary.learn_password_key(password.name);
         }
 
         for secret in &secrets {
@@ -269,7 +269,7 @@ impl KnownSecrets {
 
     /// Returns the byte ranges of all secrets. They can overlap: one may begin inside another.
     fn spans(&self, bytes: &[u8]) -> Vec<Range<usize>> {
-        let Patterns { secrets, ordinary } = self.patterns.get_or_init(|| patterns(self));
+        let Patterns { secrets, ordinary } = self.patterns.get_or_init(|| build_patterns(self));
         let mut spans = Vec::new();
 
         if let Some(pattern) = secrets.pattern_for(bytes) {
@@ -359,19 +359,19 @@ pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
 }
 
 /// Compiles a constant regular expression.
-fn expression(text: &str) -> regex::Regex {
+fn constant_regex(text: &str) -> regex::Regex {
     #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
     regex::Regex::new(text).expect("a regular expression")
 }
 
 /// Compiles a constant regular expression for bytes. Without Unicode it compiles in half the time.
-fn byte_expression(text: &str, is_unicode: bool) -> Regex {
+fn constant_bytes_regex(text: &str, is_unicode: bool) -> Regex {
     #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
     RegexBuilder::new(text).unicode(is_unicode).build().expect("a regular expression")
 }
 
 /// One pattern for all secrets in all their forms, and another one for ordinary words.
-fn patterns(known: &KnownSecrets) -> Patterns {
+fn build_patterns(known: &KnownSecrets) -> Patterns {
     let (ordinary_secrets, other_secrets): (Vec<_>, Vec<_>) =
         known.secrets.iter().partition(|secret| known.ordinary.is_ordinary(secret));
 
@@ -392,24 +392,24 @@ fn patterns(known: &KnownSecrets) -> Patterns {
         .extend(ordinary_secrets.iter().map(|word| alphabets::STANDARD.encode(word).into_bytes()));
 
     let alternatives =
-        ordinary_secrets.iter().map(|word| literal(word)).collect::<Vec<_>>().join("|");
+        ordinary_secrets.iter().map(|word| literal_pattern(word)).collect::<Vec<_>>().join("|");
     let ordinary = if alternatives.is_empty() {
         None
     } else {
-        Some(compiled(&known.ordinary.pattern_as_passwords(&alternatives)))
+        Some(compile_or_match_all(&known.ordinary.pattern_as_passwords(&alternatives)))
     };
     Patterns { secrets: SecretForms::new(found_anywhere, found_as_words), ordinary }
 }
 
 /// Compiles a pattern of literals. Only a size limit can make that fail. The result then matches
 /// everything, so that no unchecked text is shown.
-fn compiled(pattern: &str) -> Regex {
+fn compile_or_match_all(pattern: &str) -> Regex {
     let built = RegexBuilder::new(pattern).unicode(false).size_limit(usize::MAX).build();
     built.unwrap_or_else(|_| Regex::new("(?s-u).+").expect("matches everything"))
 }
 
 /// Returns a regular expression that matches exactly these bytes.
-fn literal(bytes: &[u8]) -> String {
+fn literal_pattern(bytes: &[u8]) -> String {
     let mut pattern = String::new();
     for &byte in bytes {
         if byte.is_ascii_alphanumeric() {

@@ -100,7 +100,7 @@ pub(super) fn is_listed(list: &str, word: &str) -> bool {
 }
 
 /// Returns the kind of secret that a lower-case word names, if any.
-fn kind(word: &str) -> Option<SecretKind> {
+fn kind_of_word(word: &str) -> Option<SecretKind> {
     let vocabulary = WORDS.iter().find(|vocabulary| vocabulary.matches(word))?;
     if is_listed(LOOKALIKES, word) { None } else { Some(vocabulary.kind) }
 }
@@ -118,12 +118,12 @@ pub(crate) fn usual_words(kinds: &[SecretKind]) -> Vec<&'static str> {
 /// Whether a name or a line is about a secret of these kinds. It need not hold the secret itself:
 /// `PASSWORD_FILE` counts too.
 pub(crate) fn mentions(text: &str, kinds: &[SecretKind]) -> bool {
-    words(text).iter().any(|word| word_mentions(word, kinds))
+    split_into_words(text).iter().any(|word| word_mentions(word, kinds))
 }
 
 /// Whether a word, its singular or a part of it names a secret of these kinds.
 fn word_mentions(word: &str, kinds: &[SecretKind]) -> bool {
-    let word_kind = kind(word).or_else(|| kind(word.strip_suffix('s')?));
+    let word_kind = kind_of_word(word).or_else(|| kind_of_word(word.strip_suffix('s')?));
     if word_kind.is_some_and(|kind| kinds.contains(&kind)) {
         return true;
     }
@@ -172,7 +172,7 @@ pub(crate) fn resembles_secret_name(field: &str) -> bool {
 /// Whether the last word of a name shows that its value is not itself a secret, as in
 /// `clusterName`.
 pub(crate) fn has_descriptive_suffix(name: &str) -> bool {
-    words(name).last().is_some_and(|last| is_listed(DESCRIPTIVE_SUFFIXES, last))
+    split_into_words(name).last().is_some_and(|last| is_listed(DESCRIPTIVE_SUFFIXES, last))
 }
 
 /// Returns how strongly the name of a variable, field or option suggests a password.
@@ -182,7 +182,7 @@ pub(super) fn confidence(name: &str) -> Confidence {
         return Confidence::None;
     }
 
-    let mut words = words(name);
+    let mut words = split_into_words(name);
     // A variable such as `API_KEYS` holds several secrets, so it is read as `API_KEY`. A field such
     // as `imagePullSecrets` holds only names, so its plural stays and matches no word.
     let is_variable = name.contains('_') && !name.contains(char::is_lowercase);
@@ -194,7 +194,7 @@ pub(super) fn confidence(name: &str) -> Confidence {
     }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
 
-    let has_secret_word = words.iter().any(|word| kind(word).is_some());
+    let has_secret_word = words.iter().any(|word| kind_of_word(word).is_some());
     // A plain `key` names an entry, as in `secretKeyRef`. nginx's `proxy_pass` holds an address.
     let is_known_exception = is_listed("key proxy_pass", name);
     if !has_secret_word || is_known_exception || is_listed(SWITCH_PREFIXES, first) {
@@ -207,9 +207,10 @@ pub(super) fn confidence(name: &str) -> Confidence {
         return if is_ambiguous { Confidence::Weak } else { Confidence::None };
     }
 
-    let is_credential = matches!(kind(last), Some(Auth | Secret | Token));
+    let is_credential = matches!(kind_of_word(last), Some(Auth | Secret | Token));
     // `passwordKey` usually names the entry of a Secret that holds the password.
-    let is_password = last != "key" && words.iter().any(|word| kind(word) == Some(Password));
+    let is_password =
+        last != "key" && words.iter().any(|word| kind_of_word(word) == Some(Password));
     if is_credential_key(&words.concat()) || is_credential || is_password {
         Confidence::Strong
     } else {
@@ -224,7 +225,7 @@ fn is_credential_key(name: &str) -> bool {
 }
 
 /// The words of `REDIS_PASSWORD`, `redis.password` or `redisPassword2`, in lower case.
-fn words(name: &str) -> Vec<String> {
+fn split_into_words(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut after_lower_case = false;
     for letter in name.chars() {

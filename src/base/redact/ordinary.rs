@@ -37,10 +37,10 @@ const USUAL_ROOT_FOLDERS: &str = "api app bitnami certs conf config data dev etc
 pub(super) struct OrdinaryWords {
     /// Every key of the manifests, and the value of every field such as `name`, `secretName` or
     /// `namespace`.
-    used: HashSet<String>,
+    manifest_words: HashSet<String>,
     /// The names of objects, files and folders that reports print. No part of such a name is
     /// redacted.
-    names: HashSet<Vec<u8>>,
+    printed_names: HashSet<Vec<u8>>,
     /// The images of the manifests. Redacting a part of a well-known image name would reveal the
     /// secret.
     images: BTreeSet<String>,
@@ -52,9 +52,9 @@ impl OrdinaryWords {
     /// Learns the words that an object uses as keys and names.
     pub(super) fn learn(&mut self, object: &Value) {
         let mut words = Vec::new();
-        collect(object, &mut words, &mut self.images);
-        words.retain(|word| !self.used.contains(*word));
-        self.used.extend(words.iter().map(|word| (*word).to_owned()));
+        collect_words_and_images(object, &mut words, &mut self.images);
+        words.retain(|word| !self.manifest_words.contains(*word));
+        self.manifest_words.extend(words.iter().map(|word| (*word).to_owned()));
 
         if object["kind"] == "Secret" {
             for field in ["data", "stringData"] {
@@ -67,7 +67,7 @@ impl OrdinaryWords {
 
     /// Learns the name of an object, a file or a folder. Returns whether it is new.
     pub(super) fn learn_name(&mut self, name: &str) -> bool {
-        !self.names.contains(name.as_bytes()) && self.names.insert(name.into())
+        !self.printed_names.contains(name.as_bytes()) && self.printed_names.insert(name.into())
     }
 
     /// Whether a span is a part of a longer known name, as `shop` is of `shop-web` and `shop.yaml`.
@@ -79,12 +79,12 @@ impl OrdinaryWords {
 
         (span.end..=word_end).any(|name_end| {
             let name = &text[word_start..name_end];
-            name.len() > span.len() && self.names.contains(name)
+            name.len() > span.len() && self.printed_names.contains(name)
         })
     }
 
     /// Learns a name that holds a password.
-    pub(super) fn learn_key(&mut self, name: String) {
+    pub(super) fn learn_password_key(&mut self, name: String) {
         if !name.is_empty() {
             self.password_keys.insert(name);
         }
@@ -98,7 +98,7 @@ impl OrdinaryWords {
         secrets: impl Iterator<Item = &'s Vec<u8>>,
     ) {
         for word in secrets.filter(|secret| other.is_ordinary(secret)) {
-            self.used.insert(String::from_utf8_lossy(word).into_owned());
+            self.manifest_words.insert(String::from_utf8_lossy(word).into_owned());
         }
     }
 
@@ -114,8 +114,8 @@ impl OrdinaryWords {
         if is_listed(COMMON_WORDS, &word.to_ascii_lowercase()) || is_usual_path(word) {
             return true;
         }
-        self.used.contains(word)
-            || self.names.contains(secret)
+        self.manifest_words.contains(word)
+            || self.printed_names.contains(secret)
             || self.images.iter().any(|image| image.contains(word))
     }
 
@@ -174,11 +174,15 @@ fn is_usual_path(word: &str) -> bool {
 }
 
 /// Collects the keys and names below a value in `words`, and its images in `images`.
-fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet<String>) {
+fn collect_words_and_images<'v>(
+    value: &'v Value,
+    words: &mut Vec<&'v str>,
+    images: &mut BTreeSet<String>,
+) {
     match value {
         Value::Array(items) => {
             for item in items {
-                collect(item, words, images);
+                collect_words_and_images(item, words, images);
             }
         }
         Value::Object(fields) => {
@@ -189,7 +193,7 @@ fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet
                     Some(image) if key == "image" => {
                         images.insert(image.to_owned());
                     }
-                    _ => collect(value, words, images),
+                    _ => collect_words_and_images(value, words, images),
                 }
             }
         }

@@ -2,7 +2,7 @@
 //! Go prints a map. The maps that hold secrets, such as the `data` of a Secret, are removed as a
 //! whole.
 
-use super::{REDACTED, Redactor, expression};
+use super::{REDACTED, Redactor, constant_regex};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
 use std::sync::LazyLock;
@@ -10,13 +10,13 @@ use std::sync::LazyLock;
 /// Matches a field whose map holds secrets: `data` or `stringData` of a Secret, or `literals` of a
 /// kustomize generator.
 static SECRET_MAP_FIELD: LazyLock<Regex> =
-    LazyLock::new(|| expression(r#"\b(?:data|stringData|literals)\\*["']?[ \t]*:[ \t]*"#));
+    LazyLock::new(|| constant_regex(r#"\b(?:data|stringData|literals)\\*["']?[ \t]*:[ \t]*"#));
 /// Matches a key within such a map, in any of the three notations.
 static KEY: LazyLock<Regex> =
-    LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
+    LazyLock::new(|| constant_regex(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
 /// The end of a map that Go has printed, and the next field of the object.
 static END_OF_GO_MAP: LazyLock<Regex> =
-    LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
+    LazyLock::new(|| constant_regex(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
 impl Redactor {
     /// Redacts another program's text. It removes the maps that hold secrets, and also their values

@@ -1,16 +1,16 @@
 //! Finds passwords in the steps of a Gherkin feature file, so that the redactor can hide them in
 //! reports.
 
-use super::{Redactor, expression};
+use super::{Redactor, constant_regex};
 use regex::Regex;
 use std::sync::LazyLock;
 
 /// A parameter in quotes, with the word before it.
 static PARAMETER: LazyLock<Regex> =
-    LazyLock::new(|| expression(r#"([A-Za-z]*)(?:^| +)("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')"#));
+    LazyLock::new(|| constant_regex(r#"([A-Za-z]*)(?:^| +)("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')"#));
 /// Matches the commands that may have a password among their arguments, and URLs.
 static WITH_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
-    expression(r"(?i-u)^(?:auth|hello|acl setuser|config set|sentinel set) |-cli |://")
+    constant_regex(r"(?i-u)^(?:auth|hello|acl setuser|config set|sentinel set) |-cli |://")
 });
 
 impl Redactor {

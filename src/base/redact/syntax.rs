@@ -6,7 +6,7 @@
 //! for. A "cue" is a short substring that shows cheaply whether a pattern can match at all.
 
 use super::{
-    byte_expression, expression,
+    constant_bytes_regex, constant_regex,
     names::{Confidence, STEMS, confidence},
     value::{
         SUBSTITUTION, ValueReach, has_digits_and_letters, is_literal, line_from, readings,
@@ -48,14 +48,14 @@ const XML_TEXT: &str = r"(?P<value><!\[cdata\[.*?\]\]>|[^<\s][^<\n]*?)\s*</";
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ValueForm {
     /// The next word is the value: `redis-cli -a sesame ping`.
-    Argument,
+    NextWord,
     /// The words up to the next option are the value: `--requirepass open sesame --port 1`.
-    Directive,
+    Words,
     /// The words up to the next option are the value, as in `requirepass open sesame`. But they may
     /// also be prose, as in `# requirepass is not set`.
-    Setting,
+    WordsOrProse,
     /// The next word may be a password or anything else: `-a` also occurs in `tee -a log`.
-    Ambiguous,
+    DoubtfulWord,
 }
 
 /// Substrings that show cheaply whether a pattern can match: every match contains one of them. They
@@ -100,7 +100,7 @@ impl PasswordPattern {
             .replace(r"\b", r"(?-u:\b)")
             .replace(r"\B", r"(?-u:\B)");
         if is_unicode {
-            return byte_expression(&pattern, is_unicode);
+            return constant_bytes_regex(&pattern, is_unicode);
         }
 
         // This only saves compile time. The regex compiler expands a small class such as `[ \t]`
@@ -108,12 +108,12 @@ impl PasswordPattern {
         // bytes that ASCII text never has makes the classes too large to expand, and changes no
         // match.
         let widened = pattern.replace(r"\s", r"[\s\x80-\xff]").replace(r"[ \t]", r"[ \t\x80-\xff]");
-        byte_expression(&widened, is_unicode)
+        constant_bytes_regex(&widened, is_unicode)
     }
 }
 
 /// Normalises a text for the search for cues: lower case, with 0 for every digit.
-fn folded(text: &str) -> String {
+fn normalise_for_cues(text: &str) -> String {
     text.to_ascii_lowercase().replace(|letter: char| letter.is_ascii_digit(), "0")
 }
 
@@ -139,132 +139,132 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
     let name = format!(r"(?P<name>[-\w.]*(?:{})[-\w.]*)", STEMS.join("|"));
     let patterns: [(ValueForm, Cues, &str); _] = [
         // Directives of Redis and Sentinel.
-        (ValueForm::Directive, &DIRECTIVE_CUES, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
-        (ValueForm::Directive, &["auth-pass"], r"\bsentinel~set~\S+~auth-pass~"),
+        (ValueForm::Words, &DIRECTIVE_CUES, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
+        (ValueForm::Words, &["auth-pass"], r"\bsentinel~set~\S+~auth-pass~"),
         (
-            ValueForm::Setting,
+            ValueForm::WordsOrProse,
             &DIRECTIVE_CUES,
             &format!(r#"(?:^|["'#/|=]|\\n|\becho )[ \t]*{DIRECTIVE}"#),
         ),
-        (ValueForm::Ambiguous, &DIRECTIVE_CUES, DIRECTIVE),
+        (ValueForm::DoubtfulWord, &DIRECTIVE_CUES, DIRECTIVE),
         // Options and commands of clients: `redis-cli -a`, `mysql -p`, `curl -u`, `AUTH`.
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["-a"],
             &format!(r#"(?:(?:{CLIENT}|(?:^|\s)-[hp] \S+)[\s"']|=["'] ?|^)(?-i:-a)["']?~"#),
         ),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["mysql", "mariadb"],
             r"\b(?:mysql|mariadb)\w* (?:[^\n;|&]* )?(?-i:-p)",
         ),
-        (ValueForm::Argument, &["curl "], r#"\bcurl (?:[^\n;|&]* )?(?:-u|--user)~["']?[^\s:]*:"#),
-        (ValueForm::Argument, &["pass:"], r#"\s-pass\w* ["']?pass:"#),
+        (ValueForm::NextWord, &["curl "], r#"\bcurl (?:[^\n;|&]* )?(?:-u|--user)~["']?[^\s:]*:"#),
+        (ValueForm::NextWord, &["pass:"], r#"\s-pass\w* ["']?pass:"#),
         (
-            ValueForm::Setting,
+            ValueForm::WordsOrProse,
             &["auth"],
             &format!(
                 r#"(?:{CLIENT} auth|(?:^|["']|\\n|\b(?:send|echo) )(?-i:AUTH))\\? (?:[-\w]+\\? +\b)?"#
             ),
         ),
         (
-            ValueForm::Ambiguous,
+            ValueForm::DoubtfulWord,
             &["-a", "bearer ", "basic ", "password ", "identified by ", "auth "],
             r#"\s-a~|\b(?:bearer|basic|password|identified by) +|\bauth (?:\w+ )?"#,
         ),
         // Any option or assignment: `--name value`, `NAME=value`, `ENV NAME value`.
-        (ValueForm::Argument, &[r"\b-"], r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
+        (ValueForm::NextWord, &[r"\b-"], r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["="],
             r#"(?P<name>[a-z_][-\w.]*)(?:(?:\]|%5d|\[[01]?\])?=|["']?\]?[ \t]+=>?[ \t]*|["']=>[ \t]*)"#,
         ),
-        (ValueForm::Argument, &["env "], r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
+        (ValueForm::NextWord, &["env "], r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
         // Strings in source code.
-        (ValueForm::Argument, &STEMS, &format!("{name}{ASSIGNS}(?P<value>{STRING})")),
+        (ValueForm::NextWord, &STEMS, &format!("{name}{ASSIGNS}(?P<value>{STRING})")),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["`"],
             &format!(r"{name}(?:(?:: string)? =|:) `(?P<value>[^`\n]+)`"),
         ),
         // `define('NAME', …)`, `getenv("NAME", …)`, `set :name, …`.
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["(", "set :"],
             &format!(
                 r#"(?:\(\s*["']|\(:|set :)(?P<name>[-\w.]+)(?:["'] ?)?,\s*(?:default ?= ?|\[ ?{STRING}, *)?(?P<value>{STRING})"#
             ),
         ),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["(\"", "('"],
             &format!(
                 r"\b(?P<name>(?:set|with)\w+|password|auth)\((?:{STRING}, *)?(?P<value>{STRING})"
             ),
         ),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["#define ", "set $"],
             &format!(r"(?:#define +|\bset \$){name}[ \t]+(?P<value>{STRING})"),
         ),
         // Java properties.
-        (ValueForm::Argument, &[".pass"], r"^[ \t]*(?P<name>[-\w.]+\.pass\w*)[ \t]*[:=][ \t]*"),
+        (ValueForm::NextWord, &[".pass"], r"^[ \t]*(?P<name>[-\w.]+\.pass\w*)[ \t]*[:=][ \t]*"),
         // Defaults in substitutions and templates.
-        (ValueForm::Argument, &["${"], r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
-        (ValueForm::Argument, &["{{"], r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
+        (ValueForm::NextWord, &["${"], r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
+        (ValueForm::NextWord, &["{{"], r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
         // An entry of a container's `env`.
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["value"],
             r#"\bname["']?: *["']?(?P<name>[-\w.]+)["']?,?\s+["']?value["']?: *"#,
         ),
         // A replacement of `sed`.
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &[r"\bs/", r"\bs|"],
             r"\bs[/|](?P<name>[^\s/|]+)[/|](?P<value>[^\n/|]+)[/|]",
         ),
         // XML elements and attributes.
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["</"],
             &format!(r"<(?P<name>[-\w.:]+)(?: [^<>\n]*)?>\s*{XML_TEXT}"),
         ),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["</"],
             &format!(r#"(?:\b(?:name|key)=["']|name>)(?P<name>[-\w.:]+){XML_VALUE}{XML_TEXT}"#),
         ),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["value="],
             &format!(
                 r#"\b(?:name|key)=["'](?P<name>[-\w.:]+)["'][^<>]*?\svalue=(?P<value>{STRING})"#
             ),
         ),
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["value="],
             &format!(r#"\bvalue=(?P<value>{STRING})[^<>]*?\s(?:name|key)=["'](?P<name>[-\w.:]+)"#),
         ),
         // Keys of YAML and JSON.
         (
-            ValueForm::Setting,
+            ValueForm::WordsOrProse,
             &[": ", ":\t", "\":", "':"],
             r#"(?:^[ \t]*(?:- *)?|[#{,] *|["'])(?P<name>[a-z_][-\w.]*)(?:\\?["']: *|:[ \t]+(?:[|>]-?\r?\n\s*)?)"#,
         ),
-        (ValueForm::Ambiguous, &[": "], r"(?P<name>[a-z_][-\w.]*): +"),
+        (ValueForm::DoubtfulWord, &[": "], r"(?P<name>[a-z_][-\w.]*): +"),
         // `label:host:port:database:password`, as in `live:redis:6379:0:sesame`. The part before
         // the port needs a character that is no hex digit, so that times and IPv6 addresses do not
         // match.
         (
-            ValueForm::Argument,
+            ValueForm::NextWord,
             &["0:0", "}:0"],
             r#"(?:[g-z.}][-\w.]*|[g-z]\w*:[a-f]\w*):(?:[0-9]{3,5}|\$\{[^}\n]*\}):[0-9]{1,2}:"#,
         ),
         // A URL with nothing but a password before the `@`.
-        (ValueForm::Argument, &["@"], r#"\b(?:redis|valkey)s?://(?P<value>[^\s:?]+)@"#),
-        (ValueForm::Ambiguous, &["@"], r#"://(?P<value>[^\s:/@"']+)@"#),
+        (ValueForm::NextWord, &["@"], r#"\b(?:redis|valkey)s?://(?P<value>[^\s:?]+)@"#),
+        (ValueForm::DoubtfulWord, &["@"], r#"://(?P<value>[^\s:/@"']+)@"#),
     ];
     patterns
         .into_iter()
@@ -279,53 +279,54 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
 });
 /// A word that is about as long as one of [`OFTEN_MISSPELT`], up to its value.
 static LONG_WORD: LazyLock<Regex> =
-    LazyLock::new(|| expression(&format!(r"(?-u:\b)([A-Za-z][-A-Z_a-z]{{7,16}}){GAP}")));
+    LazyLock::new(|| constant_regex(&format!(r"(?-u:\b)([A-Za-z][-A-Z_a-z]{{7,16}}){GAP}")));
 /// A directive of Sentinel and the name of its master, up to its value.
 static SENTINEL_DIRECTIVE: LazyLock<Regex> =
-    LazyLock::new(|| expression(&format!(r"sentinel ([-A-Z_a-z]{{7,11}} \S+){GAP}")));
+    LazyLock::new(|| constant_regex(&format!(r"sentinel ([-A-Z_a-z]{{7,11}} \S+){GAP}")));
 /// A line that may hold Redis ACL rules: one with `user`, or one with a rule such as `+@all`.
 static ACL: LazyLock<Regex> = LazyLock::new(|| {
-    expression(&format!(
+    constant_regex(&format!(
         r"(?im)(?:^.*?user{GAP}(?:\\\r?\n|\n\s*- |.)*|^.*(?:\+@[a-z]|~\*|(?-u:\b)on >).*)"
     ))
 });
 /// Distinguishes ACL rules from a sentence about a user.
 static ACL_RULE: LazyLock<Regex> = LazyLock::new(|| {
-    expression(
+    constant_regex(
         r#"(?i)(?:set|--|^[-\s]*|["'=]|[#:] ?)user[\s"',]|[\s"'=](?:on|off|allkeys|[+~]\S+)(?:[\s"',]|$)"#,
     )
 });
 /// An ACL rule that adds or removes a password (`>password`, `<password`) or its hash (`#hash`,
 /// `!hash`).
-static ACL_PASSWORD: LazyLock<Regex> =
-    LazyLock::new(|| expression(r#"[\s,](?P<value>(?:\\?["'])*(?:\\?[<>]\S|[#!][0-9a-f]{64}))"#));
+static ACL_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
+    constant_regex(r#"[\s,](?P<value>(?:\\?["'])*(?:\\?[<>]\S|[#!][0-9a-f]{64}))"#)
+});
 /// A redirection of the shell or a placeholder, with the two characters before it.
 static REDIRECTION: LazyLock<Regex> = LazyLock::new(|| {
-    expression(
+    constant_regex(
         r#"^(?:["'] [<>]+[./]|.\s(?:<<|<[-a-z]+>|</|>> |>&[12]|[<>]+(?:/dev/|/proc/|\S*\.(?:acl|conf|log|txt))))"#,
     )
 });
 /// The start of `scheme://user:password@host`. Scheme or user may be missing.
 static LOGIN: LazyLock<Regex> = LazyLock::new(|| {
     let user = format!("(?:{SUBSTITUTION}|[-$%+.0-9@A-Z_a-z])");
-    expression(&format!(
+    constant_regex(&format!(
         r#"(?m)(?:^|[^0-9A-Za-z])(?P<scheme>[+0-9A-Za-z]*)://{user}*:|(?:^|[\s"'=,\[]){user}+:|(?:^|[\s=])["']?:"#
     ))
 });
 /// The password after [`LOGIN`]: up to the last `@` of the word that has the host.
 static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| {
-    expression(r"^((?:\S+ +){0,12}?\S*)@(?:[$\[{/A-Z_a-z]|[0-9]+\.[0-9]+\.[0-9]+\.)")
+    constant_regex(r"^((?:\S+ +){0,12}?\S*)@(?:[$\[{/A-Z_a-z]|[0-9]+\.[0-9]+\.[0-9]+\.)")
 });
 /// Text that only looks like a login: a port with the text after it, an image digest or an email
 /// address.
 static NO_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
-    expression(concat!(
+    constant_regex(concat!(
         r#"^[^@]*?[0-9A-Za-z})]:(?:[0-9]{2,5}|\$[({]?[A-Z_]*PORT[)}]?)(?:/[0-9]*|/[-/_a-z]+)?(?:[\s"']|:[0-9]+:|[,;?][-.0-9A-Z\[\]_a-z]+[=:])"#,
         r"|^.?https?://[^:]+:[0-9]+/|^.?[^\s@]*@sha256:|^.?(?:mailto|serviceAccount|group|npm):",
     ))
 });
 static PRIVATE_KEY: LazyLock<Regex> =
-    LazyLock::new(|| expression(r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END"));
+    LazyLock::new(|| constant_regex(r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END"));
 
 /// A value that may be a password.
 #[derive(Clone, Debug)]
@@ -337,10 +338,10 @@ pub(super) struct PossiblePassword {
 }
 
 /// Returns the possible passwords in a command line. Any other text is passed as one argument.
-pub(super) fn candidates(arguments: &[&str]) -> Vec<PossiblePassword> {
+pub(super) fn find_candidates(arguments: &[&str]) -> Vec<PossiblePassword> {
     let command = JoinedArguments::new(arguments);
     let text = command.text.as_str();
-    let cue_text = folded(text);
+    let cue_text = normalise_for_cues(text);
 
     let mut candidates = command.pattern_candidates(&cue_text);
     candidates.extend(command.misspelt_directive_candidates());
@@ -410,7 +411,7 @@ impl<'a> JoinedArguments<'a> {
         // In `[--requirepass, open, sesame]`, `sesame` continues the password. A substitution such
         // as `$(PASSWORD)` is complete by itself.
         let continuation_count =
-            rest.iter().take_while(|next| is_literal(first) && reach.includes(next)).count();
+            rest.iter().take_while(|next| is_literal(first) && reach.continues_into(next)).count();
         vec![
             self.arguments[index..=index + continuation_count].join(" "),
             first.to_owned(),
@@ -447,11 +448,11 @@ impl<'a> JoinedArguments<'a> {
         // password.
         let name_confidence = if name.is_empty() { Confidence::Strong } else { confidence(name) };
         let sentence_follows =
-            form == ValueForm::Setting && is_sentence(line_from(text, matched.end()));
+            form == ValueForm::WordsOrProse && is_sentence(line_from(text, matched.end()));
 
         let reach = match form {
-            ValueForm::Directive | ValueForm::Setting => ValueReach::Argument,
-            ValueForm::Argument | ValueForm::Ambiguous => ValueReach::Word,
+            ValueForm::Words | ValueForm::WordsOrProse => ValueReach::UpToNextOption,
+            ValueForm::NextWord | ValueForm::DoubtfulWord => ValueReach::OneWord,
         };
         let values = match groups.name("value") {
             Some(value) => vec![without_quotes(&text[value.range()]).to_owned()],
@@ -471,7 +472,7 @@ impl<'a> JoinedArguments<'a> {
             }
         }
         // A doubtful value is at most weak, so it is redacted only if it looks generated.
-        let is_doubtful = sentence_follows || form == ValueForm::Ambiguous;
+        let is_doubtful = sentence_follows || form == ValueForm::DoubtfulWord;
         for value in &values {
             if is_doubtful {
                 candidates.push(PossiblePassword::new(
@@ -499,7 +500,7 @@ impl<'a> JoinedArguments<'a> {
                 || !is_sentence(line_from(text, value_start));
             let confidence = if is_setting { Confidence::Strong } else { Confidence::Weak };
 
-            for value in self.readings_at(value_start, ValueReach::Argument) {
+            for value in self.readings_at(value_start, ValueReach::UpToNextOption) {
                 candidates.push(PossiblePassword::new(name, &value, confidence));
             }
         }
@@ -519,7 +520,7 @@ impl<'a> JoinedArguments<'a> {
                     continue;
                 }
 
-                let rules = self.readings_at(start, ValueReach::Word);
+                let rules = self.readings_at(start, ValueReach::OneWord);
                 passwords.extend(rules.iter().filter_map(|rule| acl_rule_password(rule)));
             }
         }
@@ -591,7 +592,7 @@ fn misspelt_directives(text: &str) -> Vec<(&str, usize)> {
 /// a hyphen counts too, as in `--mastrauth`.
 fn has_misspelt_word(text: &str) -> bool {
     let is_separator = |letter: char| !letter.is_ascii_alphabetic() && !matches!(letter, '-' | '_');
-    let is_typo = |word: &str| !word.starts_with('-') && is_near(word, &OFTEN_MISSPELT);
+    let is_typo = |word: &str| !word.starts_with('-') && is_typo_of_any(word, &OFTEN_MISSPELT);
     for word in text.split(is_separator) {
         let mut tails = word.match_indices('-').map(|(at, _)| &word[at + 1..]);
         if is_typo(word) || tails.any(is_typo) {
@@ -604,13 +605,13 @@ fn has_misspelt_word(text: &str) -> bool {
 /// Whether a text begins with a password directive that has a typing error.
 pub(super) fn is_misspelt(text: &str) -> bool {
     match text.split_once(' ') {
-        Some((directive, _master)) => is_near(directive, &["auth-pass"]),
-        None => is_near(text, &OFTEN_MISSPELT),
+        Some((directive, _master)) => is_typo_of_any(directive, &["auth-pass"]),
+        None => is_typo_of_any(text, &OFTEN_MISSPELT),
     }
 }
 
 /// Whether the word differs from one of the names by one or two edits.
-fn is_near(word: &str, names: &[&str]) -> bool {
+fn is_typo_of_any(word: &str, names: &[&str]) -> bool {
     names.iter().any(|name| is_typo_of(word, name))
 }
 
@@ -657,7 +658,7 @@ mod tests {
                 .replace(r"\B", "");
             let matches = string_regex(&unanchored.replace('~', GAP)).expect("a generator");
             let is_found = |text: String| {
-                proptest::prop_assert!(has_cue(&folded(&text), cues), "{source}");
+                proptest::prop_assert!(has_cue(&normalise_for_cues(&text), cues), "{source}");
                 let ascii = text.replace(|letter: char| !letter.is_ascii(), " ");
                 proptest::prop_assert_eq!(
                     pattern.regex(false).find(ascii.as_bytes()),

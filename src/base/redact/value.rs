@@ -5,7 +5,7 @@
 //! would cut it. In doubt, the longer value is taken. The "readings" of a value are the strings
 //! that different programs would take it for.
 
-use super::{REDACTED, byte_expression, expression, names::is_listed};
+use super::{REDACTED, constant_bytes_regex, constant_regex, names::is_listed};
 use regex::{Regex, bytes};
 use std::sync::LazyLock;
 
@@ -19,43 +19,43 @@ const QUOTES: [&str; 3] = ["\\\"", "\"", "'"];
 const CLOSERS: [char; 8] = ['"', '\'', ';', ',', ')', ']', '}', '\\'];
 
 /// A quoted or substituted part of a word. A space inside it does not end the word.
-static GROUP: LazyLock<Regex> = LazyLock::new(|| {
-    expression(&format!(
+static QUOTED_PART: LazyLock<Regex> = LazyLock::new(|| {
+    constant_regex(&format!(
         r#"^(?:{SUBSTITUTION}|`[^`]*`|\\"(?:\\\\\\.|.)*?\\"|"(?:{SUBSTITUTION}|\\.|[^"\\])*"|''[^ ',].*?''|'[^']*')"#
     ))
 });
 /// The text that can follow the closing quote of a string.
 static AFTER_STRING: LazyLock<Regex> =
-    LazyLock::new(|| expression(r#"^(?:[,;)\]}]*(?:\s|$)|[,;)\]}]+["'\\{\[]|>>|>/)"#));
+    LazyLock::new(|| constant_regex(r#"^(?:[,;)\]}]*(?:\s|$)|[,;)\]}]+["'\\{\[]|>>|>/)"#));
 /// The start of a line or string that holds one value and nothing else: `password: `, `- `,
 /// `PASSWORD=`, `requirepass `.
 static ONLY_KEY: LazyLock<Regex> = LazyLock::new(|| {
-    expression(
+    constant_regex(
         r#"(?:^| # )[\s#]*(?:- +|(?:- +|export )?(?:[-.0-9A-Z_a-z]+(?: *= *|:\s+)|(?:sentinel \S+ )?[a-z][-a-z]{5,}\s+))$"#,
     )
 });
 /// The key of a field in a connection string or a query, or the address in
 /// `host:port:database:password`.
 static FIELD_KEY: LazyLock<Regex> =
-    LazyLock::new(|| expression(r"(?:[,;&?][%0-9A-Z\[\]_a-z]+=|:[0-9]+:)$"));
+    LazyLock::new(|| constant_regex(r"(?:[,;&?][%0-9A-Z\[\]_a-z]+=|:[0-9]+:)$"));
 /// The start of the next field in a connection string or a query.
 static NEXT_FIELD: LazyLock<Regex> = LazyLock::new(|| {
-    expression(r"[,;&][A-Za-z][A-Z\[\]_a-z]+=|,[-0-9A-Z_a-z]+:[-.0-9_a-z]+:[0-9]")
+    constant_regex(r"[,;&][A-Za-z][A-Z\[\]_a-z]+=|,[-0-9A-Z_a-z]+:[-.0-9_a-z]+:[0-9]")
 });
 /// A comment, a shell operator or a known program, any of which ends a value.
 static NEXT_COMMAND: LazyLock<Regex> = LazyLock::new(|| {
-    expression(r"^(?:# |&& |\|\| |\\$|(?:redis|valkey)[-_][a-z]|psql |pg_|mysql)")
+    constant_regex(r"^(?:# |&& |\|\| |\\$|(?:redis|valkey)[-_][a-z]|psql |pg_|mysql)")
 });
 /// The start of another option, assignment or piece of syntax, which does not continue a value.
 static NEXT_ARGUMENT: LazyLock<Regex> = LazyLock::new(|| {
-    expression(
+    constant_regex(
         r#"^(?:["'\\]*(?:--[a-z]|-[a-z](?:[ ",]|$)|[-.0-9A-Z_a-z]+["']?(?:=|: )|[<>~+&{]|[12]>|\$[({@A-Z])|[|;\]}])"#,
     )
 });
 /// Any substitution, also in backticks or as `$NAME`. A match begins and ends with ASCII.
 static ANY_SUBSTITUTION: LazyLock<bytes::Regex> = LazyLock::new(|| {
     let is_unicode = false;
-    byte_expression(
+    constant_bytes_regex(
         &format!(r"\\?\$*(?:{SUBSTITUTION}|`[^`]*`|\$(?:[A-Z_][0-9A-Z_]*|[0-9])\b)"),
         is_unicode,
     )
@@ -63,38 +63,40 @@ static ANY_SUBSTITUTION: LazyLock<bytes::Regex> = LazyLock::new(|| {
 /// Text in the position of a password that is not one: half a substitution, a map, a placeholder, a
 /// pattern, a URL, or the next option.
 static NO_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
-    expression(concat!(
+    constant_regex(concat!(
         r"^(?:\\?\$+[({](?:[A-Z_]{2}|[a-z]+ )|\{\{[- .]|\{ ?[A-Za-z]+:(?: |$)|\.\*[$/|#\\ ]|[a-z]+://|-a |--[-a-z.]+[ =]|[12]>(?:[&/>]|$))",
         r"|^(?:%s|%%.+%%|<[-A-Z_a-z ]+>|<[-a-z]+|--[-a-z.]+|-[a-z]|[[:punct:]]{0,4}|\*+)$",
     ))
 });
 static FILE_OR_ADDRESS: LazyLock<Regex> =
-    LazyLock::new(|| expression(r"[\s:]|\.[a-z]{2,5}(?:$|/)|^(?:\.?/[-.0-9_a-z]+){2,}/?$"));
+    LazyLock::new(|| constant_regex(r"[\s:]|\.[a-z]{2,5}(?:$|/)|^(?:\.?/[-.0-9_a-z]+){2,}/?$"));
 
 /// Which words after its first one belong to a value without quotes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueReach {
     /// The value is one word: `-a password ping`. Further words belong to it only if they look
     /// generated.
-    Word,
+    OneWord,
     /// All words up to the next option or field belong to it: `--requirepass two words --port 1`.
-    Argument,
+    UpToNextOption,
     /// All words up to the end of the line or string belong to it: `password: two words`.
-    Line,
+    RestOfLine,
 }
 
 impl ValueReach {
     /// Whether the first word of `rest` continues the value.
-    pub(super) fn includes(self, rest: &str) -> bool {
+    pub(super) fn continues_into(self, rest: &str) -> bool {
         let Some(word) = rest.split_whitespace().next() else { return false };
         if NEXT_COMMAND.is_match(rest) {
             return false;
         }
 
         match self {
-            Self::Line => true,
-            Self::Argument => !NEXT_ARGUMENT.is_match(rest),
-            Self::Word => !NEXT_ARGUMENT.is_match(rest) && generated_words(word).next().is_some(),
+            Self::RestOfLine => true,
+            Self::UpToNextOption => !NEXT_ARGUMENT.is_match(rest),
+            Self::OneWord => {
+                !NEXT_ARGUMENT.is_match(rest) && generated_words(word).next().is_some()
+            }
         }
     }
 }
@@ -119,13 +121,13 @@ pub(super) fn readings(text: &str, start: usize, default_reach: ValueReach) -> V
     }
 
     let first_word = ValueWord::at(line, 0, &enclosing_quotes);
-    let first_as_written = &line[..first_word.text_end];
+    let first_as_written = &line[..first_word.end_before_closers];
     let reach = if stands_alone(first_as_written, text_before) {
-        ValueReach::Word
+        ValueReach::OneWord
     } else if ONLY_KEY.is_match(text_before) {
-        ValueReach::Line
+        ValueReach::RestOfLine
     } else if is_field || text_before.ends_with(": ") {
-        ValueReach::Argument
+        ValueReach::UpToNextOption
     } else {
         default_reach
     };
@@ -133,7 +135,11 @@ pub(super) fn readings(text: &str, start: usize, default_reach: ValueReach) -> V
     let final_word = last_word(line, first_word, &enclosing_quotes, text_before, reach);
     // A value that fills its line keeps a final `)` or `;`, as in `DB_PASSWORD=sesame)`. Elsewhere
     // such a character is syntax.
-    let end = if reach == ValueReach::Line { final_word.end } else { final_word.text_end };
+    let end = if reach == ValueReach::RestOfLine {
+        final_word.end
+    } else {
+        final_word.end_before_closers
+    };
 
     let mut readings = vec![without_quotes(&line[..end]).to_owned()];
     readings.extend(first_word_readings(line, first_as_written));
@@ -150,7 +156,7 @@ fn line_before(text: &str, end: usize) -> &str {
 /// Cuts a line where the next field of a connection string begins.
 fn up_to_next_field(line: &str) -> &str {
     // A quoted value may contain what looks like a field, as in `"a,ssl=b"`, so search after it.
-    let after_group = GROUP.find(line).map_or(0, |group| group.end());
+    let after_group = QUOTED_PART.find(line).map_or(0, |group| group.end());
     match NEXT_FIELD.find_at(line, after_group) {
         Some(field) => &line[..field.start()],
         None => line,
@@ -186,15 +192,15 @@ fn last_word(
 ) -> ValueWord {
     // In a shell command, `;` or a closing bracket ends the value: `--requirepass x; true`. In a
     // line such as `password: open; sesame` it does not.
-    let may_be_command = reach != ValueReach::Line || text_before.ends_with('=');
+    let may_be_command = reach != ValueReach::RestOfLine || text_before.ends_with('=');
     let mut last = first;
     while !last.ends_string {
-        let closers = &line[last.text_end..last.end];
+        let closers = &line[last.end_before_closers..last.end];
         let ends_command = may_be_command && closers.contains([';', ')', ']', '}']);
-        let next_reach = if ends_command { ValueReach::Word } else { reach };
+        let next_reach = if ends_command { ValueReach::OneWord } else { reach };
 
         let rest = line[last.end..].trim_start();
-        if !next_reach.includes(rest) {
+        if !next_reach.continues_into(rest) {
             break;
         }
         last = ValueWord::at(line, line.len() - rest.len(), enclosing_quotes);
@@ -221,7 +227,7 @@ fn first_word_readings(line: &str, as_written: &str) -> Vec<String> {
 
     // A program may cut a word without quotes at a separator: `opensesame;true` becomes
     // `opensesame`.
-    if !GROUP.is_match(line) {
+    if !QUOTED_PART.is_match(line) {
         if let Some(field) = NEXT_FIELD.split(word).next() {
             readings.push(field.to_owned());
         }
@@ -275,7 +281,7 @@ struct ValueWord {
     end: usize,
     /// The offset at which it ends without trailing syntax ([`CLOSERS`]). In `sesame);` that is
     /// after `sesame`.
-    text_end: usize,
+    end_before_closers: usize,
     /// Whether a string ends with this word, so that no further word can belong to the value.
     ends_string: bool,
 }
@@ -284,7 +290,7 @@ impl ValueWord {
     /// Reads the word at `start`. `enclosing_quotes` lists the quotes of the strings that enclose
     /// it.
     fn at(line: &str, start: usize, enclosing_quotes: &[&str]) -> Self {
-        let mut word = Self { end: start, text_end: start, ends_string: false };
+        let mut word = Self { end: start, end_before_closers: start, ends_string: false };
         while let Some(letter) = line[word.end..].chars().next() {
             if letter.is_whitespace() {
                 break;
@@ -302,11 +308,11 @@ impl ValueWord {
             }
 
             let may_begin_group = letter.is_ascii_punctuation() && after_quote.is_none();
-            if may_begin_group && let Some(quoted_part) = GROUP.find(rest) {
+            if may_begin_group && let Some(quoted_part) = QUOTED_PART.find(rest) {
                 let begins_value = word.end == 0;
                 let following_text = &rest[quoted_part.end()..];
                 word.end += quoted_part.end();
-                word.text_end = word.end;
+                word.end_before_closers = word.end;
                 // The whole value is one quoted string, as in `"open sesame","--port"`. More words
                 // can follow it only after a space.
                 if begins_value && AFTER_STRING.is_match(following_text) {
@@ -317,7 +323,7 @@ impl ValueWord {
                 let char_count = if letter == '\\' { 2 } else { 1 };
                 word.end += rest.chars().take(char_count).map(char::len_utf8).sum::<usize>();
                 if !CLOSERS.contains(&letter) {
-                    word.text_end = word.end;
+                    word.end_before_closers = word.end;
                 }
             }
         }
@@ -338,7 +344,7 @@ fn after_enclosing_quote<'t>(text: &'t str, open: &[&str]) -> Option<&'t str> {
 /// `{{ .Values.name | default "text" }}`.
 pub(super) fn defaults(value: &str) -> Vec<String> {
     static VARIABLE_WITH_DEFAULT: LazyLock<Regex> =
-        LazyLock::new(|| expression(r"^\\?\$+\{[.0-9A-Z_a-z]+(?::?[-=+](.+)|:([^?].{3,}))\}$"));
+        LazyLock::new(|| constant_regex(r"^\\?\$+\{[.0-9A-Z_a-z]+(?::?[-=+](.+)|:([^?].{3,}))\}$"));
 
     let mut defaults = Vec::new();
     for matched in ANY_SUBSTITUTION.find_iter(value.as_bytes()) {
@@ -359,7 +365,7 @@ pub(super) fn defaults(value: &str) -> Vec<String> {
 /// Returns the literals that an expression of a Go template can evaluate to.
 fn template_defaults(template: &str) -> Vec<String> {
     static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
-        expression(r#"\\".*?\\"|"(?:\\.|[^"\\])*"|`[^`]*`|'[^']*'|[$.0-9A-Z_a-z]+|[()|]"#)
+        constant_regex(r#"\\".*?\\"|"(?:\\.|[^"\\])*"|`[^`]*`|'[^']*'|[$.0-9A-Z_a-z]+|[()|]"#)
     });
     // These functions return an argument, as in `default "sesame"`. The arguments of other
     // functions are names or messages, as in `include "shop.password"`.
@@ -403,7 +409,7 @@ pub(super) fn pieces(password: &str) -> impl Iterator<Item = &str> {
 /// Returns the parts of a password that a program would mistake for the name of a variable.
 fn accidental_variables(password: &str) -> Vec<&str> {
     static VARIABLE: LazyLock<Regex> =
-        LazyLock::new(|| expression(r"(?:^|[^$])\$([A-Z_a-z][0-9A-Z_a-z]{2,})"));
+        LazyLock::new(|| constant_regex(r"(?:^|[^$])\$([A-Z_a-z][0-9A-Z_a-z]{2,})"));
 
     let mut variables = Vec::new();
     if !password.contains('$') {

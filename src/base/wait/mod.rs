@@ -120,7 +120,7 @@ impl Until {
     /// [`Self::met`], because that generic function is compiled once for each caller.
     async fn next_poll(&mut self, deadline: Instant) {
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let interval_end = nap(self.every.min(time_left));
+        let interval_end = sleep_unannounced(self.every.min(time_left));
         match &mut self.changes {
             Some(changes) => tokio::select! {
                 () = interval_end => {}
@@ -143,7 +143,7 @@ pub async fn at_most<F: Future>(limit: Duration, description: &str, work: F) -> 
 /// a guarantee that nothing happens for some time.
 pub async fn pause(time: Duration) {
     let _wait_guard = OpenWaitGuard::new("the time to pass", Instant::now() + time);
-    nap(time).await;
+    sleep_unannounced(time).await;
 }
 
 /// Blocks the thread, such as for the delay that a server asks for.
@@ -153,7 +153,7 @@ pub(crate) fn block(time: Duration) {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the one place that sleeps")]
-async fn nap(time: Duration) {
+async fn sleep_unannounced(time: Duration) {
     tokio::time::sleep(time).await;
 }
 
@@ -201,6 +201,6 @@ pub(crate) async fn poll<T, E>(
         }
 
         let interval = (since.elapsed() / 5).max(shortest_interval).min(LONGEST_INTERVAL);
-        nap(interval).await;
+        sleep_unannounced(interval).await;
     }
 }

@@ -72,7 +72,7 @@ impl TargetRun {
         let command = VerifyCommand {
             request,
             arguments: &arguments,
-            folder: Path::new("."),
+            working_dir: Path::new("."),
             trust: &trust,
             shows_log,
         };

@@ -78,7 +78,7 @@ fn caveats(verdict: &Verdict) -> Vec<String> {
     let qualifiers = verdict
         .guarantees()
         .into_iter()
-        .flat_map(|guarantee| guarantee.qualifiers())
+        .flat_map(|guarantee| guarantee.qualifier_descriptions())
         .map(|qualifier| format!("holds {qualifier}"));
     let findings = verdict
         .findings()

@@ -29,19 +29,19 @@ pub(super) fn rows(host: &dyn Host, arguments: &CliArguments) -> Vec<DoctorRow> 
         rows.push(optional_row(
             "images",
             "pods run the images that the manifests name",
-            images(arguments),
+            check_images(arguments),
         ));
         rows.extend(check_image_substitutes(host));
     }
-    rows.push(optional_row("cores", "scenarios run at the same time", cores()));
+    rows.push(optional_row("cores", "scenarios run at the same time", check_cores()));
     rows.push(optional_row(
         "open files",
         "scenarios run at the same time, and Redis takes 10000 clients",
-        open_files(),
+        check_open_files(),
     ));
     rows.push(DoctorRow {
         is_required: true,
-        ..optional_row("disk", "volumes of the pods and evidence", disk())
+        ..optional_row("disk", "volumes of the pods and evidence", check_disk())
     });
     rows
 }
@@ -53,9 +53,9 @@ fn optional_row(name: &'static str, purpose: &'static str, status: HostCheckStat
 /// Checks the programs of this machine that can run in place of images.
 fn check_image_substitutes(host: &dyn Host) -> [DoctorRow; 6] {
     let programs = Programs::new(BUILT_INS, &BTreeMap::new());
-    let postgres = postgres(&programs);
+    let postgres = check_postgres(&programs);
     let any_version = ProgramVersion(0, 0);
-    let redis_7_2 = redis_servers(
+    let redis_7_2 = check_redis_servers(
         &programs,
         ProgramVersion(7, 2),
         "`ci/bootstrap --all` in a checkout of redis-conformance, which installs Redis 8.8",
@@ -64,7 +64,7 @@ fn check_image_substitutes(host: &dyn Host) -> [DoctorRow; 6] {
         required_without_registries(
             "redis-server",
             "runs in the pods if no image comes from a registry",
-            redis_servers(&programs, any_version, &apt_command("redis-server")),
+            check_redis_servers(&programs, any_version, &apt_command("redis-server")),
         ),
         required_without_registries(
             "redis-cli",
@@ -110,7 +110,7 @@ fn check_program(host: &dyn Host, name: &str, package: &str) -> HostCheckStatus 
 
 /// Lists the installed Redis servers of version `oldest` or later. A server whose version cannot be
 /// parsed is listed too.
-fn redis_servers(
+fn check_redis_servers(
     programs: &Programs,
     oldest: ProgramVersion,
     install_command: &str,
@@ -137,7 +137,7 @@ fn redis_servers(
 
 /// Checks that installed programs can run in place of the `postgres` image. The path of one of them
 /// is enough to show which installation was found.
-fn postgres(programs: &Programs) -> HostCheckStatus {
+fn check_postgres(programs: &Programs) -> HostCheckStatus {
     match programs.image("postgres") {
         Ok(image) => {
             let path = image.programs.values().next_back();
@@ -151,7 +151,7 @@ fn postgres(programs: &Programs) -> HostCheckStatus {
 }
 
 /// Reports where images come from and where they are cached, without contacting a registry.
-fn images(arguments: &CliArguments) -> HostCheckStatus {
+fn check_images(arguments: &CliArguments) -> HostCheckStatus {
     if is_without_registries() {
         return HostCheckStatus::fails(
             "from no registry: REDIS_CONFORMANCE_WITHOUT_REGISTRY is set",
@@ -188,7 +188,7 @@ fn images(arguments: &CliArguments) -> HostCheckStatus {
     }
 }
 
-fn cores() -> HostCheckStatus {
+fn check_cores() -> HostCheckStatus {
     match available_parallelism() {
         Ok(cores) if cores.get() >= 2 => HostCheckStatus::Works(cores.to_string()),
         Ok(cores) => {
@@ -198,7 +198,7 @@ fn cores() -> HostCheckStatus {
     }
 }
 
-fn open_files() -> HostCheckStatus {
+fn check_open_files() -> HostCheckStatus {
     match open_files::limit() {
         limit if limit >= open_files::SUFFICIENT_LIMIT => HostCheckStatus::Works(limit.to_string()),
         limit => HostCheckStatus::fails(
@@ -213,7 +213,7 @@ fn open_files() -> HostCheckStatus {
 
 /// Checks the free space for the volumes of pods, and in the current folder for the evidence (the
 /// logs and other files that a run keeps).
-fn disk() -> HostCheckStatus {
+fn check_disk() -> HostCheckStatus {
     const MIN_VOLUMES_MIB: u64 = 512;
     const MIN_EVIDENCE_MIB: u64 = 64;
     const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for \

@@ -90,9 +90,10 @@ impl<'f> SystemSearch<'f> {
         let mut systems = Vec::new();
         let mut hints = Vec::new();
         for system in self.built_ins.systems() {
-            let cited_headings = outlines(&features.join(system.name))?;
-            let has_a_title =
-                |document: &&Markdown| cited_headings.keys().any(|title| document.has_title(title));
+            let cited_headings = read_cited_headings(&features.join(system.name))?;
+            let has_a_title = |document: &&Markdown| {
+                cited_headings.keys().any(|title| document.is_known_as(title))
+            };
             let documents_with_title: Vec<&Markdown> =
                 named_documents.iter().chain(&other_documents).filter(has_a_title).collect();
             let Some(first) = documents_with_title.first() else { continue };
@@ -137,7 +138,7 @@ impl<'f> SystemSearch<'f> {
             // Section 0 is the document's first heading.
             let has_exact_title = |document: &Markdown| document.find(title).contains(&0);
             let candidates =
-                documents_with_title.iter().copied().filter(|document| document.has_title(title));
+                documents_with_title.iter().copied().filter(|document| document.is_known_as(title));
             // This takes the first of the documents with the most sections; `max_by_key` would take
             // the last.
             let Some(best) = candidates.min_by_key(|document| {
@@ -245,7 +246,7 @@ fn count_sections(document: &Markdown, headings: &BTreeSet<String>) -> usize {
 }
 
 /// Reads the feature files in the folder `features`, and collects the headings that they cite.
-fn outlines(features: &Path) -> anyhow::Result<CitedHeadings> {
+fn read_cited_headings(features: &Path) -> anyhow::Result<CitedHeadings> {
     let mut headings_by_title = CitedHeadings::new();
     for guarantee in Document::read_all(features)?.iter().flat_map(|feature| &feature.guarantees) {
         let Some(citation) = guarantee.citation() else { continue };

@@ -199,7 +199,7 @@ fn deserves_draft(statement: &DocumentStatement, is_hypothetical: bool) -> bool 
 
 /// Returns the words of a section's heading and its parent headings; `None` if the section is
 /// ignored.
-fn heading_path(document: &Markdown, section_index: Option<usize>) -> Option<Words> {
+fn words_of_headings(document: &Markdown, section_index: Option<usize>) -> Option<Words> {
     // The document's title is left out. Otherwise a title such as "Redis reference" would cause
     // every section to be ignored.
     let headings: Vec<&str> = document
@@ -219,7 +219,7 @@ fn section_rules(
     section_index: Option<usize>,
     topology: ExampleTopology,
 ) -> Vec<DraftedRule> {
-    let Some(words_of_all_headings) = heading_path(document, section_index) else {
+    let Some(words_of_all_headings) = words_of_headings(document, section_index) else {
         return Vec::new();
     };
     let is_hypothetical = words_of_all_headings.has(HYPOTHETICAL_HEADINGS);

@@ -101,7 +101,7 @@ pub(super) fn for_documents(
             text.push_str(&render_rule(
                 rule,
                 rule_number,
-                &title(document, documents),
+                &cited_name(document, documents),
                 start_step,
                 redactor,
             ));
@@ -144,10 +144,10 @@ fn summarize(document: &Markdown, rules: &[DraftedRule], summary: &mut String) {
 
 /// Returns the name by which Rules cite a document. That is its path, unless the path also matches
 /// another document, as `redis.md` matches `docs/redis.md`. Then it is the first heading.
-fn title(document: &Markdown, documents: &[Markdown]) -> String {
+fn cited_name(document: &Markdown, documents: &[Markdown]) -> String {
     let path = document.path.display().to_string();
     let is_ambiguous =
-        documents.iter().any(|other| other.path != document.path && other.has_title(&path));
+        documents.iter().any(|other| other.path != document.path && other.is_known_as(&path));
     let title = match document.sections.first() {
         Some(first) if is_ambiguous => &first.heading,
         _ => &path,

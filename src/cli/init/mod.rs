@@ -535,7 +535,7 @@ impl<'f> ExampleRedis<'f> {
             manifests,
             name,
             topology,
-            start_yaml: start::key(set, roles),
+            start_yaml: start::yaml_lines(set, roles),
         })
     }
 

@@ -95,23 +95,23 @@ fn unanimous<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
 impl RedisClaim<'_> {
     /// Returns a Rule for each common guarantee that the claim makes.
     pub(super) fn recognized_rules(&self) -> Vec<RecognizedRule> {
-        let mut rules = self.settings();
+        let mut rules = self.setting_rules();
         if self.statement.is_code {
-            rules.extend(self.backup());
+            rules.extend(self.backup_rule());
             return rules;
         }
 
         for fault in self.faults() {
-            rules.extend(self.persistence(fault));
+            rules.extend(self.persistence_rule(fault));
         }
-        rules.extend(self.snapshots());
-        rules.extend(self.failover());
-        rules.extend(self.login());
-        rules.extend(self.exposure());
+        rules.extend(self.snapshot_rule());
+        rules.extend(self.failover_rule());
+        rules.extend(self.password_rule());
+        rules.extend(self.exposure_rule());
         // A mention of eviction is vague, so it counts only if nothing more exact was recognized,
         // such as the policy `allkeys-lru`.
         if rules.is_empty() {
-            rules.extend(self.eviction());
+            rules.extend(self.eviction_rule());
         }
         rules
     }
@@ -171,7 +171,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes that all data, no data or all but the latest data survives `fault`.
-    fn persistence(&self, fault: &str) -> Option<RecognizedRule> {
+    fn persistence_rule(&self, fault: &str) -> Option<RecognizedRule> {
         let restart_target = self.restart_target();
         let is_about_other_things = self.has(
             "connection*|config|configuration|setting*|backup*|log|logs|acl*|script*|address*\
@@ -201,16 +201,16 @@ impl RedisClaim<'_> {
         }
 
         let redis_restarts = restart_target == RestartTarget::Redis;
-        match self.says_data_survives(redis_restarts) {
-            Stance::Affirmed => self.no_loss(fault, redis_restarts),
-            Stance::Denied => self.total_loss(fault),
+        match self.stance_on_survival(redis_restarts) {
+            Stance::Affirmed => self.no_loss_rule(fault, redis_restarts),
+            Stance::Denied => self.total_loss_rule(fault),
             Stance::Unclear => None,
         }
     }
 
     /// Finds out whether the claim says that data survives. It may say so directly, or by denying
     /// that data is lost.
-    fn says_data_survives(&self, redis_restarts: bool) -> Stance {
+    fn stance_on_survival(&self, redis_restarts: bool) -> Stance {
         // Without a restart of Redis, words such as "kept" and "lost" may be about anything. Only a
         // statement such as "Persistence is disabled" counts then.
         let survival_phrases = if redis_restarts {
@@ -242,7 +242,7 @@ impl RedisClaim<'_> {
     }
 
     /// Returns the Rule that acknowledged writes survive `fault`, if the claim clearly says so.
-    fn no_loss(&self, fault: &str, redis_restarts: bool) -> Option<RecognizedRule> {
+    fn no_loss_rule(&self, fault: &str, redis_restarts: bool) -> Option<RecognizedRule> {
         // The bare word "Persistence", as in a heading, claims nothing. The statement must also
         // name a restart, or say that persistence is on or where the data is stored.
         let is_stated = redis_restarts
@@ -262,7 +262,7 @@ impl RedisClaim<'_> {
     }
 
     /// Returns the Rule that all data is lost in `fault`, unless some data may survive.
-    fn total_loss(&self, fault: &str) -> Option<RecognizedRule> {
+    fn total_loss_rule(&self, fault: &str) -> Option<RecognizedRule> {
         // One kind of persistence may be off and the other on, and a replica keeps the data of its
         // master.
         let is_partial = self.has(
@@ -283,7 +283,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes a save rule, such as "snapshots every 60 seconds if 10000 keys changed".
-    fn snapshots(&self) -> Option<RecognizedRule> {
+    fn snapshot_rule(&self) -> Option<RecognizedRule> {
         if !self.affirms("snapshot*|rdb") {
             return None;
         }
@@ -313,7 +313,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes an automatic failover, with or without a time limit.
-    fn failover(&self) -> Option<RecognizedRule> {
+    fn failover_rule(&self) -> Option<RecognizedRule> {
         let phrases = "failover|fail over|fails over|promot*|takes over|take over|new master";
         let is_promised = self.affirms(phrases);
         let can_fail_over = self.topology.has_sentinels || self.topology.is_cluster;
@@ -347,7 +347,7 @@ impl RedisClaim<'_> {
     }
 
     /// Returns a Rule for each setting to which the claim gives exactly one value.
-    fn settings(&self) -> Vec<RecognizedRule> {
+    fn setting_rules(&self) -> Vec<RecognizedRule> {
         let DocumentStatement { words, is_code, .. } = self.statement;
         // The "no" in `appendonly no` is a value, not a negation.
         let is_denied =
@@ -379,7 +379,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes that Redis evicts keys, or that it never does.
-    fn eviction(&self) -> Option<RecognizedRule> {
+    fn eviction_rule(&self) -> Option<RecognizedRule> {
         // Kubernetes evicts pods, and metrics count evictions. Neither is about the policy of
         // Redis.
         if self.has("pod|pods|node|nodes|alert*|rate|metric*|total|ttl|expir*|invalidat*") {
@@ -415,7 +415,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes that Redis requires a password.
-    fn login(&self) -> Option<RecognizedRule> {
+    fn password_rule(&self) -> Option<RecognizedRule> {
         let is_about_other_login = self.has(
             "jwt|oauth|token*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|admin*\
              |staff|customer*",
@@ -462,7 +462,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes that Redis cannot be reached from outside the cluster.
-    fn exposure(&self) -> Option<RecognizedRule> {
+    fn exposure_rule(&self) -> Option<RecognizedRule> {
         if self.has("metric*|exporter|password*|secret*|dashboard") {
             return None;
         }
@@ -489,7 +489,7 @@ impl RedisClaim<'_> {
     }
 
     /// Recognizes the common backup commands, and rewrites them for the tested manifests.
-    fn backup(&self) -> Option<RecognizedRule> {
+    fn backup_rule(&self) -> Option<RecognizedRule> {
         let is_about_backup =
             self.heading.has("backup*|back up") || self.statement.lead.has("backup*|back up");
         if !is_about_backup || self.topology.is_cluster || self.topology.is_compose {

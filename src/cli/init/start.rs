@@ -9,7 +9,7 @@ use serde_json::Value;
 const MAX_SUGGESTIONS: usize = 10;
 
 /// Returns the YAML lines of the key, with a comment that suggests other workloads to start.
-pub(super) fn key(manifest_set: &ManifestSet, roles: &Roles) -> String {
+pub(super) fn yaml_lines(manifest_set: &ManifestSet, roles: &Roles) -> String {
     let started: Vec<String> = manifest_set.redis_setup_jobs(roles).into_iter().map(name).collect();
     let others: Vec<String> = manifest_set
         .non_redis_workloads(roles)

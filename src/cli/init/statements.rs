@@ -74,13 +74,14 @@ fn is_plan(words: &Words) -> bool {
 /// Whether the words are a plan, are hypothetical, or have a condition other than a fault.
 fn is_hedged(words: &Words) -> bool {
     let conditions = words.around("if");
-    let has_other_condition = conditions.iter().any(|condition| !names_fault(&condition.after));
+    let has_other_condition =
+        conditions.iter().any(|condition| !names_fault_or_number(&condition.after));
     is_plan(words) || words.has(HEDGES) || has_other_condition
 }
 
 /// Whether the words after an `if` name a fault, as in "if Redis restarts", or contain a number, as
 /// in the save rule "if 10000 keys changed". A scenario can test such a condition.
-fn names_fault(words: &[&str]) -> bool {
+fn names_fault_or_number(words: &[&str]) -> bool {
     words.iter().any(|word| matches_any(word, FAULTS) || word.parse::<u64>().is_ok())
 }
 

@@ -83,7 +83,7 @@ impl Deployment {
     /// The step is violated, is unknown, cannot run on this target, or checks something that did
     /// not happen.
     pub async fn step(&self, text: impl Into<String>) -> Result<(), Error> {
-        show_notes(self.ask(ScenarioRequest::Steps(text.into())).await?)
+        show_notes(self.send_user_request(ScenarioRequest::Steps(text.into())).await?)
     }
 
     /// The answer to the last request that a step sent. Of several answers, it is the last.
@@ -107,7 +107,9 @@ impl Deployment {
     /// # Errors
     /// No step has sent a request.
     pub async fn answers(&self) -> Result<Vec<Answer>, Error> {
-        let ScenarioReply::Answers(answers) = self.ask(ScenarioRequest::Answers).await? else {
+        let ScenarioReply::Answers(answers) =
+            self.send_user_request(ScenarioRequest::Answers).await?
+        else {
             return Err(Error::unexpected_reply());
         };
         Ok(answers.into_iter().map(Answer).collect())
@@ -123,7 +125,7 @@ impl Deployment {
     /// The manifests have no such Service, or it has several ports and none is named.
     pub async fn address(&self, service: &str) -> Result<SocketAddr, Error> {
         let ScenarioReply::Address(address) =
-            self.ask(ScenarioRequest::Service(service.to_owned())).await?
+            self.send_user_request(ScenarioRequest::Service(service.to_owned())).await?
         else {
             return Err(Error::unexpected_reply());
         };
@@ -169,14 +171,17 @@ impl Deployment {
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
     pub async fn redis_url(&self) -> Result<String, Error> {
-        let ScenarioReply::Url(url) = self.ask(ScenarioRequest::Master).await? else {
+        let ScenarioReply::Url(url) = self.send_user_request(ScenarioRequest::Master).await? else {
             return Err(Error::unexpected_reply());
         };
         Ok(url.0)
     }
 
     /// Sends a request to the running scenario, and converts a failure to the public [`Error`].
-    pub(super) async fn ask(&self, request: ScenarioRequest) -> Result<ScenarioReply, Error> {
+    pub(super) async fn send_user_request(
+        &self,
+        request: ScenarioRequest,
+    ) -> Result<ScenarioReply, Error> {
         self.send_request(request).await.map_err(Error)
     }
 

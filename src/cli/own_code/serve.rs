@@ -167,7 +167,7 @@ fn serve(
     lines: UnboundedReceiver<String>,
 ) -> Result<(), CommandError> {
     let lines = Mutex::new(lines);
-    let remarks = session.remarks_so_far();
+    let remarks = session.remarks_reader();
     let serving_step = async move |scenario: &mut Scenario| {
         answer_calls(scenario, &mut *lines.lock().await, &remarks).await
     };

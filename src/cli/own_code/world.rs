@@ -104,7 +104,7 @@ async fn run_built_in<W: DeploymentWorld>(world: &W, user_steps: &Collection<W>,
         .map(|scenario| later_steps(scenario, step, user_steps))
         .unwrap_or_default();
     let request = ScenarioRequest::StepBefore { step: to_parsed_step(step), later };
-    if let Err(error) = deployment.ask(request).await.and_then(show_notes) {
+    if let Err(error) = deployment.send_user_request(request).await.and_then(show_notes) {
         panic!("{error}");
     }
 }

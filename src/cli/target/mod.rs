@@ -131,7 +131,7 @@ pub(super) fn check(target_args: &TargetArgs) -> anyhow::Result<()> {
         #[cfg(feature = "docker")]
         "docker" => {
             check_docker_host()?;
-            Ok(crate::targets::docker::check()?)
+            Ok(crate::targets::docker::require_daemon()?)
         }
         #[cfg(feature = "kube")]
         "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(

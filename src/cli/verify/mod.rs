@@ -210,7 +210,7 @@ impl VerifyArgs {
 
     /// Returns the options that `gate` or `fix` has passed, or the defaults if this is no
     /// comparison. Earlier versions pass the options as hidden flags, and not in `--request`.
-    fn comparison(&self) -> CompareOptions {
+    fn compare_options(&self) -> CompareOptions {
         if let Some(RunRequest::Compare(comparison)) = &self.request {
             comparison.clone()
         } else {
@@ -220,7 +220,7 @@ impl VerifyArgs {
 
     /// Points the config's systems to the feature files that a comparison asks for.
     pub(super) fn replace_features(&self, config: &mut Config) {
-        for (system_name, features) in self.comparison().features {
+        for (system_name, features) in self.compare_options().features {
             // The system's exemptions may name guarantees that these features lack.
             config.systems.exemptions.retain(|exemption| exemption.system != system_name);
             if let Some(system) = config.systems.own.get_mut(&system_name) {
@@ -241,7 +241,7 @@ impl VerifyArgs {
             self.what.or_current_folder(config)
         };
         let CompareOptions { is_old_supplied, releases: only_releases_to_render, .. } =
-            self.comparison();
+            self.compare_options();
         selection.old = self
             .from
             .clone()
@@ -334,7 +334,7 @@ impl VerifyArgs {
 
     /// Checks that the events which `--require` and `--data-size` need will run.
     fn check_events(&self, config: &Config) -> Result<(), CommandError> {
-        if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
+        if let Some(event) = self.required.iter().find(|event| !self.event_flag_allows(**event)) {
             return Err(CommandError::usage(format!(
                 "--require {event} needs that event: add --event {event}"
             )));
@@ -504,7 +504,7 @@ impl VerifyArgs {
         let selection = self.what.selection();
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         // A comparison may list the only scenarios to run, by their fingerprints.
-        let fingerprints = self.comparison().scenarios;
+        let fingerprints = self.compare_options().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
             let is_selected = self.runs_scenario(guarantee, scenario, config)
                 && selection.includes_guarantee(guarantee);
@@ -525,8 +525,8 @@ impl VerifyArgs {
             // Cluster shards that are configured alike, only the first has its pod deleted. A
             // comparison tests them all: the two versions might choose different ones, and both
             // must have the same list of results.
-            let is_represented = !self.is_comparison() && case.is_represented().await;
-            if is_exempt || is_represented || case.lacks_workers().await {
+            let is_represented = !self.is_comparison() && case.try_leave_to_representative().await;
+            if is_exempt || is_represented || case.lacks_allowed_applications().await {
                 continue;
             }
             candidates.push(case);
@@ -542,7 +542,7 @@ impl VerifyArgs {
             candidates.into_iter().partition(|case| case.tagged_event().is_some_and(is_named));
         cases.extend(Case::retain_applicable(others).await);
         // A comparison drops the cases of the Redis workloads that the change leaves alone.
-        let unchanged_workloads = self.comparison().unchanged;
+        let unchanged_workloads = self.compare_options().unchanged;
         Case::without_redis(cases, &unchanged_workloads)
     }
 
@@ -565,7 +565,7 @@ impl VerifyArgs {
 
     /// Whether `--event` is absent or includes this event. That alone does not make it run: see
     /// [`Self::runs_event`].
-    fn allows(&self, event: Event) -> bool {
+    fn event_flag_allows(&self, event: Event) -> bool {
         self.events.is_empty() || self.events.iter().any(|choice| choice.includes(event))
     }
 
@@ -586,7 +586,7 @@ impl VerifyArgs {
         let is_opted_in = has_event_or_guarantee_flag
             || self.required.contains(&event)
             || self.limits.requires(config, event);
-        self.allows(event) && (is_opted_in || !event.is_opt_in())
+        self.event_flag_allows(event) && (is_opted_in || !event.is_opt_in())
     }
 
     /// Whether the flags select this scenario of a guarantee. A scenario's tags name its events.
@@ -595,7 +595,8 @@ impl VerifyArgs {
         // The scenarios of a system's own guarantees all run by default. `--event pod-deleted`
         // narrows them to those with that tag.
         if !is_generic(guarantee) {
-            return self.runs_default_events() || events.iter().any(|event| self.allows(*event));
+            return self.runs_default_events()
+                || events.iter().any(|event| self.event_flag_allows(*event));
         }
         if !events.is_empty() {
             return events.iter().any(|event| self.runs_event(*event, config));

@@ -53,7 +53,7 @@ impl VerifyArgs {
         verification.session.finish();
 
         let mut run_report = verification.judge(results, selected.shard.as_ref(), |event| {
-            self.allows(event) && !selected.skips(event)
+            self.event_flag_allows(event) && !selected.skips(event)
         });
         run_report.verdict.exemptions =
             self.exemptions(&verification.session.subjects, &verification.settings.config);
@@ -77,7 +77,7 @@ impl VerifyArgs {
     fn override_config(&self, mut config: Config) -> Config {
         config.data_size = self.data_size.or(config.data_size);
         config.data_budget = self.data_budget.or(config.data_budget);
-        config.uses = self.comparison().uses.unwrap_or(config.uses);
+        config.uses = self.compare_options().uses.unwrap_or(config.uses);
         // When a limit is broken, the report must show the cause, even if that is only a hint.
         config.all_findings =
             self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
@@ -85,7 +85,7 @@ impl VerifyArgs {
     }
 
     /// Divides the cases among the shards; `None` if this run has all cases.
-    fn split(&self, config: &Config) -> Result<Option<ShardSplit>, CommandError> {
+    fn split_among_shards(&self, config: &Config) -> Result<Option<ShardSplit>, CommandError> {
         let Some(shard) = self.shard else { return Ok(None) };
         self.with_all_cases(config, async |subjects, cases| {
             let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
@@ -134,7 +134,7 @@ impl VerifySettings<'_> {
     fn open_session(&self) -> Result<RunSession, CommandError> {
         let keep_cluster = self.flags.keep;
         let max_kept_scenarios = if self.flags.keep { keep::MAX_KEPT_SCENARIOS } else { 0 };
-        RunSession::open_for(
+        RunSession::open_for_planned_cases(
             &self.selection_args,
             &self.config,
             |runtime, events| self.show_progress(runtime, events),
@@ -215,7 +215,7 @@ impl<'a> Verification<'a> {
             flags,
             arguments,
             selection_args: flags.selection_with_applications(&config),
-            split: flags.split(&config)?,
+            split: flags.split_among_shards(&config)?,
             config,
         };
         let session = settings.open_session()?;

@@ -55,7 +55,7 @@ pub(crate) async fn run(
     let names = relative_selection.names_given().to_vec();
     // For a system, the settings in its entry of the config file, such as `values`, go into the
     // selection. The runs on a copy then get them as flags, and so read the copy's files.
-    let selection = match (names.first(), relative_selection.manifests_given()) {
+    let selection = match (names.first(), relative_selection.last_manifests_path()) {
         (Some(system), Some(_)) => relative_selection.for_system(system, &request.config),
         _ => relative_selection.clone(),
     };
@@ -70,7 +70,7 @@ pub(crate) async fn run(
     };
     let deployments = deployments?;
 
-    let extra_files = further_files(&selection, &request.config);
+    let extra_files = extra_files_to_copy(&selection, &request.config);
     let sources = deployments.iter().flat_map(|deployment| deployment.sources(&load_options));
     let original = FileTree::read(&current_folder, sources.chain(extra_files))?;
 
@@ -83,7 +83,7 @@ pub(crate) async fn run(
     // also tested by its name, which runs its guarantees.
     let path_arguments =
         verify_options(&selection.for_path_events(), config_path.as_deref(), &current_folder);
-    let names_a_system = selection.manifests_given().is_some();
+    let names_a_system = selection.last_manifests_path().is_some();
     let system_arguments = if names_a_system {
         Some([names, verify_options(&selection, config_path.as_deref(), &current_folder)].concat())
     } else {
@@ -100,7 +100,7 @@ pub(crate) async fn run(
             &copies_folder,
             &load_options,
         ),
-        scratch: copies_folder,
+        copies_folder,
         current_folder: current_folder.clone(),
         load_options: load_options.clone(),
     };
@@ -151,7 +151,7 @@ async fn load_deployments(
     if inventory.deployments.is_empty() {
         return Err(CommandError {
             exit: Exit::Undecided,
-            error: anyhow::anyhow!(inventory.without_redis.join("; ")),
+            error: anyhow::anyhow!(inventory.no_redis_messages.join("; ")),
         });
     }
     Ok(inventory.deployments)
@@ -159,8 +159,8 @@ async fn load_deployments(
 
 /// Returns the files that a copy needs besides the sources of the deployments: for a system, all
 /// that a run of it reads, and otherwise the files of `--with` and `--values`.
-fn further_files(selection: &Selection, config: &Config) -> Vec<PathBuf> {
-    if selection.manifests_given().is_some() {
+fn extra_files_to_copy(selection: &Selection, config: &Config) -> Vec<PathBuf> {
+    if selection.last_manifests_path().is_some() {
         selection.input_paths(config)
     } else {
         selection.shared_files().cloned().collect()

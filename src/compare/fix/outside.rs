@@ -31,7 +31,7 @@ pub(super) struct OutsideDeployments {
     /// The user's current folder.
     current_folder: PathBuf,
     /// The folder for the copies of these deployments.
-    scratch: PathBuf,
+    copies_folder: PathBuf,
     /// The options for rendering these deployments. They lack the Helm values and release names of
     /// the command line, which are meant for the named charts.
     load_options: LoadOptions,
@@ -121,7 +121,7 @@ impl OutsideDeployments {
 
         Self {
             current_folder: current_folder.to_owned(),
-            scratch: scratch.join("outside"),
+            copies_folder: scratch.join("outside"),
             load_options,
             readers,
             search_warning,
@@ -199,8 +199,8 @@ impl OutsideDeployments {
         reader_files: &FileTree,
         named_files: &FileTree,
     ) -> Result<DiscoveredDeployment, CommandError> {
-        reader_files.copy_to(&self.scratch, &self.current_folder)?;
-        let folder = named_files.copy_to(&self.scratch, &self.current_folder)?;
+        reader_files.copy_to(&self.copies_folder, &self.current_folder)?;
+        let folder = named_files.copy_to(&self.copies_folder, &self.current_folder)?;
         Ok(candidate.load(&self.load_options.rooted_at(&folder)).await)
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct FixSearch<'a> {
     /// The user's current folder.
     pub(super) current_folder: PathBuf,
     /// The folder for the copies.
-    pub(super) scratch: PathBuf,
+    pub(super) copies_folder: PathBuf,
     pub(super) load_options: LoadOptions,
     pub(super) outside: OutsideDeployments,
     /// The options that every trial of a deployment passes to `verify`, such as the config file.
@@ -82,7 +82,7 @@ pub(super) struct FixTarget {
 #[derive(Default)]
 struct SearchProgress {
     /// The events of the next trial, or `None` for all. `fix_target` sets this before each change.
-    events: Option<BTreeSet<Event>>,
+    next_events: Option<BTreeSet<Event>>,
     /// The files with the fixes so far.
     tree: FileTree,
     targets: Vec<FixTarget>,
@@ -116,7 +116,7 @@ struct FindingKey {
 }
 
 /// The state of the work on the findings of one deployment.
-struct RepairState {
+struct FixLoopState {
     /// The events that the data must survive.
     required: Vec<Event>,
     /// The work ends when the search has this many fixes.
@@ -130,7 +130,7 @@ struct RepairState {
 }
 
 /// The state after the last trial with all events, to which later changes can be rolled back.
-struct RepairCheckpoint {
+struct FixCheckpoint {
     tree: FileTree,
     targets: Vec<FixTarget>,
     fix_count: usize,
@@ -210,7 +210,14 @@ impl FixSearch<'_> {
         let diff = original.diff(&tree, &self.current_folder, &redactor);
         Ok((
             tree,
-            FixReport { fixes, unfixed, not_fixed: dropped, diff, results, written: Vec::new() },
+            FixReport {
+                fixes,
+                remaining_findings: unfixed,
+                reasons_not_fixed: dropped,
+                diff,
+                results,
+                written: Vec::new(),
+            },
         ))
     }
 
@@ -276,7 +283,7 @@ impl FixSearch<'_> {
     ) -> Result<BuildOutcome, CommandError> {
         let mut repaired_error = None;
         loop {
-            let copy = self.copy(&progress.tree, OLD_COPY)?;
+            let copy = self.write_copy(&progress.tree, OLD_COPY)?;
             let Err(error) = target.load(&copy, &self.load_options).await else { break };
             let Some(repair) = BuildRepair::for_error(&error, &BaseFolder::at(&copy)) else {
                 break;
@@ -321,12 +328,12 @@ impl FixSearch<'_> {
         index: usize,
         progress: &mut SearchProgress,
     ) -> Result<(), CommandError> {
-        let mut state = RepairState::new(&progress.targets[index], progress.fixes.len());
-        let mut checkpoint = RepairCheckpoint::new(progress, &state);
+        let mut state = FixLoopState::new(&progress.targets[index], progress.fixes.len());
+        let mut checkpoint = FixCheckpoint::new(progress, &state);
         loop {
             let trial = &progress.targets[index].latest;
             let open_failures = state.open_failures(trial, progress.fixes.len());
-            progress.events = state.events_to_test(trial, &open_failures);
+            progress.next_events = state.events_to_test(trial, &open_failures);
 
             if let Some(failure) = open_failures.into_iter().next() {
                 let key = FindingKey::for_finding(&failure.finding);
@@ -350,13 +357,13 @@ impl FixSearch<'_> {
             }
 
             if !state.is_thorough
-                && let Some(reason) = checkpoint.objection(index, progress, &state.required)
+                && let Some(reason) = checkpoint.why_not_improved(index, progress, &state.required)
             {
                 self.show(&format!("trying each change with all events, because {reason}"));
                 checkpoint.restore(progress, &mut state);
                 state.is_thorough = true;
             }
-            checkpoint = RepairCheckpoint::new(progress, &state);
+            checkpoint = FixCheckpoint::new(progress, &state);
         }
     }
 
@@ -367,7 +374,7 @@ impl FixSearch<'_> {
         mut failure: Reported,
         progress: &mut SearchProgress,
     ) -> Result<bool, CommandError> {
-        let copy = self.copy(&progress.tree, OLD_COPY)?;
+        let copy = self.write_copy(&progress.tree, OLD_COPY)?;
         let Ok((manifests, releases)) =
             progress.targets[index].load(&copy, &self.load_options).await
         else {
@@ -440,8 +447,8 @@ impl FixSearch<'_> {
         progress: &SearchProgress,
     ) -> Result<Result<ProvenChange, String>, CommandError> {
         self.show(&format!("trying a change for {}", failure.finding.id));
-        let old_copy = self.copy(&progress.tree, OLD_COPY)?;
-        let new_copy = self.copy(edited_tree, NEW_COPY)?;
+        let old_copy = self.write_copy(&progress.tree, OLD_COPY)?;
+        let new_copy = self.write_copy(edited_tree, NEW_COPY)?;
         let change =
             ChangeUnderTest { owner_index, failure, edits, edited_tree, old_copy, new_copy };
 
@@ -497,7 +504,7 @@ impl FixSearch<'_> {
         }
 
         // Any other deployment is tested with all events.
-        let events = if has_the_failure { progress.events.as_ref() } else { None };
+        let events = if has_the_failure { progress.next_events.as_ref() } else { None };
         let copy = &change.new_copy;
         // The two runs overlap only on the local runtime, and not on a cluster.
         let (trial, rollout) = if self.request.selection.is_local {
@@ -511,7 +518,7 @@ impl FixSearch<'_> {
             Err(CommandError { error, .. }) => return Ok(Err(format!("{error:#}"))),
         };
         let objection = if has_the_failure {
-            target.latest.objection(&trial, change.failure, target.required())
+            target.latest.why_not_improved(&trial, change.failure, target.required())
         } else {
             target.latest.harm(&trial)
         };
@@ -551,7 +558,7 @@ impl FixSearch<'_> {
         &self,
         progress: &mut SearchProgress,
     ) -> Result<Vec<FixTarget>, CommandError> {
-        let load_options = self.load_options.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
+        let load_options = self.load_options.rooted_at(&self.write_copy(&progress.tree, OLD_COPY)?);
         let mut diverged = Vec::new();
         for target in
             progress.targets.iter_mut().filter(|target| !target.equivalent_overlays.is_empty())
@@ -588,12 +595,12 @@ impl FixSearch<'_> {
         let before = if initial_ending.exit == Exit::Unusable {
             initial_ending
         } else {
-            let copy = self.copy(original, OLD_COPY)?;
+            let copy = self.write_copy(original, OLD_COPY)?;
             FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending
         };
 
         let after = if progress.fixes.iter().any(|fix| fix.applied) {
-            let copy = self.copy(&progress.tree, NEW_COPY)?;
+            let copy = self.write_copy(&progress.tree, NEW_COPY)?;
             FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending
         } else {
             before.clone()
@@ -606,7 +613,7 @@ impl FixSearch<'_> {
         target: &FixTarget,
         tree: &FileTree,
     ) -> Result<FixTrial, CommandError> {
-        let copy = self.copy(tree, OLD_COPY)?;
+        let copy = self.write_copy(tree, OLD_COPY)?;
         self.verify(target, &copy, None).await
     }
 
@@ -643,7 +650,7 @@ impl FixSearch<'_> {
         old_objects: &ManifestSet,
         new_copy: &Path,
     ) -> Result<FixTrial, CommandError> {
-        let old_file = self.scratch.join("old.yaml");
+        let old_file = self.copies_folder.join("old.yaml");
         std::fs::write(&old_file, old_objects.with_lifecycle_annotations().to_yaml()?)
             .context("the old manifests cannot be written")?;
 
@@ -659,8 +666,8 @@ impl FixSearch<'_> {
     }
 
     /// Writes a tree into the scratch folder `name`, and returns the copy of the current folder.
-    fn copy(&self, tree: &FileTree, name: &str) -> Result<PathBuf, CommandError> {
-        Ok(tree.copy_to(&self.scratch.join(name), &self.current_folder)?)
+    fn write_copy(&self, tree: &FileTree, name: &str) -> Result<PathBuf, CommandError> {
+        Ok(tree.copy_to(&self.copies_folder.join(name), &self.current_folder)?)
     }
 
     fn show(&self, message: &str) {
@@ -743,7 +750,7 @@ impl FindingKey {
     }
 }
 
-impl RepairState {
+impl FixLoopState {
     fn new(target: &FixTarget, fix_count: usize) -> Self {
         Self {
             required: target.required().to_vec(),
@@ -786,8 +793,8 @@ impl RepairState {
     }
 }
 
-impl RepairCheckpoint {
-    fn new(progress: &SearchProgress, state: &RepairState) -> Self {
+impl FixCheckpoint {
+    fn new(progress: &SearchProgress, state: &FixLoopState) -> Self {
         Self {
             tree: progress.tree.clone(),
             targets: progress.targets.clone(),
@@ -799,7 +806,7 @@ impl RepairCheckpoint {
 
     /// Returns why the fixes that were applied since this checkpoint are no improvement for the
     /// deployment at `index`, or `None` if they hold.
-    fn objection(
+    fn why_not_improved(
         &self,
         index: usize,
         progress: &SearchProgress,
@@ -810,10 +817,10 @@ impl RepairCheckpoint {
         progress.fixes[self.fix_count..]
             .iter()
             .filter(|fix| fix.applied)
-            .find_map(|fix| before.objection(after, &fix.finding, required))
+            .find_map(|fix| before.why_not_improved(after, &fix.finding, required))
     }
 
-    fn restore(self, progress: &mut SearchProgress, state: &mut RepairState) {
+    fn restore(self, progress: &mut SearchProgress, state: &mut FixLoopState) {
         progress.tree = self.tree;
         progress.targets = self.targets;
         progress.fixes.truncate(self.fix_count);

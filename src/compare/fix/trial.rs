@@ -66,7 +66,7 @@ impl FixTrial {
         let command = VerifyCommand {
             request: RunRequest::Compare(comparison),
             arguments,
-            folder,
+            working_dir: folder,
             trust,
             shows_log: false,
         };
@@ -140,7 +140,7 @@ impl FixTrial {
 
     /// Returns why `after` is no improvement on this trial, or `None` if the `fixed` finding is
     /// gone and nothing got worse.
-    pub(super) fn objection(
+    pub(super) fn why_not_improved(
         &self,
         after: &Self,
         fixed: &Reported,

@@ -30,14 +30,14 @@ const DATA_HOLDERS: [&str; 2] = ["PersistentVolumeClaim", "Namespace"];
 
 /// The objects that one version of a deployment puts into a cluster, and their releases.
 pub(super) struct AppliedObjects {
-    set: Arc<ManifestSet>,
+    rendered: Arc<ManifestSet>,
     /// The index of each object in `set`.
     positions: HashMap<ObjectKey, usize>,
     /// The PersistentVolumeClaims and Namespaces in folders that are applied but were not rendered.
     /// They are parsed straight from their files.
     unrendered_objects: HashMap<ObjectKey, Object>,
     /// The objects of each rendered release.
-    owned: Vec<OwnedObjects>,
+    objects_by_release: Vec<OwnedObjects>,
     /// Every release that this version declares, whether it was rendered or not.
     declared: Vec<DeclaredRelease>,
 }
@@ -57,14 +57,14 @@ impl DeclaredRelease {
 
 impl AppliedObjects {
     pub(super) fn new(side: &mut ComparedSide<'_>, rendered: &RenderedDeployment) -> Self {
-        let RenderedDeployment { subject: deployment, set } = rendered;
+        let RenderedDeployment { subject: deployment, manifests: set } = rendered;
         let releases = deployment.releases();
         let owned = releases.map(|releases| releases.owned.clone()).unwrap_or_default();
 
         let mut declared = Vec::new();
         for summary in releases.into_iter().flat_map(|releases| &releases.declared) {
             let files = if summary.is_folder {
-                side.graph.release_inputs(summary).files
+                side.input_graph.release_inputs(summary).files
             } else {
                 BTreeSet::new()
             };
@@ -82,7 +82,13 @@ impl AppliedObjects {
 
         let positions =
             set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
-        Self { set: Arc::clone(set), positions, unrendered_objects, owned, declared }
+        Self {
+            rendered: Arc::clone(set),
+            positions,
+            unrendered_objects,
+            objects_by_release: owned,
+            declared,
+        }
     }
 
     /// Finds an object, whether it was rendered or not.
@@ -92,21 +98,21 @@ impl AppliedObjects {
     /// matches a key with any namespace, because its file may simply name none.
     pub(super) fn find(&self, key: &ObjectKey) -> Option<&Object> {
         if let Some(position) = self.positions.get(key) {
-            return Some(&self.set.objects[*position]);
+            return Some(&self.rendered.objects[*position]);
         }
 
         let in_default = ObjectKey { namespace: "default".into(), ..key.clone() };
         if key.namespace.is_empty()
             && let Some(position) = self.positions.get(&in_default)
         {
-            return Some(&self.set.objects[*position]);
+            return Some(&self.rendered.objects[*position]);
         }
         self.unrendered_objects.get(key).or_else(|| self.unrendered_objects.get(&in_default))
     }
 
     /// Returns the PersistentVolumeClaims and Namespaces, whether they were rendered or not.
     pub(super) fn data_holders(&self) -> impl Iterator<Item = &Object> {
-        let rendered = self.set.objects.iter().filter(|object| holds_data(object));
+        let rendered = self.rendered.objects.iter().filter(|object| holds_data(object));
         rendered.chain(self.unrendered_objects.values())
     }
 
@@ -117,8 +123,12 @@ impl AppliedObjects {
     /// `apps/redis`. Only the inner release then counts as their owner.
     fn owners(&self, object: &Object) -> Vec<&OwningRelease> {
         let key = object.key();
-        let by_rendering: Vec<&OwningRelease> =
-            self.owned.iter().filter(|owned| owned.has(&key)).map(|owned| &owned.owner).collect();
+        let by_rendering: Vec<&OwningRelease> = self
+            .objects_by_release
+            .iter()
+            .filter(|owned| owned.has(&key))
+            .map(|owned| &owned.owner)
+            .collect();
         if !by_rendering.is_empty() {
             return by_rendering;
         }
@@ -267,7 +277,9 @@ fn data_holders_in(file: &Path, version: &VersionCheckout) -> Vec<Object> {
     }
 
     // A file that cannot be read is reported when its folder is rendered.
-    let Ok(text) = fs::read_to_string(file.under(version.root())) else { return Vec::new() };
+    let Ok(text) = fs::read_to_string(file.under(version.working_folder_as_root())) else {
+        return Vec::new();
+    };
     if !DATA_HOLDERS.iter().any(|kind| text.contains(kind)) {
         return Vec::new();
     }

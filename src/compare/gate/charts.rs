@@ -68,7 +68,7 @@ pub(super) async fn add_variants(
     for chart in &charts {
         let files = &sides[Side::Change].inputs[&chart.name].files;
         // The chart may be tested already, for example through a release that turns its Redis on.
-        let is_tested = sets.iter().chain(system_sets).any(|set| tests_files(set, files));
+        let is_tested = sets.iter().chain(system_sets).any(|set| will_test_files(set, files));
         if is_tested || !sides.iter().all(|side| is_rendered(side, chart)) {
             continue;
         }
@@ -119,9 +119,9 @@ fn bare_charts([before, after]: &[ComparedSide<'_>; 2]) -> Vec<BareChart> {
 /// Whether this set is made from all these files, and will be tested with disruptions such as a
 /// deleted pod. A set that runs the guarantees of a system, or that the change leaves equal, will
 /// not.
-fn tests_files(set: &ComparedSet, files: &BTreeSet<PathBuf>) -> bool {
+fn will_test_files(set: &ComparedSet, files: &BTreeSet<PathBuf>) -> bool {
     let is_for_guarantees = set.rules.is_some();
-    !is_for_guarantees && set.differs() && files.is_subset(&set.sources)
+    !is_for_guarantees && set.needs_run_or_has_losses() && files.is_subset(&set.sources)
 }
 
 fn is_rendered(side: &ComparedSide<'_>, chart: &BareChart) -> bool {
@@ -147,7 +147,7 @@ async fn render_variant(
         }
         let side = &sides[which_side];
         // A values file that the change adds gives the set no state in the base.
-        if values_file.is_some_and(|file| !side.version.folder.join(file).exists()) {
+        if values_file.is_some_and(|file| !side.version.working_folder.join(file).exists()) {
             continue;
         }
 
@@ -158,7 +158,7 @@ async fn render_variant(
         if let Some(state) = &mut state {
             // `verify` renders the chart again, and needs the same values for that.
             state.set_arguments = set_arguments.to_vec();
-            state.values = values_file.map(Path::to_owned);
+            state.values_file = values_file.map(Path::to_owned);
             state.needs_arguments = true;
         }
 
@@ -176,7 +176,7 @@ async fn render_state(
 ) -> Result<Option<DeploymentState>, CommandError> {
     let candidate = &side.survey.candidates[name];
     let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
-    let rendered = side.load(selection, name, Some(loaded)).await?;
+    let rendered = side.render_one(selection, name, Some(loaded)).await?;
     Ok(DeploymentState::from_rendered(side, &rendered, Some(candidate)).await)
 }
 
@@ -192,9 +192,10 @@ async fn turn_redis_on(
     let mut attempts = Vec::new();
     let mut has_disabled_redis = false;
     for side in sides.iter() {
-        let defaults = ChartDefaults::read(chart.folder.clone(), side.version.root());
+        let defaults =
+            ChartDefaults::read(chart.folder.clone(), side.version.working_folder_as_root());
         let mut conditions = template_conditions(side, chart);
-        for key in disabled_keys(&defaults, side.version.root()) {
+        for key in disabled_keys(&defaults, side.version.working_folder_as_root()) {
             conditions.push(vec![key]);
         }
 
@@ -214,7 +215,7 @@ async fn turn_redis_on(
         {
             *set = ComparedSet { gaps: set.gaps.clone(), ..variant };
         }
-        if set.differs() {
+        if set.needs_run_or_has_losses() {
             break;
         }
     }
@@ -236,11 +237,11 @@ fn redis_workloads(set: &ComparedSet) -> BTreeSet<String> {
 fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<String>> {
     let mut rendered_files: BTreeSet<&Path> = BTreeSet::new();
     if let Some(Ok(rendered)) = side.rendered.get(&chart.name) {
-        let objects = &rendered.set.objects;
+        let objects = &rendered.manifests.objects;
         rendered_files.extend(objects.iter().map(|object| object.place.file.as_path()));
     }
 
-    let root = side.version.root();
+    let root = side.version.working_folder_as_root();
     let templates = chart.folder.join("templates");
     let mut conditions = Vec::new();
     for input in &side.inputs[&chart.name].files {
@@ -254,7 +255,7 @@ fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<St
             && let Ok(template) = fs::read_to_string(file.under(root))
             && template.contains("containers:")
         {
-            conditions.push(first_condition(&template));
+            conditions.push(keys_of_first_condition(&template));
         }
     }
     conditions
@@ -262,7 +263,7 @@ fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<St
 
 /// Returns the keys of the values in the conditions before a template's first object:
 /// `redis.enabled` for `{{ if .Values.redis.enabled }}`.
-fn first_condition(template: &str) -> Vec<String> {
+fn keys_of_first_condition(template: &str) -> Vec<String> {
     let is_key_character = |letter: &char| letter.is_alphanumeric() || "._".contains(*letter);
     template
         .lines()
@@ -317,7 +318,7 @@ fn unnamed_values_files(
     let used = files_in_use(side);
     let mut possible_values_files = Vec::new();
     for file in diff.edited.iter().filter(|file| is_manifest_name(file) && !used.contains(*file)) {
-        let values = read_yaml(&side.version.top.join(file));
+        let values = read_yaml(&side.version.repository_top.join(file));
         // A mapping with an `apiVersion` is a manifest.
         if values.is_object() && values["apiVersion"].is_null() {
             possible_values_files.push((file, values));
@@ -327,7 +328,7 @@ fn unnamed_values_files(
         return Ok(Vec::new());
     }
 
-    let root = side.version.root();
+    let root = side.version.working_folder_as_root();
     let folders = Survey::charts(root).map_err(anyhow::Error::from)?;
     let charts: Vec<ChartDefaults> =
         folders.into_iter().map(|folder| ChartDefaults::read(folder, root)).collect();
@@ -357,7 +358,10 @@ fn files_in_use(side: &ComparedSide<'_>) -> BTreeSet<PathBuf> {
     let of_releases = side.releases().flat_map(|(_, releases)| releases.used_paths.iter().cloned());
     let of_candidates =
         side.survey.candidates.values().map(|candidate| candidate.path().to_owned());
-    of_releases.chain(of_candidates).filter_map(|path| side.version.in_repository(&path)).collect()
+    of_releases
+        .chain(of_candidates)
+        .filter_map(|path| side.version.path_in_repository(&path))
+        .collect()
 }
 
 /// Returns the chart that shares the most keys with `values`, or `None` if no chart fits or several
@@ -432,7 +436,7 @@ impl ChartDefaults {
 /// Turns a path that is relative to the top of the repository into one that is relative to the
 /// folder from which this version is rendered. From `deploy`, `deploy/chart` becomes `chart`.
 fn path_from_folder(side: &ComparedSide<'_>, file: &Path) -> PathBuf {
-    relative(&side.version.folder, &side.version.top.join(file))
+    relative(&side.version.working_folder, &side.version.repository_top.join(file))
 }
 
 /// Returns `Null` for a file that is missing or is not YAML.
@@ -451,7 +455,7 @@ mod tests {
         #[test]
         fn only_the_values_before_the_first_object_are_its_condition(one in "[a-z_]{1,5}(\\.[a-zA-Z]{1,5})?", other in "[a-z]{1,5}", rest in ".*") {
             let template = format!("{{{{- if and .Values.{one} (not $.Values.{other}) }}}}\nkind: Pod\n{{{{ if .Values.late }}}}{rest}");
-            prop_assert_eq!(first_condition(&template), [one, other]);
+            prop_assert_eq!(keys_of_first_condition(&template), [one, other]);
         }
     }
 }

@@ -80,7 +80,7 @@ pub(super) fn choose(
         }
     }
 
-    if let Some(used) = versions[Side::Change].in_repository(request.config_file()) {
+    if let Some(used) = versions[Side::Change].path_in_repository(request.config_file()) {
         files.remove(&used);
     }
     UnusedConfigs { files, is_whole_repository }
@@ -97,9 +97,10 @@ fn best_config_file(
     files
         .iter()
         .filter(|file| {
-            change.top.join(file).is_file() && covers_change(versions, file, changed_files)
+            change.repository_top.join(file).is_file()
+                && covers_change(versions, file, changed_files)
         })
-        .max_by_key(|file| (base.top.join(file).is_file(), file.iter().count()))
+        .max_by_key(|file| (base.repository_top.join(file).is_file(), file.iter().count()))
         .cloned()
 }
 
@@ -130,7 +131,7 @@ fn is_manifest(versions: &[VersionCheckout; 2], file: &Path) -> bool {
     }
     versions.iter().any(|version| {
         !objects_in(version, file).is_empty()
-            || !RedisContent::read(&version.top, file).parts.is_empty()
+            || !RedisContent::read(&version.repository_top, file).parts.is_empty()
     })
 }
 
@@ -161,7 +162,7 @@ impl UnusedConfigs {
             }
 
             let change = &versions[Side::Change];
-            let name = relative(&change.folder, &change.top.join(file));
+            let name = relative(&change.working_folder, &change.repository_top.join(file));
             let text = format!(
                 "the guarantees of {0} were not tested; run gate with --config {0}",
                 name.display()
@@ -178,14 +179,14 @@ impl UnusedConfigs {
 /// Returns the paths of a config file's systems, and the file itself. Returns nothing if the file
 /// cannot be read in this version, or if it has no systems other than examples.
 fn files_of_systems(version: &VersionCheckout, config_file: &Path) -> Vec<PathBuf> {
-    let Ok(Config { systems, .. }) = Config::read(&version.top.join(config_file)) else {
+    let Ok(Config { systems, .. }) = Config::read(&version.repository_top.join(config_file)) else {
         return Vec::new();
     };
 
     let has_only_examples = systems
         .sources
         .values()
-        .filter_map(|source| version.in_repository(source.manifests.last()?))
+        .filter_map(|source| version.path_in_repository(source.manifests.last()?))
         .all(|manifests| is_example_path(&manifests) && is_example_path(config_file));
     if has_only_examples {
         return Vec::new();
@@ -195,7 +196,7 @@ fn files_of_systems(version: &VersionCheckout, config_file: &Path) -> Vec<PathBu
         .sources
         .keys()
         .flat_map(|name| systems.files(name))
-        .filter_map(|path| version.in_repository(path))
+        .filter_map(|path| version.path_in_repository(path))
         .collect();
     paths.push(config_file.to_owned());
     paths
@@ -213,16 +214,16 @@ pub(super) fn read(
     comparison: &mut Changes,
 ) -> Result<[Config; 2], CommandError> {
     let [base, change] = versions;
-    let change_config = request.config(change.root())?;
-    let base_error = match request.config(base.root()) {
+    let change_config = request.config(change.working_folder_as_root())?;
+    let base_error = match request.config(base.working_folder_as_root()) {
         Ok(base_config) => return Ok([base_config, change_config]),
         Err(base_error) => base_error,
     };
 
-    let Some(in_repository) = base.in_repository(request.config_file()) else {
+    let Some(in_repository) = base.path_in_repository(request.config_file()) else {
         return Err(base_error);
     };
-    let base_file = base.top.join(in_repository);
+    let base_file = base.repository_top.join(in_repository);
     if base_file.exists() {
         let base_config =
             repair_base_config(request, base, &base_file, &change_config, comparison)?;
@@ -231,8 +232,8 @@ pub(super) fn read(
 
     // The change adds or moves the config file, so the base gets an empty one.
     write_config(&base_file, &json!({}))?;
-    let mut base_config = request.config(base.root())?;
-    respect_other_configs(versions, unused, &mut base_config, &change_config, comparison);
+    let mut base_config = request.config(base.working_folder_as_root())?;
+    enforce_other_configs(versions, unused, &mut base_config, &change_config, comparison);
     Ok([base_config, change_config])
 }
 
@@ -243,7 +244,7 @@ pub(super) fn read(
 /// the key `start` so that any workload may start. So a config file that is gone leaves the change
 /// undecided. And if another config file has `start`, no system of the new one may start a workload
 /// beside Redis.
-fn respect_other_configs(
+fn enforce_other_configs(
     [base, change]: &[VersionCheckout; 2],
     unused: &UnusedConfigs,
     base_config: &mut Config,
@@ -251,13 +252,13 @@ fn respect_other_configs(
     comparison: &mut Changes,
 ) {
     for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
-        if !change.top.join(other).exists() {
+        if !change.repository_top.join(other).exists() {
             comparison
                 .undecided
                 .push(format!("{} is gone, and its guarantees were not compared", other.display()));
         }
 
-        let other_config = Config::read(&base.top.join(other));
+        let other_config = Config::read(&base.repository_top.join(other));
         if other_config.is_ok_and(|config| !config.systems.start.is_empty()) {
             // The limits of the base are the ones that count, and an empty list allows nothing.
             base_config.systems.start = change_config
@@ -286,7 +287,7 @@ fn repair_base_config(
     if let Some(Value::Object(entries)) = embedded(&broken_text) {
         for (key, value) in &entries {
             write_config(file, &json!({ key: value }))?;
-            if request.config(base.root()).is_ok() {
+            if request.config(base.working_folder_as_root()).is_ok() {
                 valid.insert(key.clone(), value.clone());
             }
         }
@@ -301,7 +302,7 @@ fn repair_base_config(
         request.config_file().display()
     ));
 
-    let mut base_config = request.config(base.root())?;
+    let mut base_config = request.config(base.working_folder_as_root())?;
     keep_start_limits(&broken_text, &mut base_config, change_config);
 
     // The base has no system with features left to compare, as when `systems` was the broken key.
@@ -394,9 +395,9 @@ pub(super) fn declare_built_ins_in_base(
         return Ok(());
     }
 
-    let base_file = base.folder.join(request.config_file());
-    let mut base_json = keys_in(&base_file);
-    let change_json = keys_in(&change.folder.join(request.config_file()));
+    let base_file = base.working_folder.join(request.config_file());
+    let mut base_json = read_as_json(&base_file);
+    let change_json = read_as_json(&change.working_folder.join(request.config_file()));
     for name in added {
         for key in BUILT_IN_SYSTEM_KEYS {
             if let Some(value) = change_json["systems"][name].get(key) {
@@ -410,7 +411,7 @@ pub(super) fn declare_built_ins_in_base(
     }
 
     write_config(&base_file, &base_json)?;
-    *base_config = request.config(base.root())?;
+    *base_config = request.config(base.working_folder_as_root())?;
     Ok(())
 }
 
@@ -423,14 +424,13 @@ fn uses_only_files_of(base: &VersionCheckout, system: &str, config: &Config) -> 
         return false;
     }
 
-    systems
-        .files(system)
-        .into_iter()
-        .all(|path| base.in_repository(path).is_some() && base.folder.join(path).exists())
+    systems.files(system).into_iter().all(|path| {
+        base.path_in_repository(path).is_some() && base.working_folder.join(path).exists()
+    })
 }
 
 /// Reads a config file as JSON. Returns an empty object if it is missing or holds no YAML mapping.
-pub(super) fn keys_in(file: &Path) -> Value {
+pub(super) fn read_as_json(file: &Path) -> Value {
     fs::read_to_string(file)
         .ok()
         .and_then(|text| embedded(&text))

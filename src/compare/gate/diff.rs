@@ -65,8 +65,8 @@ impl Diff {
 /// Whether the path differs in more than comments and layout. A changed path that is a file in
 /// neither version, such as a submodule, counts as edited.
 fn is_edited([base, change]: &[VersionCheckout; 2], path: &Path) -> bool {
-    let before = significant_content(&base.top.join(path));
-    let after = significant_content(&change.top.join(path));
+    let before = significant_content(&base.repository_top.join(path));
+    let after = significant_content(&change.repository_top.join(path));
     before != after || before.is_none()
 }
 
@@ -79,7 +79,7 @@ pub(super) fn objects_in(version: &VersionCheckout, file: &Path) -> Vec<Object> 
     if !is_manifest_name(file) {
         return Vec::new();
     }
-    let Ok(text) = fs::read_to_string(version.top.join(file)) else { return Vec::new() };
+    let Ok(text) = fs::read_to_string(version.repository_top.join(file)) else { return Vec::new() };
     ManifestSet::parse(&text, file).map(|set| set.objects).unwrap_or_default()
 }
 
@@ -92,11 +92,12 @@ fn included_files(
     let roots: Vec<PathBuf> = files
         .iter()
         .filter(|file| is_manifest_name(file))
-        .map(|file| relative(&version.folder, &version.top.join(file)))
+        .map(|file| relative(&version.working_folder, &version.repository_top.join(file)))
         .collect();
     let inputs =
-        InputGraph::within(&version.top, options.rooted_at(&version.folder)).inputs(&roots);
-    inputs.files.iter().filter_map(|file| version.in_repository(file)).collect()
+        InputGraph::within(&version.repository_top, options.rooted_at(&version.working_folder))
+            .inputs(&roots);
+    inputs.files.iter().filter_map(|file| version.path_in_repository(file)).collect()
 }
 
 /// Returns the objects that only one version has in this form, those of `before` first.

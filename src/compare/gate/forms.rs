@@ -106,7 +106,7 @@ pub(super) fn sole_values_files(side: &ComparedSide<'_>, systems: &[SystemNames]
             if let [file] = form.values.as_slice()
                 && form.charts.set.is_empty()
             {
-                files.extend(side.version.in_repository(file));
+                files.extend(side.version.path_in_repository(file));
             }
         }
     }
@@ -160,7 +160,7 @@ impl SystemForm<'_> {
                 }
                 // The change breaks a form that worked in the base.
                 Err(problem) if is_declared && set.states[Side::Base].is_some() => {
-                    return Err(side.version.without_temporary_paths(&problem));
+                    return Err(side.version.portable_error(&problem));
                 }
                 // The change does not declare the form, or the base has no Redis in it to compare
                 // with. The error is left to the run of the system's guarantees.
@@ -185,7 +185,7 @@ impl SystemForm<'_> {
     /// Returns the selection with which `side` renders the form as its own config file declares it.
     /// Returns `None` if that file does not declare the form.
     fn own_selection(&self, side: &ComparedSide<'_>) -> Option<Selection> {
-        self.selection(side, side)
+        self.selection_as_declared_by(side, side)
     }
 
     /// Returns the selection with which `side` renders the form that the `other` version declares.
@@ -195,7 +195,7 @@ impl SystemForm<'_> {
         side: &ComparedSide<'_>,
         other: &ComparedSide<'_>,
     ) -> Option<Selection> {
-        let selection = self.selection(side, other)?;
+        let selection = self.selection_as_declared_by(side, other)?;
         if !has_declared_files(side, &selection) {
             return None;
         }
@@ -206,7 +206,7 @@ impl SystemForm<'_> {
 
     /// Returns the selection with which `side` renders the form that `declaring` has in its config
     /// file, or `None` if that file does not have the form.
-    fn selection(
+    fn selection_as_declared_by(
         &self,
         side: &ComparedSide<'_>,
         declaring: &ComparedSide<'_>,
@@ -250,7 +250,7 @@ impl SystemForm<'_> {
 
         let subject = Arc::clone(system.subject.parts.variants.get(variant.in_version(side))?);
         let set = subject.manifests().await.ok()?;
-        Some(RenderedDeployment { set, subject })
+        Some(RenderedDeployment { manifests: set, subject })
     }
 }
 
@@ -268,7 +268,7 @@ async fn render(
 
     let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
     let name = side.version.path_argument(&candidate.path().to_string_lossy());
-    side.load(&selection.for_path_events(), &name, Some(loaded)).await
+    side.render_one(&selection.for_path_events(), &name, Some(loaded)).await
 }
 
 /// Returns the paths of a selection that come from the config file, and not from the command line.
@@ -282,6 +282,7 @@ fn declared_files<'s>(side: &ComparedSide<'_>, selection: &'s Selection) -> Vec<
 
 fn has_declared_files(side: &ComparedSide<'_>, selection: &Selection) -> bool {
     declared_files(side, selection).into_iter().all(|path| {
-        side.version.in_repository(path).is_some() && side.version.folder.join(path).exists()
+        side.version.path_in_repository(path).is_some()
+            && side.version.working_folder.join(path).exists()
     })
 }

@@ -52,12 +52,12 @@ impl CoverageGap {
         side: &mut ComparedSide<'_>,
         deployment: &RenderedDeployment,
     ) -> Vec<Self> {
-        let manifests = &deployment.set;
+        let manifests = &deployment.manifests;
         let Some(releases) = deployment.subject.releases() else { return Vec::new() };
 
         // `releases.declared` lacks the Helm charts that kustomizations include. `side.graph`,
         // which tracks the files of all releases, has them.
-        let listed = side.graph.releases.iter();
+        let listed = side.input_graph.releases.iter();
         let kustomization_charts: Vec<ReleaseSummary> =
             listed.filter(|release| is_kustomization_file(&release.file)).cloned().collect();
         let declared: Vec<&ReleaseSummary> =
@@ -89,7 +89,7 @@ impl CoverageGap {
         let mut files = BTreeSet::new();
         for release in declared {
             if release.subject == untested.subject && release.file == untested.place.file {
-                files.extend(side.inputs_of(release).files);
+                files.extend(side.inputs_of_release(release).files);
             }
         }
 
@@ -119,7 +119,7 @@ impl CoverageGap {
         let label = name.trim_start_matches("./");
         let is_base = side.version.side == Side::Base;
         let failure = if is_base { "could not be read as it was before" } else { "cannot be read" };
-        let reason = format!("{label} {failure}: {}", side.version.describe(problem));
+        let reason = format!("{label} {failure}: {}", side.version.portable_message(problem));
 
         let fingerprint = match side.inputs.get(name) {
             Some(inputs) => digest_of_files(side, &inputs.files),
@@ -218,7 +218,8 @@ impl CoverageGap {
 /// Hashes the contents of these files, without their comments and layout.
 fn digest_of_files(side: &ComparedSide<'_>, files: &BTreeSet<PathBuf>) -> String {
     let mut hasher = Sha256::new();
-    for content in files.iter().filter_map(|file| significant_content(&side.version.top.join(file)))
+    for content in
+        files.iter().filter_map(|file| significant_content(&side.version.repository_top.join(file)))
     {
         hasher.update(content);
         hasher.update([0_u8]);
@@ -284,6 +285,6 @@ pub(super) fn compare(
 fn declares(side: &ComparedSide<'_>, subject: &str) -> bool {
     side.releases()
         .flat_map(|(_, releases)| &releases.declared)
-        .chain(&side.graph.releases)
+        .chain(&side.input_graph.releases)
         .any(|release| release.subject == subject)
 }

@@ -39,8 +39,7 @@ pub(super) fn file_digests(
     shell_files: &ShellFiles,
 ) -> FileDigests {
     let is_readable = |file: &Path| file.is_file() && subject.options.trust.admits_path(file);
-    let portable_path =
-        |file: &Path| version.without_temporary_folder(&normalize_path(file)).to_owned();
+    let portable_path = |file: &Path| version.portable_path(&normalize_path(file)).to_owned();
     let mut digests = FileDigests::new();
 
     // First the files that steps find by convention, and those that shell steps may use.
@@ -92,15 +91,16 @@ pub(super) async fn variant_sources(
         let Variant::Overlay(folder, _) = subject.variant(name).await else { continue };
         // The variant `compose` is special: it stands for the Compose files near the manifests.
         let compose_files = if *name == "compose" {
-            compose::files_of(&folder, version.root())
+            compose::files_of(&folder, version.working_folder_as_root())
         } else {
             Vec::new()
         };
         let paths = if compose_files.is_empty() { vec![folder] } else { compose_files };
-        entry_points
-            .extend(DeploymentCandidate::from_paths(&paths, load_options).roots(load_options));
+        entry_points.extend(
+            DeploymentCandidate::from_paths(&paths, load_options).start_paths(load_options),
+        );
     }
-    InputGraph::within(&version.top, load_options.clone()).inputs(&entry_points).files
+    InputGraph::within(&version.repository_top, load_options.clone()).inputs(&entry_points).files
 }
 
 /// Returns the files that the custom steps of the config file name, directly or by their folder.
@@ -108,8 +108,8 @@ fn files_named_by_steps(subject: &Subject, version: &VersionCheckout) -> Vec<Pat
     let system = &subject.system.name;
     let mut files = subject.config.named_files(system);
     for folder in subject.config.named_folders(system) {
-        if version.in_repository(&folder).is_some() {
-            files.extend(files_below(&folder, version.root()));
+        if version.path_in_repository(&folder).is_some() {
+            files.extend(files_below(&folder, version.working_folder_as_root()));
         }
     }
     files
@@ -117,8 +117,8 @@ fn files_named_by_steps(subject: &Subject, version: &VersionCheckout) -> Vec<Pat
 
 /// Returns the files that steps find by their position beside the manifests.
 fn files_beside_manifests(subject: &Subject, version: &VersionCheckout) -> Vec<PathBuf> {
-    let tree = version.folder.join(&subject.system.tree);
-    let nearby_folders = folders_near(&tree, version.root());
+    let tree = version.working_folder.join(&subject.system.tree);
+    let nearby_folders = folders_near(&tree, version.working_folder_as_root());
 
     let mut files = Vec::new();
     if has_step_with(subject, Property::ReadsMonitoring) {
@@ -133,8 +133,12 @@ fn files_beside_manifests(subject: &Subject, version: &VersionCheckout) -> Vec<P
     }
 
     // For an overlay, this lists a wider folder: the one that also holds the bases it builds on.
-    let files_in_tree =
-        || files_below(&kustomize_root_under(&tree, version.root()), version.root());
+    let files_in_tree = || {
+        files_below(
+            &kustomize_root_under(&tree, version.working_folder_as_root()),
+            version.working_folder_as_root(),
+        )
+    };
     if has_step_with(subject, Property::RunsRunbook) {
         // A runbook may use any file of the tree.
         files.extend(nearby_folders.first().map(|folder| folder.join("README.md")));

@@ -60,7 +60,7 @@ impl GateJob {
             .iter()
             .copied()
             .filter(|event| *event != Event::Upgrade && is_chosen(*event, choices))
-            .filter(|event| !is_single_pod || !event.spec().needs.has_several_pods())
+            .filter(|event| !is_single_pod || !event.spec().needs.requires_several_pods())
             .count()
     }
 

@@ -99,7 +99,7 @@ impl<'j> ChangeJudge<'j> {
         add_remarks(set, set_results, changes);
         self.compare(set, set_results.clone(), changes);
         if set.rules.is_none() {
-            add_uses(set, self.configs, changes);
+            explain_uses(set, self.configs, changes);
         }
 
         // Mark the scenarios that could not run, although the change edits what they check. A
@@ -137,8 +137,8 @@ impl<'j> ChangeJudge<'j> {
 
         if let Some(rules) = &set.rules {
             let [old_state, new_state] = &set.states;
-            join_jobs(&mut before, old_state.iter().flat_map(DeploymentState::cases));
-            join_jobs(&mut after, new_state.iter().flat_map(DeploymentState::cases));
+            merge_job_results(&mut before, old_state.iter().flat_map(DeploymentState::cases));
+            merge_job_results(&mut after, new_state.iter().flat_map(DeploymentState::cases));
             // The change may rename or move Rules, so match up the results of both versions.
             rules.align(&mut before, &mut after, &mut replaced);
         }
@@ -191,7 +191,7 @@ impl<'j> ChangeJudge<'j> {
 
     /// Completes the results of all sets with the Rules that the change removes, and then applies
     /// the exemptions and the `accept` entries of the config file.
-    pub(super) fn accept(&self, changes: &mut Changes) {
+    pub(super) fn apply_config(&self, changes: &mut Changes) {
         let [old, new] = self.configs;
         changes.add_removed_rules();
         changes.add_exemptions(&old.systems, &new.systems);
@@ -203,7 +203,7 @@ impl<'j> ChangeJudge<'j> {
     /// did not already have it.
     pub(super) fn finish(&self, changes: &mut Changes) {
         for set in self.sets {
-            add_losses(set, self.configs, changes);
+            add_predicted_losses(set, self.configs, changes);
         }
 
         let [old, new] = self.configs;
@@ -311,7 +311,7 @@ fn has_selected_guarantee(set: &ComparedSet, request: &GateRequest<'_>) -> bool 
 /// Sorts the results of several jobs into the order of the features. Then marks the guarantees of
 /// which only side checks ran, which a single job cannot know. A side check is a scenario that does
 /// less than the main one, such as reading the manifests instead of killing Redis.
-fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
+fn merge_job_results(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
     let mut results = Vec::new();
     let mut case_of_each_result = Vec::new();
     for case in cases {
@@ -461,7 +461,7 @@ fn is_error_or_about_client(finding: &Finding) -> bool {
 }
 
 /// Adds a finding for each thing that the change takes away, unless a run has reported the same.
-fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
+fn add_predicted_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     let Some(state) = &set.states[Side::Change] else { return };
     let run_findings = new_findings(set, changes);
     let has_one_redis = redis_pairs(set).len() == 1;
@@ -480,7 +480,7 @@ fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
         let finding = Finding { accepted, ..loss.clone() };
         changes.add_predicted_loss(Reported {
             of_compose: is_of_compose(state),
-            names: state.applications.names.clone(),
+            names: state.applications.compose_names.clone(),
             ..Reported::new(finding, &set.name, None)
         });
     }
@@ -554,7 +554,7 @@ fn is_failed_pull_of(remark: &Remark, image: &str) -> bool {
 
 /// Explains each loss of writes that passes. Also lists each Redis for which the change states
 /// another use (cache, queue or store) in the config file.
-fn add_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
+fn explain_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     let uses = JudgedUses::for_set(set, configs);
     let ephemeral_names = ephemeral_services(set, configs, &redis_pairs(set));
 

@@ -276,7 +276,7 @@ fn test_versions(
 
     // Shell steps get the base's version of the scripts that an untrusted change edits.
     untrusted::hold_back_programs(&mut versions, changed_files, &mut sets, changes)?;
-    sets.retain(ComparedSet::differs);
+    sets.retain(ComparedSet::needs_run_or_has_losses);
     unused_configs.report(&versions, changed_files, &sets, changes);
 
     // An error of the runs is returned last, so that the results so far are cached and reported.

@@ -71,12 +71,12 @@ pub(super) fn merge_moved_sets(
         // The added set takes over the base's half of the removed one. That leaves the removed set
         // empty, and it is dropped below.
         sets[best.to].states[Side::Base] = sets[best.from].states[Side::Base].take();
-        sets[best.to].names[Side::Base] = sets[best.from].names[Side::Base].take();
+        sets[best.to].verify_names[Side::Base] = sets[best.from].verify_names[Side::Base].take();
         sets[best.to].gaps[Side::Base] = std::mem::take(&mut sets[best.from].gaps[Side::Base]);
         moves.retain(|other| !best.shares_a_set_with(*other));
     }
 
-    sets.retain(|set| set.exists(Side::Base) || set.exists(Side::Change));
+    sets.retain(|set| set.may_have_redis(Side::Base) || set.may_have_redis(Side::Change));
     sets
 }
 
@@ -100,8 +100,8 @@ fn likeness_of(
     added: &ComparedSet,
     base_folder: &Path,
 ) -> Option<MoveLikeness> {
-    let is_removed = removed.exists(Side::Base) && !removed.exists(Side::Change);
-    let is_added = !added.exists(Side::Base) && added.exists(Side::Change);
+    let is_removed = removed.may_have_redis(Side::Base) && !removed.may_have_redis(Side::Change);
+    let is_added = !added.may_have_redis(Side::Base) && added.may_have_redis(Side::Change);
     if !is_removed || !is_added {
         return None;
     }
@@ -109,7 +109,10 @@ fn likeness_of(
     // Suppose that the change deletes a kustomization, and keeps the folder that it applied. That
     // folder now appears as a deployment of its own, but nothing has moved: the base had it too,
     // and nothing applies it any more.
-    if removed.applies_other_files && added.is_unpaired && base_folder.join(&added.name).exists() {
+    if removed.applies_other_files
+        && added.is_named_in_one_version
+        && base_folder.join(&added.name).exists()
+    {
         return None;
     }
 

@@ -45,7 +45,7 @@ struct ChangedObject {
     object: Object,
     /// The object as JSON, to search in. Empty for a claim or namespace that is listed because its
     /// deployment tool deletes it.
-    text: String,
+    json_text: String,
     /// Whether the object is needed by a Redis that has been rendered already.
     is_needed_by_redis: bool,
 }
@@ -122,7 +122,7 @@ fn list_releases(side: &ComparedSide<'_>) -> BTreeSet<ListedRelease> {
             listed.insert(ListedRelease { deployment, release: release.clone() });
         }
     }
-    for release in &side.graph.releases {
+    for release in &side.input_graph.releases {
         listed.insert(ListedRelease { deployment: None, release: release.clone() });
     }
     listed
@@ -131,10 +131,11 @@ fn list_releases(side: &ComparedSide<'_>) -> BTreeSet<ListedRelease> {
 /// Returns each release that is written in the files, once for each release that applies it. `side`
 /// is mutable because its input graph reads the files of a release on first use.
 fn nested_releases(side: &mut ComparedSide<'_>) -> BTreeSet<NestedRelease> {
-    let declared_in_files: Vec<ReleaseSummary> = side.graph.releases.iter().cloned().collect();
+    let declared_in_files: Vec<ReleaseSummary> =
+        side.input_graph.releases.iter().cloned().collect();
     let mut nested = BTreeSet::new();
     for parent in declared_in_files.iter().filter(|release| release.is_folder) {
-        let files = side.graph.release_inputs(parent).files;
+        let files = side.input_graph.release_inputs(parent).files;
         for release in declared_in_files.iter().filter(|release| files.contains(&*release.file)) {
             nested.insert(NestedRelease {
                 name: release.name.clone(),
@@ -160,7 +161,7 @@ fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
 
     for (side, releases) in [(before, old), (after, new)] {
         for ListedRelease { release, .. } in releases {
-            let inputs = side.inputs_of(&release);
+            let inputs = side.inputs_of_release(&release);
             // If only rendering would show all inputs, assume that one of them has changed.
             if inputs.may_be_incomplete || inputs.files.iter().any(|file| diff.changes(file)) {
                 names.insert(release.name);
@@ -186,8 +187,9 @@ fn find_neighbours(sides: &mut [ComparedSide<'_>; 2], diff: &Diff, selected: &Na
 
     for side in sides {
         for ListedRelease { release, .. } in list_releases(side) {
-            let inputs = side.graph.release_inputs(&release);
-            let texts = ReleaseTexts::read(&release, &inputs, side.version.root());
+            let inputs = side.input_graph.release_inputs(&release);
+            let texts =
+                ReleaseTexts::read(&release, &inputs, side.version.working_folder_as_root());
             if changed.iter().any(|object| texts.is_neighbour_of(object)) {
                 names.insert(release.name.clone());
             }
@@ -234,7 +236,7 @@ impl<'r> ReleaseTexts<'r> {
     /// Whether the object may be a client of this release's Redis, a policy for it, or something
     /// that the release refers to.
     fn may_be_affected_by(&self, changed: &ChangedObject) -> bool {
-        let ChangedObject { object, text, .. } = changed;
+        let ChangedObject { object, json_text: text, .. } = changed;
         let uses_redis = mentions_redis(text) || text.contains("6379");
         // The object may be a client. The Services of a chart are usually named after its release,
         // so a client would mention that name. Those of a folder may have any name.
@@ -280,7 +282,7 @@ fn deleted_data_holders(sides: &mut [ComparedSide<'_>; 2]) -> Vec<ChangedObject>
             if old.removal(&new, object, new.find(&object.key())).is_some() {
                 deleted.push(ChangedObject {
                     object: object.clone(),
-                    text: String::new(),
+                    json_text: String::new(),
                     is_needed_by_redis: false,
                 });
             }
@@ -303,16 +305,17 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
         let Some(Ok(old)) = before.rendered.get(name) else { continue };
         let Some(Ok(new)) = after.rendered.get(name) else { continue };
 
-        let mut needed_keys = keys_needed_by_redis(&old.set);
-        needed_keys.extend(keys_needed_by_redis(&new.set));
+        let mut needed_keys = keys_needed_by_redis(&old.manifests);
+        needed_keys.extend(keys_needed_by_redis(&new.manifests));
 
-        let mut objects: Vec<&Object> = differing(&old.set.objects, &new.set.objects).collect();
+        let mut objects: Vec<&Object> =
+            differing(&old.manifests.objects, &new.manifests.objects).collect();
         // A folder that does not mention Redis, such as one with only a NetworkPolicy, is not
         // rendered until a Redis needs it. So while no Redis is rendered, take the changed objects
         // straight from the files.
         let has_rendered_redis = !needed_keys.is_empty();
         if !has_rendered_redis {
-            let rendered = old.set.objects.iter().chain(&new.set.objects);
+            let rendered = old.manifests.objects.iter().chain(&new.manifests.objects);
             let rendered_files: BTreeSet<_> = rendered.map(|object| &object.place.file).collect();
             for object in &diff.objects {
                 let file = &object.place.file;
@@ -328,7 +331,7 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
         for object in objects {
             changed.push(ChangedObject {
                 object: object.clone(),
-                text: object.json.to_string(),
+                json_text: object.json.to_string(),
                 is_needed_by_redis: needed_keys.contains(&object.key()),
             });
         }

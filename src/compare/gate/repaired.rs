@@ -56,7 +56,7 @@ pub(super) fn treat_as_new(
 /// folder that it includes counts as a deployment of its own. The repair would seem to remove that
 /// deployment.
 fn is_part_of_repaired(set: &ComparedSet, repaired_sources: &BTreeSet<PathBuf>) -> bool {
-    let is_only_in_base = !set.exists(Side::Change) && set.is_unpaired;
+    let is_only_in_base = !set.may_have_redis(Side::Change) && set.is_named_in_one_version;
     is_only_in_base && !set.sources.is_empty() && set.sources.is_subset(repaired_sources)
 }
 
@@ -84,14 +84,16 @@ pub(super) fn check_features(
         .iter()
         .flat_map(|set| &set.states[Side::Base])
         .flat_map(|state| &state.rendered.subject.system.documents)
-        .filter_map(|document| base.in_repository(&document.path))
+        .filter_map(|document| base.path_in_repository(&document.path))
         .collect();
 
     // Each old Rule must have a new Rule of its own, which may be in another changed file.
-    let mut unmatched_new_rules: Vec<Heading> =
-        changed_features.iter().flat_map(|file| Heading::all_in(&change.top.join(file))).collect();
+    let mut unmatched_new_rules: Vec<Heading> = changed_features
+        .iter()
+        .flat_map(|file| Heading::all_in(&change.repository_top.join(file)))
+        .collect();
     for file in changed_features.into_iter().filter(|file| !readable_in_base.contains(*file)) {
-        for old_rule in Heading::all_in(&base.top.join(file)) {
+        for old_rule in Heading::all_in(&base.repository_top.join(file)) {
             if let Some(index) = old_rule.position_in(&unmatched_new_rules) {
                 unmatched_new_rules.remove(index);
             } else {
@@ -169,7 +171,7 @@ fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) ->
     let edited: Vec<&PathBuf> = set.sources.iter().filter(|file| diff.edits(file)).collect();
     let [file] = edited[..] else { return false };
     let old_and_new_text =
-        sides.each_ref().map(|side| fs::read_to_string(side.version.top.join(file)));
+        sides.each_ref().map(|side| fs::read_to_string(side.version.repository_top.join(file)));
     match old_and_new_text {
         [Ok(old), Ok(new)] => {
             corrects_a_typo(&old, &new)

@@ -122,7 +122,7 @@ impl RuleVersions {
     ///
     /// A Rule is recognised by its id, or else by its title under a new id, or else by the Rule to
     /// which one of its scenarios has moved.
-    fn new_id(&self, old: &RuleScenario) -> Option<&String> {
+    fn rule_id_after_change(&self, old: &RuleScenario) -> Option<&String> {
         if let Some(same_id) = self.new.iter().find(|new| new.id == old.id) {
             return Some(&same_id.id);
         }
@@ -143,17 +143,17 @@ impl RuleVersions {
     fn reported_id<'r>(&'r self, old: &'r RuleScenario) -> &'r String {
         match self.successor(old) {
             Some(new) => &new.id,
-            None => self.new_id(old).unwrap_or(&old.id),
+            None => self.rule_id_after_change(old).unwrap_or(&old.id),
         }
     }
 
     /// Returns the scenarios of the base that the change edits or removes.
-    fn replaced(&self) -> impl Iterator<Item = &RuleScenario> {
+    fn edited_or_removed(&self) -> impl Iterator<Item = &RuleScenario> {
         self.old.iter().filter(|old| self.successor(old).is_none())
     }
 
     /// Returns the scenarios of the change that are new or edited.
-    fn added(&self) -> impl Iterator<Item = &RuleScenario> {
+    fn new_or_edited(&self) -> impl Iterator<Item = &RuleScenario> {
         self.new.iter().filter(|new| !self.has_predecessor(new))
     }
 
@@ -165,13 +165,13 @@ impl RuleVersions {
 
     /// Returns the fingerprints of the scenarios that the change edits or removes.
     pub(super) fn replaced_scenarios(&self) -> BTreeSet<String> {
-        self.replaced().map(|old| old.fingerprint.clone()).collect()
+        self.edited_or_removed().map(|old| old.fingerprint.clone()).collect()
     }
 
     /// Returns the ids of the Rules that gain or lose a scenario.
     pub(super) fn changed_ids(&self) -> Vec<String> {
-        let losing = self.replaced().map(|old| self.reported_id(old));
-        let gaining = self.added().map(|new| &new.id);
+        let losing = self.edited_or_removed().map(|old| self.reported_id(old));
+        let gaining = self.new_or_edited().map(|new| &new.id);
         losing.chain(gaining).cloned().collect()
     }
 
@@ -255,13 +255,13 @@ impl RuleVersions {
     /// to report under its id.
     fn difference_of(&self, rule: &RuleScenario) -> Option<RuleDifference> {
         let id = &rule.id;
-        let replaced = self.replaced().filter(|old| self.reported_id(old) == id);
+        let replaced = self.edited_or_removed().filter(|old| self.reported_id(old) == id);
         // A scenario that has moved to another system is not lost.
         let lost_lines = text_of(replaced.filter(|old| !old.is_in(&self.in_other_systems)));
-        let gained_lines = text_of(self.added().filter(|new| new.id == *id));
+        let gained_lines = text_of(self.new_or_edited().filter(|new| new.id == *id));
 
         // Several old Rules may have become this one. Prefer the one with the same id.
-        let predecessors = self.old.iter().filter(|old| self.new_id(old) == Some(id));
+        let predecessors = self.old.iter().filter(|old| self.rule_id_after_change(old) == Some(id));
         let Some(old) = predecessors.min_by_key(|old| old.id != *id) else {
             // No old Rule has become this one. So it is new, or it is gone, or it is a draft.
             if has_id(&self.new, id) {
@@ -300,7 +300,7 @@ impl RuleVersions {
     /// Either its scenarios have moved to another Rule or system, or it is a draft.
     fn move_or_draft_edit(&self, rule: &RuleScenario) -> Option<EditKind> {
         // A Rule that only got a new id is reported under that id.
-        if self.new_id(rule).is_some_and(|new_id| !has_id(&self.old, new_id)) {
+        if self.rule_id_after_change(rule).is_some_and(|new_id| !has_id(&self.old, new_id)) {
             return None;
         }
 

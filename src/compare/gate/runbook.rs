@@ -124,7 +124,7 @@ pub(super) fn shell_files(
     version: &VersionCheckout,
     load_options: &LoadOptions,
 ) -> ShellFiles {
-    let procedures = procedures_in_steps(&subject.system, version.root());
+    let procedures = procedures_in_steps(&subject.system, version.working_folder_as_root());
     let mut commands = commands_in_steps(&subject.system);
     commands.extend(procedures.iter().map(|procedure| procedure.script.as_str()));
     if commands.is_empty() {
@@ -133,14 +133,16 @@ pub(super) fn shell_files(
 
     // A command in a step runs in the root folder of the config file. A procedure runs in the root
     // folder of its runbook.
-    let mut working_folders = vec![normalize_path(&version.folder.join(subject.config.root()))];
+    let mut working_folders =
+        vec![normalize_path(&version.working_folder.join(subject.config.repository_root()))];
     working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
     // Follow a link only if it leads to a file within the repository.
-    let mut repository_files = files_below(&version.top, version.root());
+    let mut repository_files =
+        files_below(&version.repository_top, version.working_folder_as_root());
     repository_files.retain(|file| {
         !file.is_symlink() || (file.is_file() && version.trust.is_inside_repository(file))
     });
-    let UsedFiles { mut scripts, data: data_files, applied: applied_folders, unnamed_scripts } =
+    let UsedFiles { mut scripts, data: data_files, applied_folders, unnamed_scripts } =
         used_by(&commands, &working_folders, repository_files);
     let mut required = data_files;
     required.extend(scripts.keys().cloned());
@@ -149,18 +151,21 @@ pub(super) fn shell_files(
     // rendered from.
     let render_roots: Vec<PathBuf> = applied_folders
         .iter()
-        .flat_map(|folder| DeploymentCandidate::from_path(folder, load_options).roots(load_options))
+        .flat_map(|folder| {
+            DeploymentCandidate::from_path(folder, load_options).start_paths(load_options)
+        })
         .collect();
     if !render_roots.is_empty() {
-        let inputs = InputGraph::within(&version.top, load_options.clone()).inputs(&render_roots);
-        required.extend(inputs.files.iter().map(|file| version.folder.join(file)));
+        let inputs =
+            InputGraph::within(&version.repository_top, load_options.clone()).inputs(&render_roots);
+        required.extend(inputs.files.iter().map(|file| version.working_folder.join(file)));
     }
 
     // If a step names a link and the change edits the file behind it, git reports only that file.
     let link_targets: Vec<PathBuf> =
         required.iter().filter_map(|file| file.canonicalize().ok()).collect();
     required.extend(link_targets);
-    required.retain(|file| version.in_repository(file).is_some() && file.is_file());
+    required.retain(|file| version.path_in_repository(file).is_some() && file.is_file());
 
     // Of a task runner's file, only the targets that run matter. A `package.json` is left out here
     // and so counts as a whole, because an edit of its dependencies also changes what runs.

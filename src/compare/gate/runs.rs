@@ -95,7 +95,7 @@ struct VerifyCall<'c> {
 struct VersionVerdict {
     results: RunResults,
     /// The key under which to cache the results. `None` unless they come from a new run.
-    new_key: Option<String>,
+    key_to_cache: Option<String>,
 }
 
 /// The results of a set. Those of a run that was not needed are empty.
@@ -204,7 +204,7 @@ impl JobRun<'_> {
         verdict: &Result<VersionVerdict, CommandError>,
         other: &Result<VersionVerdict, CommandError>,
     ) {
-        let Ok(VersionVerdict { results, new_key: Some(key) }) = verdict else { return };
+        let Ok(VersionVerdict { results, key_to_cache: Some(key) }) = verdict else { return };
         match other {
             Ok(other) => self.cache_unless_racy(key, results, &other.results),
             Err(_) => self.cache_unless_racy(key, results, &RunResults::default()),
@@ -241,7 +241,7 @@ impl JobRun<'_> {
             for result in &results.scenarios {
                 (self.on_scenario)(version.side, result.clone());
             }
-            return Ok(VersionVerdict { results, new_key: None });
+            return Ok(VersionVerdict { results, key_to_cache: None });
         }
 
         let names = names_to_verify(state, version);
@@ -266,7 +266,7 @@ impl JobRun<'_> {
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&state.name);
         }
-        Ok(VersionVerdict { results, new_key: Some(key) })
+        Ok(VersionVerdict { results, key_to_cache: Some(key) })
     }
 
     /// Passes the result of a scenario on while its run continues.
@@ -306,7 +306,7 @@ impl JobRun<'_> {
         options
             .comparison
             .features
-            .insert(new.name.clone(), normalize_path(&base.folder.join(features)));
+            .insert(new.name.clone(), normalize_path(&base.working_folder.join(features)));
 
         let names = std::slice::from_ref(&new.name);
         let load = self.load_of(old).await;
@@ -337,7 +337,7 @@ impl JobRun<'_> {
 
         // An upgrade between equal objects shows nothing that the other events do not. But if the
         // job has no other events, the upgrade is the only test of the changed clients.
-        let running_hashes = [old, new].map(|state| state.running.hashes());
+        let running_hashes = [old, new].map(|state| state.objects_before_upgrade.hashes());
         let objects_differ = old.objects_digest != new.objects_digest
             || running_hashes[Side::Base] != running_hashes[Side::Change];
         let is_needed = objects_differ || self.is_only_upgrade();
@@ -391,7 +391,7 @@ impl JobRun<'_> {
         let mut results: RunResults =
             serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
         for scenario in &mut results.scenarios {
-            scenario.system = self.set.names[Side::Change].clone().unwrap_or_default();
+            scenario.system = self.set.verify_names[Side::Change].clone().unwrap_or_default();
         }
         Ok(results)
     }
@@ -512,7 +512,7 @@ impl JobRun<'_> {
         let child = VerifyCommand {
             request: protocol::RunRequest::Compare(call.options.comparison.clone()),
             arguments: &arguments,
-            folder: &version.folder,
+            working_dir: &version.working_folder,
             trust: &selection.trust,
             shows_log: false,
         };
@@ -583,10 +583,10 @@ fn write_running_objects(
     let file = tempfile::Builder::new()
         .prefix("base")
         .suffix(".yaml")
-        .tempfile_in(version.top.with_file_name(""))
+        .tempfile_in(version.repository_top.with_file_name(""))
         .context("there is no temporary file")?
         .into_temp_path();
-    fs::write(&file, old.running.with_lifecycle_annotations().to_yaml()?)
+    fs::write(&file, old.objects_before_upgrade.with_lifecycle_annotations().to_yaml()?)
         .context("the old manifests cannot be written")?;
     Ok(file)
 }
@@ -615,7 +615,7 @@ fn drop_unchanged_redis(set_results: &mut SetResults, set: &ComparedSet) {
 /// has the name of the release in place of a Redis workload, and no container.
 fn is_of_untested(result: &ScenarioResult, version: &VersionCheckout) -> bool {
     let Some(survival) = &result.survival else { return false };
-    survival.container.is_empty() && version.untested.contains(&survival.redis)
+    survival.container.is_empty() && version.untested_parts.contains(&survival.redis)
 }
 
 /// Rewrites each location of a report that points into `file`, the temporary file of the old

@@ -69,7 +69,7 @@ struct Schedule<'s> {
     sets: Vec<SetProgress<'s>>,
     /// Whether the first round, which only checks files, has been handed out. Later rounds run jobs
     /// of every kind.
-    has_checked_files: bool,
+    has_started_file_checks: bool,
     /// The regressions that were printed, each as the index of its set, a space, and its name.
     announced: BTreeSet<String>,
 }
@@ -207,14 +207,20 @@ impl<'s> Schedule<'s> {
                 leader,
             });
         }
-        Self { runs, judge, sets: progress, has_checked_files: false, announced: BTreeSet::new() }
+        Self {
+            runs,
+            judge,
+            sets: progress,
+            has_started_file_checks: false,
+            announced: BTreeSet::new(),
+        }
     }
 
     /// Runs the jobs that wait for no other. With `--fail-fast`, a new regression ends the round,
     /// and the interrupted jobs stay open.
     async fn run_round(&mut self, cancel: &CancellationToken) -> Result<(), CommandError> {
         let stop = cancel.child_token();
-        let jobs = self.next_jobs();
+        let jobs = self.take_next_round();
         let (sender, mut early_results) = unbounded_channel();
         let mut running = FuturesUnordered::new();
         for (set_index, job) in &jobs {
@@ -268,20 +274,20 @@ impl<'s> Schedule<'s> {
 
     /// Returns the jobs of the next round, each with the index of its set. The first call returns
     /// only the file checks. Followers get no jobs, because they wait for their leader.
-    fn next_jobs(&mut self) -> Vec<(usize, GateJob)> {
+    fn take_next_round(&mut self) -> Vec<(usize, GateJob)> {
         let mut jobs = Vec::new();
         for (set_index, progress) in self.sets.iter().enumerate() {
             if progress.leader.is_some() {
                 continue;
             }
             for job in &progress.open_jobs {
-                if self.has_checked_files || job.kind == JobKind::FileChecks {
+                if self.has_started_file_checks || job.kind == JobKind::FileChecks {
                     jobs.push((set_index, job.clone()));
                 }
             }
         }
 
-        self.has_checked_files = true;
+        self.has_started_file_checks = true;
         jobs.sort_by_key(|(_, job)| job.kind);
         jobs
     }
@@ -351,7 +357,7 @@ impl<'s> Schedule<'s> {
             results.push((progress.set, set_results));
         }
         // Mark the regressions and findings that the config file accepts.
-        self.judge.accept(changes);
+        self.judge.apply_config(changes);
         results
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct ComparedSet {
     /// The name in the report. If the set moves, this is its name after the change.
     pub(super) name: String,
     /// The name to pass to `verify`, in each version that has the set.
-    pub(super) names: [Option<String>; 2],
+    pub(super) verify_names: [Option<String>; 2],
     /// The rendered deployment. `None` if that version has no Redis that can run.
     pub(super) states: [Option<DeploymentState>; 2],
     /// The files that it is made from in either version, relative to the top of the repository.
@@ -32,7 +32,7 @@ pub(super) struct ComparedSet {
     /// The parts that cannot be rendered or run.
     pub(super) gaps: [Vec<CoverageGap>; 2],
     /// Whether only one version has a deployment of this name.
-    pub(super) is_unpaired: bool,
+    pub(super) is_named_in_one_version: bool,
     /// Whether the set is a kustomization, or has releases of a tool such as Flux. A change can
     /// then drop a folder from it without moving that folder, for example by removing a line under
     /// `resources`.
@@ -51,12 +51,12 @@ pub(super) struct ComparedSet {
 impl ComparedSet {
     /// Sets the rendered deployment of one version, and its name.
     pub(super) fn set_state(&mut self, side: Side, state: Option<DeploymentState>) {
-        self.names[side] = state.as_ref().map(|state| state.name.clone());
+        self.verify_names[side] = state.as_ref().map(|state| state.name.clone());
         self.states[side] = state;
     }
 
     /// Whether the set has a Redis in that version, or may have one.
-    pub(super) fn exists(&self, side: Side) -> bool {
+    pub(super) fn may_have_redis(&self, side: Side) -> bool {
         self.states[side].is_some() || !self.gaps[side].is_empty()
     }
 
@@ -119,13 +119,14 @@ impl ComparedSet {
     /// part that the shell steps use is equal in both versions. An example is a `Makefile` in which
     /// only an unused target changes.
     pub(super) fn is_same_for_steps(&self, file: &Path) -> bool {
-        let [before, after] = self.states.each_ref().map(|state| state.as_ref()?.files.get(file));
+        let [before, after] =
+            self.states.each_ref().map(|state| state.as_ref()?.readable_files.get(file));
         before == after && !overlaps_path(&self.sources, file)
     }
 
     /// Whether its scenarios can read this file in either version.
     pub(super) fn may_read(&self, file: &Path) -> bool {
-        self.states.iter().flatten().any(|state| state.files.contains_key(file))
+        self.states.iter().flatten().any(|state| state.readable_files.contains_key(file))
     }
 
     /// Returns the scenarios of its guarantees in both versions.
@@ -134,7 +135,7 @@ impl ComparedSet {
     }
 
     /// Whether there is anything to run or to report.
-    pub(super) fn differs(&self) -> bool {
+    pub(super) fn needs_run_or_has_losses(&self) -> bool {
         self.needs_run() || !self.losses.is_empty()
     }
 

@@ -76,7 +76,7 @@ pub(super) async fn build_sets(
 
     // Pair up what was moved or repaired, and find what the change takes away.
     let mut sets =
-        merge_moved_sets(sets, &sides[Side::Base].version.folder, &mut changes.undecided);
+        merge_moved_sets(sets, &sides[Side::Base].version.working_folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
     sets.retain(|set| !is_only_regrouped(set, &diff));
     add_systems(&mut sets, system_sets);
@@ -112,7 +112,7 @@ fn check_given_names(
     [base, change]: &[ComparedSide<'_>; 2],
 ) -> Result<(), CommandError> {
     for name in request.selection.names_given() {
-        let is_in_base = base.version.folder.join(name).exists()
+        let is_in_base = base.version.working_folder.join(name).exists()
             || base.config.systems.sources.contains_key(name);
         if !is_in_base {
             // Resolve the name in the change as `verify` would. Only the error is of interest.
@@ -168,14 +168,14 @@ async fn set_of_deployment(
     for side in sides.iter_mut() {
         add_rendered_version(&mut set, side, name).await;
     }
-    set.is_unpaired = sides.iter().any(|side| !side.rendered.contains_key(name));
+    set.is_named_in_one_version = sides.iter().any(|side| !side.rendered.contains_key(name));
 
     for side in sides {
         // One version has a Redis here, but the search for deployments has found none in this one.
         // A syntax error may hide it, which would look like a removed Redis. Load the path directly
         // to get that error.
         if set.has_runnable_redis() && is_missed_by_inventory(side, name) {
-            let loaded = side.load(&side.version.selection(side.request), name, None).await;
+            let loaded = side.render_one(&side.version.selection(side.request), name, None).await;
             if let Err(problem) = loaded {
                 side.rendered.insert(name.to_owned(), Err(problem));
             }
@@ -200,7 +200,7 @@ async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>
     let which_side = side.version.side;
     set.set_state(which_side, DeploymentState::from_rendered(side, &rendered, candidate).await);
     set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
-    side.version.untested.extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
+    side.version.untested_parts.extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
 
     let has_releases =
         rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
@@ -219,7 +219,7 @@ fn add_unreadable_version(
     let Some(Err(problem)) = side.rendered.get(name) else { return Ok(()) };
     let base_can_run = set.states[Side::Base].is_some();
     if base_can_run {
-        return Err(side.version.without_temporary_paths(problem));
+        return Err(side.version.portable_error(problem));
     }
 
     // There are signs of a Redis if the other version has one, if the user has named the set, or if
@@ -229,7 +229,7 @@ fn add_unreadable_version(
         || side.request.names_set(&set.name)
         || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing_options));
     let may_have_redis = shows_redis
-        || set.exists(Side::Base)
+        || set.may_have_redis(Side::Base)
         || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing_options));
     if may_have_redis {
         set.gaps[side.version.side].push(CoverageGap::for_unreadable(
@@ -246,7 +246,7 @@ fn add_unreadable_version(
 /// that may be a deployment) there. Its files may be too broken to show a Redis.
 fn is_missed_by_inventory(side: &ComparedSide<'_>, name: &str) -> bool {
     let path = normalize_path(Path::new(name));
-    Path::new(name).under(side.version.root()).exists()
+    Path::new(name).under(side.version.working_folder_as_root()).exists()
         && !side.rendered.contains_key(name)
         && !side.survey.candidates.values().any(|candidate| overlaps(candidate, &path))
 }
@@ -271,8 +271,8 @@ fn report_names_without_redis<'s>(
 
     for set in sets {
         if change.request.names_set(&set.name)
-            && !set.exists(Side::Base)
-            && !set.exists(Side::Change)
+            && !set.may_have_redis(Side::Base)
+            && !set.may_have_redis(Side::Change)
         {
             changes.undecided.push(format!("{} has no Redis that could be tested", set.name));
         }
@@ -283,8 +283,8 @@ fn report_names_without_redis<'s>(
 /// stops being a deployment of its own when a new kustomization includes it. Its Redis is neither
 /// added nor removed by that.
 fn is_only_regrouped(set: &ComparedSet, diff: &Diff) -> bool {
-    let appears_or_disappears =
-        set.exists(Side::Base) != set.exists(Side::Change) && set.is_unpaired;
+    let appears_or_disappears = set.may_have_redis(Side::Base) != set.may_have_redis(Side::Change)
+        && set.is_named_in_one_version;
     appears_or_disappears && !set.sources.iter().any(|file| diff.changes(file))
 }
 
@@ -338,7 +338,7 @@ fn object_outside_set(
     sets: &[ComparedSet],
 ) -> Option<String> {
     let key = object.key();
-    if !state.missing.contains(&key) {
+    if !state.missing_objects.contains(&key) {
         return None;
     }
 
@@ -368,7 +368,8 @@ fn replaced_definitions(
     let key = object.key();
     let mut messages = Vec::new();
     for (place, remark) in state.needed_objects.replaced_definitions(&key) {
-        let is_edited = version.in_repository(&place.file).as_ref() == Some(&*object.place.file);
+        let is_edited =
+            version.path_in_repository(&place.file).as_ref() == Some(&*object.place.file);
         if is_edited && state.needed_objects.get(&key).is_some() {
             messages
                 .push(format!("{place}: {remark}; name the folder of each, and both are tested"));
@@ -422,7 +423,7 @@ fn add_rendering_remarks(change: &ComparedSide<'_>, changes: &mut Changes) {
     for rendered in change.rendered.values().flatten() {
         let second_documents: Vec<_> =
             rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();
-        for (place, remark) in &rendered.set.remarks {
+        for (place, remark) in &rendered.manifests.remarks {
             // Keep only the remarks about a second YAML document in a values file.
             if second_documents.contains(&place) {
                 changes.remarks.push(format!("{place}: {remark}"));

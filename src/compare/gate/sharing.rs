@@ -58,7 +58,7 @@ fn is_copy_of(set: &ComparedSet, other: &ComparedSet) -> bool {
     let has_same_content = other.content_digests() == set.content_digests()
         && set.losses.iter().all(|loss| other.losses.contains(loss));
     let compares_guarantees = set.rules.is_some();
-    if !has_same_content || compares_guarantees || !set.differs() {
+    if !has_same_content || compares_guarantees || !set.needs_run_or_has_losses() {
         return false;
     }
 
@@ -159,13 +159,16 @@ fn key_of_version(
     ignored_namespace: Option<&str>,
     configs: &[Config; 2],
 ) -> String {
-    let other_hashes: BTreeSet<String> = other.running.objects.iter().map(Object::hash).collect();
+    let other_hashes: BTreeSet<String> =
+        other.objects_before_upgrade.objects.iter().map(Object::hash).collect();
     // The running objects are those that Redis needs, and its clients.
-    let running = normalised_set(&state.running, state, &other_hashes, ignored_namespace);
-    let all_objects = normalised_set(&state.rendered.set, state, &other_hashes, ignored_namespace);
+    let running =
+        normalised_set(&state.objects_before_upgrade, state, &other_hashes, ignored_namespace);
+    let all_objects =
+        normalised_set(&state.rendered.manifests, state, &other_hashes, ignored_namespace);
 
     let running_hashes = running.hashes();
-    let upgraded_hashes = state.upgraded.as_ref().map(ManifestSet::hashes);
+    let upgraded_hashes = state.objects_after_upgrade.as_ref().map(ManifestSet::hashes);
     let client_fingerprint = ApplicationAnalysis::from_set(&all_objects).fingerprint();
     let connections = &state.applications.connections;
     let connection_has_fault: Vec<bool> =
@@ -198,7 +201,7 @@ fn normalised_set(
         // A client that is equal in both versions neither runs nor restarts in an event. So two
         // overlays can share a run although one has 2 replicas of it and the other 5, or another
         // image tag. Only a client that is scaled to zero stays distinct.
-        let is_idle_client = state.applications.only_uses_redis(&object.key())
+        let is_idle_client = state.applications.is_pure_client(&object.key())
             && other_hashes.contains(&object.hash());
         if is_idle_client
             && let Some(client) = Workload::of(object)
@@ -227,7 +230,7 @@ fn without_namespace(object: &Object, namespace: Option<&str>) -> Value {
 /// otherwise. An address such as `redis.shop.svc`, a selector or a script could depend on its name.
 fn unmentioned_namespace(states: [&DeploymentState; 2]) -> Option<&str> {
     let objects: Vec<&Object> =
-        states.into_iter().flat_map(|state| &state.running.objects).collect();
+        states.into_iter().flat_map(|state| &state.objects_before_upgrade.objects).collect();
     let namespaces: BTreeSet<&str> =
         objects.iter().copied().filter_map(|object| object.str_at("/metadata/namespace")).collect();
     let [namespace] = Vec::from_iter(namespaces)[..] else { return None };

@@ -55,7 +55,7 @@ pub(super) struct ComparedSide<'a> {
     pub(super) listing_options: LoadOptions,
     pub(super) survey: Survey,
     /// Finds the files that a deployment or release is made from.
-    pub(super) graph: InputGraph,
+    pub(super) input_graph: InputGraph,
     /// The names that are rendered whether or not the change touches them: the systems, and those
     /// paths and charts of the command line in which the survey finds no candidate.
     always_rendered: BTreeSet<String>,
@@ -71,7 +71,7 @@ pub(super) struct ComparedSide<'a> {
 pub(super) struct RenderedDeployment {
     /// The deployment or system as `verify` runs it, with its settings and scenarios.
     pub(super) subject: Arc<Subject>,
-    pub(super) set: Arc<ManifestSet>,
+    pub(super) manifests: Arc<ManifestSet>,
 }
 
 impl<'a> ComparedSide<'a> {
@@ -80,11 +80,11 @@ impl<'a> ComparedSide<'a> {
         version: &'a mut VersionCheckout,
         request: &'a GateRequest<'a>,
     ) -> Result<Self, CommandError> {
-        let config = request.config(version.root())?;
+        let config = request.config(version.working_folder_as_root())?;
         let selection = version.selection(request);
         let given_names = request.selection.names_given();
         let listing_options = LoadOptions {
-            trust: request.selection.trust.rooted_at(&version.folder),
+            trust: request.selection.trust.rooted_at(&version.working_folder),
             ..selection.load_options(&config)
         };
 
@@ -102,17 +102,17 @@ impl<'a> ComparedSide<'a> {
         let start_paths_by_name: Vec<_> = survey
             .candidates
             .iter()
-            .map(|(name, candidate)| (name.clone(), candidate.roots(&listing_options)))
+            .map(|(name, candidate)| (name.clone(), candidate.start_paths(&listing_options)))
             .collect();
 
-        let graph = InputGraph::within(&version.top, listing_options.clone());
+        let graph = InputGraph::within(&version.repository_top, listing_options.clone());
         let mut side = Self {
             version,
             request,
             config,
             listing_options,
             survey,
-            graph,
+            input_graph: graph,
             always_rendered: BTreeSet::new(),
             inputs: BTreeMap::new(),
             rendered: BTreeMap::new(),
@@ -121,14 +121,14 @@ impl<'a> ComparedSide<'a> {
             side.add_inputs(&name, &start_paths);
         }
         for name in names_outside {
-            side.select(&name);
+            side.add_always_rendered(&name);
         }
         Ok(side)
     }
 
     /// Adds a system, or a path that is not a candidate, to the names that are always rendered, and
     /// records the input files of it and of its variants.
-    pub(super) fn select(&mut self, name: &str) {
+    pub(super) fn add_always_rendered(&mut self, name: &str) {
         if !self.always_rendered.insert(name.to_owned()) {
             return;
         }
@@ -145,7 +145,7 @@ impl<'a> ComparedSide<'a> {
             };
             start_paths.extend(
                 DeploymentCandidate::from_paths(&paths, &self.listing_options)
-                    .roots(&self.listing_options),
+                    .start_paths(&self.listing_options),
             );
             start_paths.extend(selection.shared_files().cloned());
         }
@@ -155,7 +155,7 @@ impl<'a> ComparedSide<'a> {
     /// Records the input files of `name`: those that rendering reads when it begins at
     /// `start_paths`, and those that the config file lists for that name.
     fn add_inputs(&mut self, name: &str, start_paths: &[PathBuf]) {
-        let mut inputs = self.graph.inputs(start_paths);
+        let mut inputs = self.input_graph.inputs(start_paths);
         let from_config = self.config.named_files(name).into_iter().filter(|file| file.is_file());
         inputs.files.extend(from_config);
 
@@ -164,8 +164,8 @@ impl<'a> ComparedSide<'a> {
     }
 
     /// Returns the files of a release, relative to the top of the repository.
-    pub(super) fn inputs_of(&mut self, release: &ReleaseSummary) -> RenderInputs {
-        let inputs = self.graph.release_inputs(release);
+    pub(super) fn inputs_of_release(&mut self, release: &ReleaseSummary) -> RenderInputs {
+        let inputs = self.input_graph.release_inputs(release);
         self.with_shared_files(inputs)
     }
 
@@ -173,10 +173,10 @@ impl<'a> ComparedSide<'a> {
     /// relative to the top of the repository.
     fn with_shared_files(&mut self, mut inputs: RenderInputs) -> RenderInputs {
         let shared: Vec<PathBuf> = self.request.selection.shared_files().cloned().collect();
-        inputs.files.extend(self.graph.inputs(&shared).files);
+        inputs.files.extend(self.input_graph.inputs(&shared).files);
 
         let files =
-            inputs.files.iter().filter_map(|file| self.version.in_repository(file)).collect();
+            inputs.files.iter().filter_map(|file| self.version.path_in_repository(file)).collect();
         RenderInputs { files, ..inputs }
     }
 
@@ -228,8 +228,10 @@ impl<'a> ComparedSide<'a> {
             files.filter(|file| diff.changes(file)).map(|file| file.parent()).collect();
 
         let mut folders = BTreeSet::new();
-        for release in self.graph.releases.iter().filter(|release| release.is_folder) {
-            let Some(declaration) = self.version.in_repository(&release.file) else { continue };
+        for release in self.input_graph.releases.iter().filter(|release| release.is_folder) {
+            let Some(declaration) = self.version.path_in_repository(&release.file) else {
+                continue;
+            };
             if changed_folders.contains(&declaration.parent()) {
                 let applied = release.folders.iter().map(PathBuf::as_path);
                 folders.extend(applied.filter(|folder| release.file.starts_with(folder)));
@@ -244,7 +246,8 @@ impl<'a> ComparedSide<'a> {
         for (image, program) in &self.config.images {
             // The config files of both versions may point into the base's temporary folder. Its
             // name differs from run to run, so it stays out of the digest.
-            let program = program.strip_prefix(&self.version.top_of_base).unwrap_or(program);
+            let program =
+                program.strip_prefix(&self.version.repository_top_of_base).unwrap_or(program);
             programs.push((image, program));
         }
         digest((programs, &self.config.uses))
@@ -264,11 +267,12 @@ impl<'a> ComparedSide<'a> {
         let mut rendered = BTreeMap::new();
         for deployment in self.survey.load(candidates, &selection.load_options(&self.config)).await
         {
-            let result = self.load(&selection, &deployment.name, Some(deployment.loaded)).await;
+            let result =
+                self.render_one(&selection, &deployment.name, Some(deployment.loaded)).await;
             rendered.insert(deployment.name.clone(), result);
         }
         for name in &self.always_rendered {
-            rendered.insert(name.clone(), self.load(&selection, name, None).await);
+            rendered.insert(name.clone(), self.render_one(&selection, name, None).await);
         }
         self.rendered = rendered;
     }
@@ -277,7 +281,7 @@ impl<'a> ComparedSide<'a> {
     ///
     /// For the base, this also records the scripts and paths in use, so that the change may use
     /// them too.
-    pub(super) async fn load(
+    pub(super) async fn render_one(
         &self,
         selection: &Selection,
         name: &str,
@@ -310,10 +314,10 @@ impl<'a> ComparedSide<'a> {
         // uses, and that must happen before the change is rendered.
         render_variants(&subject).await;
         match subject.manifests().await {
-            Ok(set) => Ok(RenderedDeployment { subject, set }),
+            Ok(set) => Ok(RenderedDeployment { subject, manifests: set }),
             // The deployment's last object was removed, which leaves an empty set.
             Err(error) if matches!(*error, ManifestError::Empty { .. }) => {
-                Ok(RenderedDeployment { subject, set: Arc::default() })
+                Ok(RenderedDeployment { subject, manifests: Arc::default() })
             }
             Err(error) => Err(anyhow::Error::new(error).into()),
         }
@@ -333,7 +337,7 @@ struct TouchCheck<'c, 'a> {
     other: &'c ComparedSide<'a>,
     diff: &'c Diff,
     /// The files that declare releases.
-    declarations: BTreeSet<PathBuf>,
+    release_files: BTreeSet<PathBuf>,
     /// The names of the ConfigMaps, Secrets and claims that the change edits.
     edited_names: BTreeSet<&'c str>,
     /// The folders whose deployments a release may have taken over.
@@ -342,13 +346,13 @@ struct TouchCheck<'c, 'a> {
 
 impl<'c, 'a> TouchCheck<'c, 'a> {
     fn new(side: &'c ComparedSide<'a>, other: &'c ComparedSide<'a>, diff: &'c Diff) -> Self {
-        let releases = side.graph.releases.iter();
+        let releases = side.input_graph.releases.iter();
         let declarations =
-            releases.filter_map(|release| side.version.in_repository(&release.file)).collect();
+            releases.filter_map(|release| side.version.path_in_repository(&release.file)).collect();
         let shared = diff.objects.iter().filter(|object| SHARED_KINDS.contains(&object.kind()));
         let edited_names = shared.map(Object::name).collect();
         let taken_over = side.folders_with_changed_declaration(diff);
-        Self { side, other, diff, declarations, edited_names, taken_over }
+        Self { side, other, diff, release_files: declarations, edited_names, taken_over }
     }
 
     /// Whether it is certain that the change does not affect this candidate.
@@ -362,7 +366,7 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
         let is_plain_files =
             matches!(candidate.kind, CandidateKind::Manifests | CandidateKind::Compose)
                 && candidate.stands_alone()
-                && files.is_disjoint(&self.declarations);
+                && files.is_disjoint(&self.release_files);
         if is_plain_files || inputs.may_be_incomplete {
             return false;
         }
@@ -389,7 +393,9 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
             return false;
         }
 
-        let Ok(text) = fs::read_to_string(self.side.version.top.join(file)) else { return false };
+        let Ok(text) = fs::read_to_string(self.side.version.repository_top.join(file)) else {
+            return false;
+        };
         mentions_redis(&text) && self.edited_names.iter().any(|name| text.contains(*name))
     }
 }
@@ -471,7 +477,7 @@ fn take_survey(
 ) -> Result<Survey, ManifestError> {
     let (present, absent): (Vec<PathBuf>, Vec<PathBuf>) =
         paths.iter().cloned().partition(|path| path.under(options.root()).exists());
-    let is_in_other_version = |path: &Path| version.other_folder.join(path).exists();
+    let is_in_other_version = |path: &Path| version.other_working_folder.join(path).exists();
     let is_given = |path: &Path| {
         present.iter().any(|given| normalize_path(path).starts_with(normalize_path(given)))
     };

@@ -62,7 +62,7 @@ pub(super) struct DeploymentState {
     pub(super) needed_objects: ManifestSet,
     /// The objects that an upgrade starts from: the needed ones, the clients with their variables,
     /// and the Secrets that a chart may look up.
-    pub(super) running: ManifestSet,
+    pub(super) objects_before_upgrade: ManifestSet,
     /// The name to pass to `verify`.
     pub(super) name: String,
     /// The paths that were read, as arguments of `verify`.
@@ -72,14 +72,14 @@ pub(super) struct DeploymentState {
     /// For a variant of a chart, the additional `--set` arguments.
     pub(super) set_arguments: Vec<String>,
     /// For a variant of a chart, the additional `--values` file.
-    pub(super) values: Option<PathBuf>,
+    pub(super) values_file: Option<PathBuf>,
     /// The flags with which `verify` reads the paths. They are `Some` only if the paths are the
     /// manifests of a system or of its variant, on which the events run.
     pub(super) system_flags: Option<Selection>,
     /// Whether `verify` runs the guarantees of a system. Otherwise it runs the events on the paths.
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
-    pub(super) files: FileDigests,
+    pub(super) readable_files: FileDigests,
     /// The files that its variants are made from, and those that its shell steps use.
     pub(super) required_files: BTreeSet<PathBuf>,
     /// The objects of the variants that its scenarios use.
@@ -96,9 +96,9 @@ pub(super) struct DeploymentState {
     /// value is whether the workload saves snapshots.
     pub(super) evident_caches: BTreeMap<ObjectKey, bool>,
     /// The objects that Redis needs and the deployment does not have.
-    pub(super) missing: BTreeSet<ObjectKey>,
+    pub(super) missing_objects: BTreeSet<ObjectKey>,
     /// The needed objects as an upgrade applies them, if that differs from an installation.
-    pub(super) upgraded: Option<ManifestSet>,
+    pub(super) objects_after_upgrade: Option<ManifestSet>,
     /// All objects and releases of the deployment.
     pub(super) rendered: RenderedDeployment,
     /// The clients of Redis in the deployment, and their connections.
@@ -116,7 +116,7 @@ impl DeploymentState {
         rendered: &RenderedDeployment,
         candidate: Option<&DeploymentCandidate>,
     ) -> Option<Self> {
-        let RenderedDeployment { subject, set: all_objects } = rendered;
+        let RenderedDeployment { subject, manifests: all_objects } = rendered;
         let has_guarantees = is_system(subject) && candidate.is_none();
         let roles = Roles::of(all_objects);
         let custom_resources = operator_resources(side, rendered);
@@ -159,7 +159,7 @@ impl DeploymentState {
             client_fingerprint,
             // The fingerprint leaves version labels out. But a network policy may select a client
             // by such a label, and a new version then shows as one more failing connection.
-            fault_count(&applications),
+            failing_connection_count(&applications),
             step_files.digest,
             variant_hashes(&variants),
         ));
@@ -187,19 +187,19 @@ impl DeploymentState {
                 .map(|candidate| candidate.supporting_files.clone())
                 .unwrap_or_default(),
             set_arguments: Vec::new(),
-            values: None,
+            values_file: None,
             system_flags: None,
             has_guarantees,
-            files: step_files.readable,
+            readable_files: step_files.readable,
             required_files: step_files.required,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
             redis_workloads: redis_names(&roles, &custom_resources),
             claims: claims_of_redis(&roles, all_objects),
             evident_caches: evident_caches(&roles, &applications),
-            running: running_objects(all_objects, &needed.set, &applications),
-            missing: needed.missing,
+            objects_before_upgrade: objects_before_upgrade(all_objects, &needed.set, &applications),
+            missing_objects: needed.missing,
             needed_objects: needed.set,
-            upgraded,
+            objects_after_upgrade: upgraded,
             rendered: rendered.clone(),
             applications,
         })
@@ -214,7 +214,7 @@ impl DeploymentState {
         has_guarantees: bool,
         version: &VersionCheckout,
     ) -> String {
-        let RenderedDeployment { subject, set: all_objects } = rendered;
+        let RenderedDeployment { subject, manifests: all_objects } = rendered;
         let connections = &applications.connections;
 
         // The features of a system do not run if it is tested as a plain deployment.
@@ -242,7 +242,7 @@ impl DeploymentState {
                 .iter()
                 .map(|connection| (&connection.clients[..], &*connection.setting))
                 .collect(),
-            values: subject.releases().map(Releases::values),
+            values: subject.releases().map(Releases::value_texts),
             lines: places.map(|place| portable_place(place, version)).collect(),
         })
     }
@@ -282,7 +282,7 @@ impl DeploymentState {
     pub(super) fn arguments(&self) -> Vec<String> {
         let with = self.extra_files.iter().map(|file| format!("--with={}", file.display()));
         let switches = self.set_arguments.iter().map(|switch| format!("--set={switch}"));
-        let values = self.values.iter().map(|file| format!("--values={}", file.display()));
+        let values = self.values_file.iter().map(|file| format!("--values={}", file.display()));
         with.chain(switches).chain(values).collect()
     }
 
@@ -290,7 +290,7 @@ impl DeploymentState {
     /// out the objects that only unrelated servers need.
     pub(super) fn digests_by_redis(&self) -> BTreeMap<String, String> {
         let mut digests = BTreeMap::<String, String>::new();
-        for set in [&self.needed_objects].into_iter().chain(&self.upgraded) {
+        for set in [&self.needed_objects].into_iter().chain(&self.objects_after_upgrade) {
             let roles = Roles::of(set);
             for redis in &roles.redis {
                 // Narrow the roles to this Redis and those that it may replicate with.
@@ -342,12 +342,12 @@ impl FilesOfSteps {
         let required = shell_files
             .required
             .union(&variant_files)
-            .filter_map(|file| side.version.in_repository(file))
+            .filter_map(|file| side.version.path_in_repository(file))
             .collect();
 
         // Steps may read any object. The features are left out here, because they are compared
         // scenario by scenario.
-        let objects = rendered.set.with_lifecycle_annotations().hashes();
+        let objects = rendered.manifests.with_lifecycle_annotations().hashes();
         let settings = subject.config.step_settings_text(&subject.system.name);
         let digest = Some(digest((objects, &readable, settings)));
         Self { readable, required, digest }
@@ -372,14 +372,14 @@ struct CacheKey<'a> {
 
 /// Returns the file, line and column of a place, without the temporary folder.
 fn portable_place<'p>(place: &'p Place, version: &VersionCheckout) -> (&'p Path, u64, u64) {
-    (version.without_temporary_folder(&place.file), place.line, place.column)
+    (version.portable_path(&place.file), place.line, place.column)
 }
 
 fn digest_of_feature(document: &Document, version: &VersionCheckout) -> String {
     let Document { name, path, guarantees } = document;
     let guarantees: Vec<String> =
         guarantees.iter().map(|guarantee| digest_of_guarantee(guarantee, version)).collect();
-    digest((name, version.without_temporary_folder(path), guarantees))
+    digest((name, version.portable_path(path), guarantees))
 }
 
 fn digest_of_guarantee(guarantee: &Guarantee, version: &VersionCheckout) -> String {
@@ -420,7 +420,7 @@ fn operator_resources<'r>(
     }
     // Rendering lists such resources as untested, because they have no pods without the operator.
     let untested = rendered.subject.untested();
-    untested.iter().filter_map(|untested| untested.resource(&rendered.set)).collect()
+    untested.iter().filter_map(|untested| untested.resource(&rendered.manifests)).collect()
 }
 
 /// Whether a variant has a Redis. One that cannot be read may have one.
@@ -449,7 +449,7 @@ fn secret_hashes(set: &ManifestSet) -> BTreeSet<String> {
 }
 
 /// Counts the connections of clients that are known to fail.
-fn fault_count(applications: &ApplicationAnalysis) -> usize {
+fn failing_connection_count(applications: &ApplicationAnalysis) -> usize {
     applications.connections.iter().filter(|connection| connection.fault.is_some()).count()
 }
 
@@ -507,7 +507,7 @@ fn evident_caches(roles: &Roles, applications: &ApplicationAnalysis) -> BTreeMap
 }
 
 /// Returns the objects that an upgrade starts from: the needed ones, the clients and all Secrets.
-fn running_objects(
+fn objects_before_upgrade(
     all_objects: &ManifestSet,
     needed: &ManifestSet,
     applications: &ApplicationAnalysis,
@@ -529,7 +529,7 @@ fn without_versions(set: &ManifestSet, applications: &ApplicationAnalysis) -> Ma
             remove_version_labels(&mut json, "/metadata/labels");
         }
         if let Some(client) = Workload::of(object)
-            && applications.only_uses_redis(&object.key())
+            && applications.is_pure_client(&object.key())
         {
             remove_version_labels(&mut json, "/spec/template/metadata/labels");
             strip_image_tags(&mut json, client);

@@ -65,7 +65,7 @@ pub(super) fn select_systems(sides: &mut [ComparedSide<'_>; 2]) -> Vec<SystemNam
     for side in sides {
         let which_side = side.version.side;
         for name in systems.iter().flat_map(|names| &names[which_side]) {
-            side.select(name);
+            side.add_always_rendered(name);
         }
     }
     systems
@@ -124,7 +124,8 @@ pub(super) fn names_with_selected_guarantees(
         let features = version.features_of(name, config)?;
         // Features that cannot be read are reported when the system is rendered.
         let (documents, _) =
-            Document::read_all_with_remarks(&features, version.root()).unwrap_or_default();
+            Document::read_all_with_remarks(&features, version.working_folder_as_root())
+                .unwrap_or_default();
 
         let mut guarantees = documents.iter().flat_map(|document| &document.guarantees);
         if guarantees.any(|guarantee| selection.includes_guarantee(&guarantee.id)) {
@@ -162,7 +163,7 @@ pub(super) fn refuse_examples(
         // Guess the folder of the user's manifests, for the advice in the message.
         let folder = [system.manifests_folder(), name.to_owned(), "k8s".to_owned()]
             .into_iter()
-            .find(|folder| version.folder.join(folder).is_dir())
+            .find(|folder| version.working_folder.join(folder).is_dir())
             .unwrap_or_else(|| "DIR".to_owned());
         return Err(CommandError::usage(format!(
             "gate would compare the built-in examples of {name} with themselves. Add `systems: \
@@ -236,7 +237,7 @@ pub(super) async fn set_of_guarantees(
     for side in sides.iter_mut() {
         let which_side = side.version.side;
         let Some(name) = &names[which_side] else { continue };
-        check_definitions(side, name, diff);
+        mark_unreadable_if_steps_are_hidden(side, name, diff);
         set.sources.extend(side.inputs[name].files.iter().cloned());
 
         match &side.rendered[name] {
@@ -250,12 +251,12 @@ pub(super) async fn set_of_guarantees(
                 // A gap is a part of the system that cannot be rendered or run.
                 set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
                 side.version
-                    .untested
+                    .untested_parts
                     .extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
             }
             // The base came first in this loop, so it is the change that broke the system.
             Err(problem) if readability[Side::Base] == Readability::Readable => {
-                return Err(side.version.without_temporary_paths(problem));
+                return Err(side.version.portable_error(problem));
             }
             Err(problem) => {
                 readability[which_side] = Readability::Unreadable;
@@ -281,7 +282,7 @@ pub(super) async fn set_of_guarantees(
     }
 
     set.edits_undeclared_built_in = edits_undeclared_built_in(&set, sides, diff);
-    report_other_manifests(sides, names, changes);
+    report_renamed_or_repointed(sides, names, changes);
     changes.manifest_differences.extend(describe_edited_files(&set, sides));
     set.rules = Some(compare_rules(sides, names, &set, changes));
     Ok(set)
@@ -308,16 +309,18 @@ fn edits_undeclared_built_in(
     // `k8s/mcp` to `k8s/moved` and declares the latter, the old files are not among the sources.
     // So any manifest that is gone counts.
     let mut edited_manifests = diff.edited.iter().filter(|file| is_manifest_name(file));
-    if edited_manifests.any(|file| !change.version.top.join(file).exists()) {
+    if edited_manifests.any(|file| !change.version.repository_top.join(file).exists()) {
         return true;
     }
 
-    let had_manifests = set.sources.iter().any(|file| base.version.top.join(file).is_file());
+    let had_manifests =
+        set.sources.iter().any(|file| base.version.repository_top.join(file).is_file());
     let declaration = files_of_declaration(&set.name, sides);
     let mut other_edits = diff.edited.difference(&declaration);
     had_manifests
-        && other_edits
-            .any(|file| overlaps_path(&set.sources, file) || state.files.contains_key(file))
+        && other_edits.any(|file| {
+            overlaps_path(&set.sources, file) || state.readable_files.contains_key(file)
+        })
 }
 
 /// Returns the files that a change must edit just to declare a system: the config file, and the new
@@ -326,23 +329,26 @@ fn files_of_declaration(system: &str, [base, change]: &[ComparedSide<'_>; 2]) ->
     let source = &change.config.systems.sources[system];
     let named = source.with.iter().chain(&source.values);
     let mut files: BTreeSet<PathBuf> = named
-        .filter_map(|file| change.version.in_repository(file))
-        .filter(|file| !base.version.top.join(file).exists())
+        .filter_map(|file| change.version.path_in_repository(file))
+        .filter(|file| !base.version.repository_top.join(file).exists())
         .collect();
-    files.extend(change.version.in_repository(change.request.config_file()));
+    files.extend(change.version.path_in_repository(change.request.config_file()));
     files
 }
 
 /// Marks a system as unreadable if a step that its features define hides a built-in step, because
 /// `verify` refuses such a system. The check is made only if the change edits a feature file.
-fn check_definitions(side: &mut ComparedSide<'_>, name: &str, diff: &Diff) {
+fn mark_unreadable_if_steps_are_hidden(side: &mut ComparedSide<'_>, name: &str, diff: &Diff) {
     let Some(Ok(rendered)) = side.rendered.get(name) else { return };
     if !diff.edited.iter().any(|file| is_feature(file)) {
         return;
     }
 
-    let errors = shadowing_definition_errors(&rendered.subject.system, side.version.root())
-        .unwrap_or_else(|error| vec![error]);
+    let errors = shadowing_definition_errors(
+        &rendered.subject.system,
+        side.version.working_folder_as_root(),
+    )
+    .unwrap_or_else(|error| vec![error]);
     if let Some(error) = errors.into_iter().next() {
         side.rendered.insert(name.to_owned(), Err(anyhow::Error::from(error).into()));
     }
@@ -381,7 +387,7 @@ fn compare_rules(
     }
     for (side, state) in sides.iter().zip(&set.states) {
         let Some(DeploymentState { rendered, .. }) = state else { continue };
-        rendered.set.register_secrets_under(&redactor, side.version.root());
+        rendered.manifests.register_secrets_under(&redactor, side.version.working_folder_as_root());
         rendered.subject.register_secrets(&redactor);
     }
 
@@ -421,7 +427,8 @@ fn read_features(side: &ComparedSide<'_>, name: &str) -> Option<Vec<Document>> {
     if !side.version.trust.is_inside_repository(path) {
         return None;
     }
-    let (documents, _) = Document::read_all_with_remarks(path, side.version.root()).ok()?;
+    let (documents, _) =
+        Document::read_all_with_remarks(path, side.version.working_folder_as_root()).ok()?;
     Some(documents)
 }
 
@@ -429,9 +436,9 @@ fn read_features(side: &ComparedSide<'_>, name: &str) -> Option<Vec<Document>> {
 /// such as a runbook. Returns `None` if there are none.
 fn describe_edited_files(set: &ComparedSet, sides: &[ComparedSide<'_>; 2]) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
-    let files = old.files.keys().chain(new.files.keys());
+    let files = old.readable_files.keys().chain(new.readable_files.keys());
     let edited: BTreeSet<&PathBuf> = files
-        .filter(|file| old.files.get(*file) != new.files.get(*file))
+        .filter(|file| old.readable_files.get(*file) != new.readable_files.get(*file))
         .filter(|file| !is_input_of_deployment(file, sides))
         .collect();
     if edited.is_empty() {
@@ -452,7 +459,7 @@ fn is_input_of_deployment(file: &Path, sides: &[ComparedSide<'_>; 2]) -> bool {
 
 /// Reports a system that the change renames or points at other files. If the old files still exist,
 /// no guarantee tests them any more. That leaves the change undecided: neither passed nor failed.
-fn report_other_manifests(
+fn report_renamed_or_repointed(
     [base, change]: &[ComparedSide<'_>; 2],
     names: &SystemNames,
     changes: &mut Changes,
@@ -469,7 +476,7 @@ fn report_other_manifests(
     }
 
     for path in source.manifests.iter().chain(&source.values) {
-        let Some(path_in_repository) = change.version.in_repository(path) else { continue };
+        let Some(path_in_repository) = change.version.path_in_repository(path) else { continue };
         let is_still_used =
             change.inputs[new_name].files.iter().any(|file| file.starts_with(&path_in_repository));
         if is_still_used {
@@ -478,7 +485,7 @@ fn report_other_manifests(
 
         let mut old_files =
             base.inputs[old_name].files.iter().filter(|file| file.starts_with(&path_in_repository));
-        if old_files.any(|file| change.version.top.join(file).exists()) {
+        if old_files.any(|file| change.version.repository_top.join(file).exists()) {
             changes.undecided.push(format!(
                 "the guarantees of {new_name} no longer cover {}, which is still there",
                 path.display()
@@ -516,11 +523,11 @@ fn document_errors(side: &ComparedSide<'_>) -> Vec<String> {
             ));
         }
 
-        for path in paths.iter().filter(|path| side.version.in_repository(path).is_some()) {
-            if let Err(error) = Markdown::read(&side.version.folder.join(path)) {
+        for path in paths.iter().filter(|path| side.version.path_in_repository(path).is_some()) {
+            if let Err(error) = Markdown::read(&side.version.working_folder.join(path)) {
                 errors.push(format!(
                     "systems.{name}.documents in the config file: {}",
-                    side.version.describe(&error.into())
+                    side.version.portable_message(&error.into())
                 ));
             }
         }

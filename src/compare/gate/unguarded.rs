@@ -59,7 +59,10 @@ pub(super) fn find_results<'r>(
             after.iter().filter(|result| is_result_of(result, &case.guarantee, &case.scenario))
         {
             let unchecked = left_unchecked(&case, result);
-            if unchecked.iter().any(|part| part.digests(old, &case) != part.digests(new, &case)) {
+            if unchecked
+                .iter()
+                .any(|part| part.fingerprints(old, &case) != part.fingerprints(new, &case))
+            {
                 unguarded.push(result);
             }
         }
@@ -147,7 +150,7 @@ impl CheckedPart {
     /// Returns fingerprints (digests or whole texts) that are equal in both versions unless the
     /// change edits this part. The edit may be in the manifests, or in a variant of them that the
     /// scenario names, such as an overlay.
-    fn digests(&self, state: &DeploymentState, case: &Case) -> Vec<String> {
+    fn fingerprints(&self, state: &DeploymentState, case: &Case) -> Vec<String> {
         let mut fingerprints = match self {
             Self::File(name) => {
                 // `../ops/redis.conf` is matched as `ops/redis.conf`, in any folder.
@@ -162,15 +165,15 @@ impl CheckedPart {
             if kind == "variant"
                 && let Some(variant) = state.variants.get(&name)
             {
-                fingerprints.extend(self.digests_of_objects(variant));
+                fingerprints.extend(self.fingerprints_of_objects(variant));
             }
         }
-        fingerprints.extend(self.digests_of_objects(&state.rendered.set));
+        fingerprints.extend(self.fingerprints_of_objects(&state.rendered.manifests));
         fingerprints.sort();
         fingerprints
     }
 
-    fn digests_of_objects(&self, set: &ManifestSet) -> Vec<String> {
+    fn fingerprints_of_objects(&self, set: &ManifestSet) -> Vec<String> {
         let index = ObjectIndex::new(set);
         match self {
             Self::File(_) => Vec::new(),
@@ -178,8 +181,10 @@ impl CheckedPart {
             Self::NetworkPolicies => {
                 set.of_kind("NetworkPolicy").map(|policy| policy.json["spec"].to_string()).collect()
             }
-            Self::Image(image) => configurations(&index, |workload| runs_image(workload, image)),
-            Self::Workload(name) => configurations_by_name(&index, name),
+            Self::Image(image) => {
+                configuration_digests(&index, |workload| runs_image(workload, image))
+            }
+            Self::Workload(name) => configuration_digests_by_name(&index, name),
             Self::Object { name, pointer } => {
                 let pointer = pointer.as_deref().unwrap_or_default();
                 let named = set.objects.iter().filter(|object| object.is_called(name));
@@ -187,7 +192,7 @@ impl CheckedPart {
             }
             Self::RedisConfiguration => {
                 let roles = Roles::of(set);
-                configurations(&index, |workload| runs_server(workload, &roles))
+                configuration_digests(&index, |workload| runs_server(workload, &roles))
             }
             Self::Deployment => index.relevant(&Roles::of(set)).map(Object::hash).collect(),
         }
@@ -196,12 +201,12 @@ impl CheckedPart {
 
 /// Returns the digests of the files that scenarios can read and whose paths end with `name`.
 fn digests_of_files(state: &DeploymentState, name: &Path) -> Vec<String> {
-    let matching = state.files.iter().filter(|(file, _)| file.ends_with(name));
+    let matching = state.readable_files.iter().filter(|(file, _)| file.ends_with(name));
     matching.map(|(_, hash)| hash.clone()).collect()
 }
 
 /// Returns a digest of the configuration of each selected workload.
-fn configurations(
+fn configuration_digests(
     index: &ObjectIndex<'_>,
     is_selected: impl Fn(&Workload<'_>) -> bool,
 ) -> Vec<String> {
@@ -210,10 +215,10 @@ fn configurations(
 }
 
 /// Returns the digests for the workloads that have this name, or are behind a Service that has it.
-fn configurations_by_name(index: &ObjectIndex<'_>, name: &str) -> Vec<String> {
+fn configuration_digests_by_name(index: &ObjectIndex<'_>, name: &str) -> Vec<String> {
     let services: Vec<&Object> =
         index.manifests.of_kind("Service").filter(|service| service.is_called(name)).collect();
-    configurations(index, |workload| {
+    configuration_digests(index, |workload| {
         workload.object.is_called(name)
             || services.iter().any(|service| service_selects(service, workload))
     })

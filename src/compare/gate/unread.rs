@@ -44,7 +44,7 @@ pub(super) fn files_in_use(
     for side in sides {
         let releases: Vec<_> =
             side.releases().flat_map(|(_, releases)| &releases.declared).cloned().collect();
-        files.extend(releases.iter().flat_map(|release| side.inputs_of(release).files));
+        files.extend(releases.iter().flat_map(|release| side.inputs_of_release(release).files));
     }
     files
 }
@@ -81,7 +81,8 @@ pub(super) fn report(
     let all_new: BTreeSet<String> =
         unread_files.iter().flat_map(|file| &file.new).cloned().collect();
     for FileDefinitions { file, old, new } in &unread_files {
-        let is_in_both_versions = sides.iter().all(|side| side.version.top.join(file).exists());
+        let is_in_both_versions =
+            sides.iter().all(|side| side.version.repository_top.join(file).exists());
         // If `redis.tf` is renamed to `cache.tf`, one file loses its definitions and another gains
         // the same ones. That changes no Redis.
         let has_only_moved =
@@ -112,20 +113,20 @@ pub(super) fn report(
 fn paths_in_scope(side: &ComparedSide<'_>) -> Vec<PathBuf> {
     let given = side.request.selection.names_given();
     if given.is_empty() {
-        return Vec::from_iter(side.version.in_repository(Path::new("")));
+        return Vec::from_iter(side.version.path_in_repository(Path::new("")));
     }
-    given.iter().filter_map(|name| side.version.in_repository(Path::new(name))).collect()
+    given.iter().filter_map(|name| side.version.path_in_repository(Path::new(name))).collect()
 }
 
 /// Converts a path from the top of the repository into the one that the report shows.
 fn reported_path(file: &Path, version: &VersionCheckout) -> PathBuf {
-    relative(&version.folder, &version.top.join(file))
+    relative(&version.working_folder, &version.repository_top.join(file))
 }
 
 /// Returns the parts of a file that configure a Redis server. In a file for `--env-file`, these are
 /// the variables that a Redis service of a nearby Compose file uses.
 fn redis_definitions(side: &ComparedSide<'_>, file: &Path) -> BTreeSet<String> {
-    let top = &side.version.top;
+    let top = &side.version.repository_top;
     let mut parts = RedisContent::read(top, file).parts;
     if !is_env_file(file) {
         return parts;
@@ -160,9 +161,9 @@ fn redis_services_above(side: &ComparedSide<'_>, file: &Path) -> String {
         side.survey.candidates.values().filter(|project| project.kind == CandidateKind::Compose);
     projects
         .flat_map(|project| &project.paths)
-        .filter_map(|path| side.version.in_repository(path))
+        .filter_map(|path| side.version.path_in_repository(path))
         .filter(|path| is_beside_or_above(path, file))
-        .flat_map(|path| RedisContent::read(&side.version.top, &path).parts)
+        .flat_map(|path| RedisContent::read(&side.version.repository_top, &path).parts)
         .collect()
 }
 
@@ -193,20 +194,20 @@ pub(super) fn report_builds(
 ) {
     let [Some(old), Some(new)] = &set.states else { return };
     let [base, change] = sides;
-    for service in &new.rendered.set.objects {
+    for service in &new.rendered.manifests.objects {
         let Some((context, dockerfile)) = service.build_sources() else { continue };
         if !runs_built_image(service, new, change) {
             continue;
         }
 
         let edited_dockerfile =
-            change.version.in_repository(dockerfile).filter(|file| diff.edits(file));
+            change.version.path_in_repository(dockerfile).filter(|file| diff.edits(file));
         let has_other_build = has_other_build(service, old, sides);
         let is_undecided = has_other_build || edited_dockerfile.is_some();
 
         // The report names one file: the Dockerfile, or else the Compose file, or else a source.
         let edited_compose_file = if has_other_build {
-            change.version.in_repository(&service.place_of("/build").file)
+            change.version.path_in_repository(&service.place_of("/build").file)
         } else {
             None
         };
@@ -252,7 +253,7 @@ struct ServiceBuild<'s> {
 
 /// Whether the base builds this service too, and does so in another way.
 fn has_other_build(service: &Object, old: &DeploymentState, sides: &[ComparedSide<'_>; 2]) -> bool {
-    let Some(old_service) = old.rendered.set.get(&service.key()) else { return false };
+    let Some(old_service) = old.rendered.manifests.get(&service.key()) else { return false };
     let old_build = build_of(old_service, sides[Side::Base].version);
     old_build.is_some() && old_build != build_of(service, sides[Side::Change].version)
 }
@@ -260,15 +261,15 @@ fn has_other_build(service: &Object, old: &DeploymentState, sides: &[ComparedSid
 fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<ServiceBuild<'s>> {
     let (context, dockerfile) = service.build_sources()?;
     Some(ServiceBuild {
-        context: version.in_repository(context),
-        dockerfile: version.in_repository(dockerfile),
+        context: version.path_in_repository(context),
+        dockerfile: version.path_in_repository(dockerfile),
         options: service.build_options()?,
     })
 }
 
 /// Returns the first edited file of a build context that may be part of the program.
 fn edited_code_in(context: &Path, side: &ComparedSide<'_>, diff: &Diff) -> Option<PathBuf> {
-    let context = side.version.in_repository(context)?;
+    let context = side.version.path_in_repository(context)?;
     diff.edited.iter().find(|file| file.starts_with(&context) && is_code(file, side, diff)).cloned()
 }
 
@@ -292,9 +293,10 @@ fn is_named_by_script(
         return false;
     }
 
-    let mut scripts = runbook::scripts_in_steps(&state.rendered.subject.system, version.root());
+    let mut scripts =
+        runbook::scripts_in_steps(&state.rendered.subject.system, version.working_folder_as_root());
     for file in state.required_files.iter().filter(|file| !is_manifest_name(file)) {
-        let file = version.top.join(file);
+        let file = version.repository_top.join(file);
         if version.trust.is_inside_repository(&file)
             && let Ok(script) = fs::read_to_string(&file)
         {
@@ -325,11 +327,15 @@ fn is_code(file: &Path, side: &ComparedSide<'_>, diff: &Diff) -> bool {
     let is_prose = file
         .extension()
         .is_some_and(|extension| NON_CODE_EXTENSIONS.iter().any(|other| extension == *other));
-    let is_config_file = version.in_repository(side.request.config_file()).as_deref() == Some(file);
+    let is_config_file =
+        version.path_in_repository(side.request.config_file()).as_deref() == Some(file);
 
     let has_objects = diff.objects.iter().any(|object| object.place.file.as_path() == file);
     let is_manifest = has_objects
         || (is_manifest_name(file)
-            && compose::is_compose_file(&version.top.join(file), version.root()));
+            && compose::is_compose_file(
+                &version.repository_top.join(file),
+                version.working_folder_as_root(),
+            ));
     !is_prose && !is_config_file && !is_manifest
 }

@@ -6,7 +6,7 @@
 //! were held back in this way.
 
 use super::{
-    configs::keys_in,
+    configs::read_as_json,
     recipes::has_recipes,
     request::GateRequest,
     set::ComparedSet,
@@ -48,14 +48,14 @@ pub(super) fn confine(
     }
 
     let config_file = request.config_file();
-    let config_files = versions.each_ref().map(|version| version.folder.join(config_file));
+    let config_files = versions.each_ref().map(|version| version.working_folder.join(config_file));
     // An absolute path is not in the two copies, so both versions read the same file.
     if config_file.is_absolute() || !config_files.iter().any(|file| file.is_file()) {
         return Ok(());
     }
 
-    let old_settings = keys_in(&config_files[Side::Base]);
-    let mut new_settings = keys_in(&config_files[Side::Change]);
+    let old_settings = read_as_json(&config_files[Side::Base]);
+    let mut new_settings = read_as_json(&config_files[Side::Change]);
     let reverted_keys = hold_back_settings(&old_settings, &mut new_settings, base_config);
     for key in reverted_keys {
         changes.undecided.push(format!(
@@ -75,13 +75,13 @@ fn confined_trust(version: &VersionCheckout, base_config: &Config, variables: &[
     let password_variables =
         base_config.clients.iter().filter_map(|client| client.password_env.clone());
     let confinement = Confinement {
-        top: version.top.clone(),
+        top: version.repository_top.clone(),
         is_base: version.side == Side::Base,
         compose_variables: variables.iter().cloned().collect(),
         variables: password_variables.collect(),
         ..Confinement::default()
     };
-    Trust::confined(confinement).rooted_at(&version.folder)
+    Trust::confined(confinement).rooted_at(&version.working_folder)
 }
 
 /// Reverts the settings in the `new` config file that reach this machine. Returns the keys whose
@@ -140,7 +140,8 @@ fn hold_back_start(base_config: &Config, new: &mut Value) -> bool {
         }
         let Some(allowed) = allowed_to_start(base_config, name) else { continue };
 
-        let is_within_limit = system.get("start").is_some_and(|start| names_only(start, allowed));
+        let is_within_limit =
+            system.get("start").is_some_and(|start| has_only_allowed_names(start, allowed));
         if !is_within_limit {
             system.insert("start".into(), json!(allowed));
             starts_more = true;
@@ -162,9 +163,9 @@ fn allowed_to_start<'c>(base_config: &'c Config, system: &str) -> Option<&'c [St
 }
 
 /// Whether the value of `start` has only allowed names.
-fn names_only(start: &Value, allowed: &[String]) -> bool {
+fn has_only_allowed_names(start: &Value, allowed: &[String]) -> bool {
     match start {
-        Value::Array(names) => names.iter().all(|name| names_only(name, allowed)),
+        Value::Array(names) => names.iter().all(|name| has_only_allowed_names(name, allowed)),
         Value::String(name) => allowed.contains(name),
         // An empty value names nothing. A name such as `123` is read from YAML as a number.
         other => other.is_null() || allowed.contains(&other.to_string()),
@@ -209,8 +210,8 @@ pub(super) fn hold_back_programs(
     // The files that scenarios can read and that are replaced with the base's version.
     let mut outdated = Vec::new();
     for path in changed {
-        let base_file = base.top.join(path);
-        let changed_file = change.top.join(path);
+        let base_file = base.repository_top.join(path);
+        let changed_file = change.repository_top.join(path);
         let is_script = has_shebang(&changed_file);
         // A task file, such as a Makefile, consists of recipes that run separately.
         let is_task_file =
@@ -236,7 +237,7 @@ pub(super) fn hold_back_programs(
         // folder, such as a submodule, is not replaced either.
         let is_required = is_data_of_command || sets.iter().any(|set| set.requires(path));
         if is_required || base_file.is_dir() || changed_file.is_dir() {
-            change.trust.note_altered_program(path);
+            change.trust.refuse_scripts_because_of(path);
             continue;
         }
 

@@ -38,7 +38,7 @@ pub(super) struct UsedFiles {
     /// The other files that the commands name.
     pub(super) data: BTreeSet<PathBuf>,
     /// The folders that `kubectl` may apply.
-    pub(super) applied: BTreeSet<PathBuf>,
+    pub(super) applied_folders: BTreeSet<PathBuf>,
     /// The shell scripts that no command names, but that a computed name might lead to. Empty if
     /// the commands call no script at all.
     pub(super) unnamed_scripts: BTreeSet<PathBuf>,
@@ -93,8 +93,9 @@ pub(super) fn used_by(
         }
     }
 
-    used.applied = all_folders.into_iter().filter(|folder| mentions.may_apply(folder)).collect();
-    if mentions.calls_a_script || !used.scripts.is_empty() {
+    used.applied_folders =
+        all_folders.into_iter().filter(|folder| mentions.may_apply(folder)).collect();
+    if mentions.may_call_unnamed_script || !used.scripts.is_empty() {
         used.unnamed_scripts =
             unmatched_files.into_iter().filter(|file| is_shell_script(file)).collect();
     }
@@ -126,7 +127,7 @@ struct Mentions {
     /// The arguments of `-k` and `-f`, as in `kubectl apply -k k8s/job`.
     applied: BTreeSet<PathBuf>,
     /// Whether a command may run a script whose name is not in the text.
-    calls_a_script: bool,
+    may_call_unnamed_script: bool,
 }
 
 impl Mentions {
@@ -138,7 +139,8 @@ impl Mentions {
     }
 
     fn add_command(&mut self, words: &[&str]) {
-        self.calls_a_script |= shell_words::program(words).is_some_and(may_run_unnamed_file);
+        self.may_call_unnamed_script |=
+            shell_words::program(words).is_some_and(may_run_unnamed_file);
         self.targets.extend(recipes::targets_of_command(words));
 
         for word in words {
@@ -393,7 +395,11 @@ mod tests {
         let files =
             [("ops/job.yaml", ""), ("ops/restore.env", ""), ("k8s/job/kustomization.yaml", "")];
         assert_eq!(
-            used(command, &files, |used| used.data.into_iter().chain(used.applied).collect()),
+            used(command, &files, |used| used
+                .data
+                .into_iter()
+                .chain(used.applied_folders)
+                .collect()),
             expected
         );
     }

@@ -83,9 +83,14 @@ fn edited_values([base, change]: &[VersionCheckout; 2], file: &Path) -> Option<V
         return None;
     }
 
-    let reported_path = Arc::new(normalize_path(&relative(&change.folder, &change.top.join(file))));
-    let old = only_document(&fs::read_to_string(base.top.join(file)).ok()?, &reported_path)?;
-    let new = only_document(&fs::read_to_string(change.top.join(file)).ok()?, &reported_path)?;
+    let reported_path = Arc::new(normalize_path(&relative(
+        &change.working_folder,
+        &change.repository_top.join(file),
+    )));
+    let old =
+        only_document(&fs::read_to_string(base.repository_top.join(file)).ok()?, &reported_path)?;
+    let new =
+        only_document(&fs::read_to_string(change.repository_top.join(file)).ok()?, &reported_path)?;
     let is_kubernetes_object = new.at("/apiVersion").is_some();
     if is_kubernetes_object {
         return None;
@@ -113,12 +118,12 @@ fn unchanged_template_line(
     place: &Place,
     changed_files: &[PathBuf],
 ) -> Option<String> {
-    let file = version.in_repository(&place.file)?;
+    let file = version.path_in_repository(&place.file)?;
     if !is_template(&file) || changed_files.contains(&file) {
         return None;
     }
 
-    let text = fs::read_to_string(version.top.join(file)).ok()?;
+    let text = fs::read_to_string(version.repository_top.join(file)).ok()?;
     let line_index = usize::try_from(place.line.checked_sub(1)?).ok()?;
     text.lines().nth(line_index).map(str::to_owned)
 }

@@ -99,7 +99,7 @@ impl DockerImages {
     pub(super) fn ids_for(&self, state: &DeploymentState) -> BTreeSet<(String, String)> {
         let mut ids = self.ids_for_manifests(&state.needed_objects);
         if state.has_guarantees || state.rendered.subject.runs_applications() {
-            ids.extend(self.ids_for_manifests(&state.rendered.set));
+            ids.extend(self.ids_for_manifests(&state.rendered.manifests));
         }
         for variant in state.variants.values() {
             ids.extend(self.ids_for_manifests(variant));
@@ -116,7 +116,7 @@ impl DockerImages {
             let image = container.json["image"].as_str().unwrap_or_default();
             // For a Compose service with `build`, ask for the name that Compose gives its image.
             let name = BuiltImage::from_reference(image)
-                .map_or_else(|| image.to_owned(), |built| built.name());
+                .map_or_else(|| image.to_owned(), |built| built.docker_name());
             if let Some(id) = known_ids.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
                 ids.insert((name, id.clone()));
             }
@@ -142,12 +142,12 @@ pub(super) fn digest_of_programs(
         let path = if is_bare_name {
             which::which(program).unwrap_or_default()
         } else {
-            normalize_path(&program.under(version.root()))
+            normalize_path(&program.under(version.working_folder_as_root()))
         };
 
         // An untrusted change runs the base's copy of a program.
-        let is_in_repository =
-            path.starts_with(&version.top) || path.starts_with(&version.top_of_base);
+        let is_in_repository = path.starts_with(&version.repository_top)
+            || path.starts_with(&version.repository_top_of_base);
         if is_in_repository && let Some(folder) = path.parent() {
             contents.extend(digests_of_files(folder, version, config_file));
         } else {
@@ -159,7 +159,7 @@ pub(super) fn digest_of_programs(
 
 /// Returns a digest of the relative path and the content of each regular file below a folder.
 fn digests_of_files(folder: &Path, version: &VersionCheckout, config_file: &Path) -> Vec<String> {
-    let mut files = files_below(folder, version.root());
+    let mut files = files_below(folder, version.working_folder_as_root());
     files.retain(|file| !file.is_symlink() && file.is_file());
     // `gate` writes the paths of its temporary folders into the copy of the config file. With that
     // file, the digest would be another one in each run.

@@ -67,17 +67,17 @@ impl<T> IndexMut<Side> for [T; 2] {
 /// A temporary copy of all files of the repository in one version.
 pub(super) struct VersionCheckout {
     /// The top folder of the repository in this copy.
-    pub(super) top: PathBuf,
+    pub(super) repository_top: PathBuf,
     /// The top folder of the repository in the base's copy.
-    pub(super) top_of_base: PathBuf,
+    pub(super) repository_top_of_base: PathBuf,
     /// The folder of this copy that `gate` works in. Paths on the command line and in the report
     /// are relative to it.
     ///
     /// If the user names a path, a system or a config file, it corresponds to the user's current
     /// folder. Otherwise it is the top.
-    pub(super) folder: PathBuf,
+    pub(super) working_folder: PathBuf,
     /// The folder that `gate` works in, in the copy of the other version.
-    pub(super) other_folder: PathBuf,
+    pub(super) other_working_folder: PathBuf,
     /// Limits which files, scripts and variables this version may use when it is rendered and run.
     pub(super) trust: Trust,
     /// The temporary folder for the features and examples that come with this program. It is not
@@ -90,7 +90,7 @@ pub(super) struct VersionCheckout {
     pub(super) selected_releases: Vec<String>,
     /// The kinds and names of the releases and resources that cannot run, such as
     /// `HelmRelease jobs`.
-    pub(super) untested: BTreeSet<String>,
+    pub(super) untested_parts: BTreeSet<String>,
     /// Whether this is the base or the change.
     pub(super) side: Side,
 }
@@ -125,15 +125,15 @@ impl VersionCheckout {
 
         let trust = trust.rooted_at(&folder);
         Ok(Self {
-            top,
-            top_of_base: top_folders[Side::Base].clone(),
-            folder,
-            other_folder: top_folders[side.other()].join(subfolder),
+            repository_top: top,
+            repository_top_of_base: top_folders[Side::Base].clone(),
+            working_folder: folder,
+            other_working_folder: top_folders[side.other()].join(subfolder),
             trust,
             built_in_folder: scratch.join("program"),
             left_out,
             selected_releases: Vec::new(),
-            untested: BTreeSet::new(),
+            untested_parts: BTreeSet::new(),
             side,
         })
     }
@@ -141,8 +141,11 @@ impl VersionCheckout {
     /// Returns the names and flags of the command line, adapted to this copy: with its files, its
     /// releases and its trust.
     pub(super) fn selection(&self, request: &GateRequest<'_>) -> Selection {
-        let mut selection =
-            request.selection.for_copy(&self.folder, &self.other_folder, request.current_folder);
+        let mut selection = request.selection.for_copy(
+            &self.working_folder,
+            &self.other_working_folder,
+            request.current_folder,
+        );
         selection.charts.rendered_releases.clone_from(&self.selected_releases);
         Selection { trust: self.trust.clone(), ..selection }
     }
@@ -156,7 +159,7 @@ impl VersionCheckout {
     ) -> Result<PathBuf, CommandError> {
         match config.systems.own.get(system) {
             Some(paths) => Ok(paths.features.clone()),
-            None => Ok(locate_built_ins(&self.built_in_folder, self.root())?
+            None => Ok(locate_built_ins(&self.built_in_folder, self.working_folder_as_root())?
                 .join("features")
                 .join(system)),
         }
@@ -164,28 +167,28 @@ impl VersionCheckout {
 
     /// Converts a path that is relative to this version's folder into one that is relative to the
     /// top of the repository. Returns `None` if it is outside the repository.
-    pub(super) fn in_repository(&self, path: &Path) -> Option<PathBuf> {
-        let absolute = normalize_path(&self.folder.join(path));
-        Some(absolute.strip_prefix(&self.top).ok()?.to_owned())
+    pub(super) fn path_in_repository(&self, path: &Path) -> Option<PathBuf> {
+        let absolute = normalize_path(&self.working_folder.join(path));
+        Some(absolute.strip_prefix(&self.repository_top).ok()?.to_owned())
     }
 
     /// Strips the temporary folders, whose names differ from run to run, off a path.
-    pub(super) fn without_temporary_folder<'p>(&self, path: &'p Path) -> &'p Path {
+    pub(super) fn portable_path<'p>(&self, path: &'p Path) -> &'p Path {
         path.strip_prefix(&self.built_in_folder)
-            .or_else(|_| path.strip_prefix(&self.top))
+            .or_else(|_| path.strip_prefix(&self.repository_top))
             .unwrap_or(path)
     }
 
     /// Returns the folder that `gate` works in, as the type that the readers of manifests and of
     /// the config file resolve relative paths against.
-    pub(super) fn root(&self) -> &BaseFolder {
+    pub(super) fn working_folder_as_root(&self) -> &BaseFolder {
         self.trust.root()
     }
 
     /// Formats a path as an argument of `verify`. A bare folder name gets `./`, because a system
     /// may have the same name.
     pub(super) fn path_argument(&self, name: &str) -> String {
-        if self.folder.join(name).exists() && !name.contains('/') {
+        if self.working_folder.join(name).exists() && !name.contains('/') {
             format!("./{name}")
         } else {
             name.to_owned()
@@ -193,14 +196,14 @@ impl VersionCheckout {
     }
 
     /// Returns the same error without the temporary folders in its message.
-    pub(super) fn without_temporary_paths(&self, error: &CommandError) -> CommandError {
-        CommandError { exit: error.exit, error: anyhow::anyhow!(self.describe(error)) }
+    pub(super) fn portable_error(&self, error: &CommandError) -> CommandError {
+        CommandError { exit: error.exit, error: anyhow::anyhow!(self.portable_message(error)) }
     }
 
     /// Returns the message of an error without the temporary folders in its paths.
-    pub(super) fn describe(&self, command_error: &CommandError) -> String {
+    pub(super) fn portable_message(&self, command_error: &CommandError) -> String {
         let mut text = format!("{:#}", command_error.error);
-        for folder in [&self.folder, &self.top] {
+        for folder in [&self.working_folder, &self.repository_top] {
             text = text.replace(&format!("{}/", folder.display()), "");
         }
         text

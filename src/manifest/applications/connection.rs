@@ -136,10 +136,10 @@ struct PortMatch<'s> {
     /// The entrance (a port of the Service) that the client arrives at. `None` if neither Redis, a
     /// Sentinel nor a proxy answers at the requested port. If no port is requested, it is the one
     /// that suits the address best.
-    exact: Option<ServiceEntrance<'s>>,
+    at_requested_port: Option<ServiceEntrance<'s>>,
     /// The entrance that suits the address best, whatever port is requested. A message about a
     /// wrong port suggests this one.
-    nearest: Option<ServiceEntrance<'s>>,
+    best_at_any_port: Option<ServiceEntrance<'s>>,
 }
 
 impl<'s> PortMatch<'s> {
@@ -165,7 +165,7 @@ impl<'s> PortMatch<'s> {
             Some(port) => entrances.into_iter().find(|entrance| entrance.port == port),
             None => nearest,
         };
-        Self { requested, default, exact, nearest }
+        Self { requested, default, at_requested_port: exact, best_at_any_port: nearest }
     }
 }
 
@@ -184,7 +184,7 @@ struct RouteToRedis<'a> {
 
 impl RouteToRedis<'_> {
     fn via(&self, configured: &ConfiguredAddress<'_>, login: &ClientLogin) -> Via {
-        match self.ports.exact {
+        match self.ports.at_requested_port {
             Some(entrance) if entrance.is_sentinel() => Via::Sentinels {
                 master: configured.address.master.clone(),
                 login: sentinel_login(configured, login),
@@ -263,14 +263,14 @@ impl AppConnection {
         let address = written_address(network, workload.object, configured);
         let mut connection = Self {
             sources: configured.sources.clone(),
-            bundled: client.bundled(network, configured.setting),
+            bundled: client.describe_bundled_setting(network, configured.setting),
             ..Self::new(workload, configured.setting, address)
         };
 
         if let Some(url_error) = configured.address.flaw {
             let source = FactSource::inferred("its library refuses such a URL, as most do");
             connection.address.clear();
-            connection.report_fault(ConnectionFaultKind::Url, url_error, source);
+            connection.add_fault_at_address(ConnectionFaultKind::Url, url_error, source);
             return Some(connection);
         }
 
@@ -289,7 +289,7 @@ impl AppConnection {
             return connection.with_services(network, client, configured, &services);
         }
         // An address that neither leads to a Redis nor looks like one is for some other server.
-        if !configured.is_redis {
+        if !configured.is_certainly_redis {
             return None;
         }
         let destination = other_destinations.into_iter().next()?;
@@ -333,7 +333,7 @@ impl AppConnection {
     }
 
     /// Adds a fault at the location of the address.
-    fn report_fault(
+    fn add_fault_at_address(
         &mut self,
         kind: ConnectionFaultKind,
         why: impl Into<String>,
@@ -384,7 +384,7 @@ impl AppConnection {
             }
             Destination::Loopback { is_of_host: false } => {
                 let source = FactSource::inferred("its image runs no Redis of its own");
-                self.report_fault(
+                self.add_fault_at_address(
                     ConnectionFaultKind::Host,
                     "this is the client's own container",
                     source,
@@ -393,14 +393,14 @@ impl AppConnection {
             // The service uses the host's network, so `localhost` is the machine that runs Docker.
             Destination::Loopback { .. } if workload.object.is_of_compose() => {
                 let source = FactSource::inferred("the host runs no Redis of its own");
-                self.report_fault(
+                self.add_fault_at_address(
                     ConnectionFaultKind::Port,
                     "no service publishes this port",
                     source,
                 );
             }
             Destination::Missing { why, namespace, source } => {
-                self.report_fault(ConnectionFaultKind::Host, why, source);
+                self.add_fault_at_address(ConnectionFaultKind::Host, why, source);
                 self.redis = workload_keys(network.redis_in(&namespace));
             }
             Destination::Unknown(why) => self.unknown = Some(why),
@@ -424,24 +424,29 @@ impl AppConnection {
     ) -> Option<Self> {
         let service = &services[0];
         let ports = PortMatch::new(network.set, configured, service);
-        if !configured.is_redis && ports.exact.is_none() {
+        if !configured.is_certainly_redis && ports.at_requested_port.is_none() {
             return None;
         }
 
-        let server = match ports.exact.or(ports.nearest) {
+        let server = match ports.at_requested_port.or(ports.best_at_any_port) {
             Some(entrance) => entrance.workload,
             None => &service.servers.first()?.server.id.workload,
         };
-        let reached = reached_redis(network, server, ports.exact);
+        let reached = reached_redis(network, server, ports.at_requested_port);
         self.redis = workload_keys(&reached);
         let redis = *reached.first()?;
 
         if let Some(obstacle) = &service.obstacle {
-            self.report_fault(ConnectionFaultKind::Blocked, &obstacle.why, obstacle.source.clone());
+            self.add_fault_at_address(
+                ConnectionFaultKind::Blocked,
+                &obstacle.why,
+                obstacle.source.clone(),
+            );
             return Some(self);
         }
 
-        let is_port_unknown = ports.exact.is_none() && !service.has_known_ports(network);
+        let is_port_unknown =
+            ports.at_requested_port.is_none() && !service.has_known_ports(network);
         let is_in_server_pod = network.servers.contains_key(&self.workload);
         if is_port_unknown || is_in_server_pod {
             self.unknown = Some(
@@ -470,7 +475,7 @@ impl AppConnection {
     ) -> Dial {
         let workload = &client.container.workload;
         let service = route.service.service;
-        let entrance = route.ports.exact;
+        let entrance = route.ports.at_requested_port;
 
         let tls = configured.address.tls.unwrap_or(entrance.is_some_and(|entrance| entrance.tls));
         match &entrance {
@@ -510,7 +515,7 @@ impl AppConnection {
         let writes = is_long_running && !is_for_reading;
         if writes && route.leads_to_one_pod(&via) && network.fails_over(route.redis) {
             let why = "it writes to one Redis, which is a replica after a failover";
-            self.report_fault(ConnectionFaultKind::Replica, why, FactSource::Written);
+            self.add_fault_at_address(ConnectionFaultKind::Replica, why, FactSource::Written);
         }
 
         Dial {
@@ -529,7 +534,7 @@ impl AppConnection {
     /// Returns the fully qualified hosts and the ports that a test client connects to.
     fn hosts_to_dial(&self, route: &RouteToRedis<'_>) -> Vec<(String, u16)> {
         let ports = &route.ports;
-        let port = match (ports.requested, ports.exact) {
+        let port = match (ports.requested, ports.at_requested_port) {
             (Some(port), _) => port,
             // The address has no port, and the client is taken to find the right one. If it cannot
             // (a port fault), the test dials the default port as the client would, and fails alike.
@@ -544,13 +549,13 @@ impl AppConnection {
     fn report_wrong_port(&mut self, route: &RouteToRedis<'_>) {
         let port = route.ports.requested.unwrap_or(route.ports.default);
         let name = route.service.service.written_name();
-        let advice = match route.ports.nearest {
+        let advice = match route.ports.best_at_any_port {
             Some(entrance) => format!("port {} does", entrance.port),
             None => "no port of it does: check its `targetPort`".into(),
         };
 
         let why = format!("port {port} of {name} does not lead to Redis; {advice}");
-        self.report_fault(ConnectionFaultKind::Port, why, FactSource::Written);
+        self.add_fault_at_address(ConnectionFaultKind::Port, why, FactSource::Written);
     }
 
     /// Checks that a client whose address has no port finds Redis anyway.
@@ -564,7 +569,7 @@ impl AppConnection {
         self.sources.port =
             FactSource::inferred("the application has no port in its code or its files");
         let why = format!("it names no port, so it connects to {default}, and Redis is at {port}");
-        self.report_fault(ConnectionFaultKind::Port, why, FactSource::Written);
+        self.add_fault_at_address(ConnectionFaultKind::Port, why, FactSource::Written);
     }
 
     fn check_tls(&mut self, entrance: &ServiceEntrance<'_>, client_uses_tls: bool) {
@@ -577,7 +582,7 @@ impl AppConnection {
         } else {
             "this port needs TLS, and it uses none"
         };
-        self.report_fault(ConnectionFaultKind::Tls, why, FactSource::Written);
+        self.add_fault_at_address(ConnectionFaultKind::Tls, why, FactSource::Written);
     }
 
     fn check_database(&mut self, database: u32, redis: &Redis) {
@@ -592,7 +597,7 @@ impl AppConnection {
         );
         let why =
             format!("it selects database {database}, and the last database of Redis is {last}");
-        self.report_fault(ConnectionFaultKind::Database, why, source);
+        self.add_fault_at_address(ConnectionFaultKind::Database, why, source);
     }
 
     /// Checks whether the network policies admit the connection. Returns the client's namespace and
@@ -722,5 +727,5 @@ fn may_be_unused_default(network: &RedisNetwork<'_>, client: &ClientContainer<'_
         client.settings.iter().any(|setting| !setting.is_in_file && setting.has_product_name());
     let may_be_overridden = has_redis_variable || client.has_hidden_settings || object.is_built();
     // Only a Compose service can show that it uses Redis, by naming it in `depends_on`.
-    may_be_overridden || network.dependencies(object).is_empty()
+    may_be_overridden || network.compose_dependencies(object).is_empty()
 }

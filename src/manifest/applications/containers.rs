@@ -182,7 +182,7 @@ impl ApplicationAnalysis {
 
             let runs_redis_image = client.container.image().is_official();
             if !runs_redis_image {
-                let purposes = client.uses(network, configured, addresses);
+                let purposes = client.purposes_of_address(network, configured, addresses);
                 // An empty list is a hint too: a client of unknown purpose keeps Redis from
                 // counting as an evident cache. A mere `wait-for-it page-cache:6379` must not have
                 // that effect.

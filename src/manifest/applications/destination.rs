@@ -214,7 +214,7 @@ impl<'s> RedisNetwork<'s> {
     }
 
     /// Returns the Redis and Sentinel workloads that a Compose service depends on.
-    pub(super) fn dependencies(&self, client: &Object) -> Vec<ObjectKey> {
+    pub(super) fn compose_dependencies(&self, client: &Object) -> Vec<ObjectKey> {
         let services = self.compose_dns.dependencies(client);
         services
             .into_iter()

@@ -53,9 +53,9 @@ pub(crate) struct ApplicationAnalysis {
     pub(crate) connections: Vec<AppConnection>,
     /// The names that the user wrote in Compose files, by the Kubernetes names that replace them.
     /// This covers the whole set, of which a run applies only a part.
-    pub(crate) names: ComposeNames,
+    pub(crate) compose_names: ComposeNames,
     /// For each Redis workload, the indices of its entries in `connections`.
-    by_redis: HashMap<ObjectKey, Vec<usize>>,
+    connection_indices_by_redis: HashMap<ObjectKey, Vec<usize>>,
     /// For each Redis workload, the signs of what its clients use it for. There is one inner list
     /// for each address that leads to the Redis, and it is empty if nothing shows the use of that
     /// address.
@@ -63,7 +63,7 @@ pub(crate) struct ApplicationAnalysis {
     /// The restore of each Redis workload that has one.
     restores: HashMap<ObjectKey, Restore>,
     /// The workloads that have an address of a Redis.
-    clients: BTreeSet<ObjectKey>,
+    client_workloads: BTreeSet<ObjectKey>,
     /// The workloads that are nothing but clients of Redis. A test can leave them out, because
     /// nothing that it needs comes from their images.
     pure_clients: HashSet<ObjectKey>,
@@ -114,7 +114,7 @@ pub(crate) struct RedisUsage {
     pub(crate) development: Option<Development>,
     /// Whether working out the advice for findings can be skipped, because they are only compared
     /// with other findings and never shown.
-    pub(crate) needs_no_advice: bool,
+    pub(crate) skips_advice: bool,
 }
 
 impl RedisUsage {
@@ -162,7 +162,7 @@ impl ApplicationAnalysis {
         // Adjust how certain each connection and its fault are, by comparing it with the others.
         cross_check::weigh_bundled_settings(&mut connections);
         cross_check::weigh_against_other_clients(&network, &mut connections);
-        applications.clients = connections
+        applications.client_workloads = connections
             .iter()
             .filter(|connection| !connection.is_external)
             .map(|connection| connection.workload.clone())
@@ -184,7 +184,7 @@ impl ApplicationAnalysis {
             unknown_policies: policies::partly_enforced_by_namespace(index, roles),
             undecided_links: policies::undecided_links(index, roles),
             restores: restores_by_redis(index, roles),
-            names: ComposeNames::for_set(index.manifests),
+            compose_names: ComposeNames::for_set(index.manifests),
             ..applications
         }
     }
@@ -225,7 +225,7 @@ impl ApplicationAnalysis {
         }
 
         for redis in &connection.redis {
-            self.by_redis.entry(redis.clone()).or_default().push(index);
+            self.connection_indices_by_redis.entry(redis.clone()).or_default().push(index);
             let surroundings = self.surroundings.entry(redis.clone()).or_default();
             if let Some(dial) = &connection.dial {
                 add_objects_of_dial(set, dial, surroundings);
@@ -236,7 +236,7 @@ impl ApplicationAnalysis {
 
     /// Returns the connections to a Redis workload.
     fn connections_to(&self, redis: &ObjectKey) -> Vec<&AppConnection> {
-        let Some(indices) = self.by_redis.get(redis) else { return Vec::new() };
+        let Some(indices) = self.connection_indices_by_redis.get(redis) else { return Vec::new() };
         indices.iter().map(|index| &self.connections[*index]).collect()
     }
 
@@ -279,7 +279,7 @@ impl ApplicationAnalysis {
             unknown_policy: self.unknown_policies.get(&key.namespace).cloned(),
             undecided_links: self.undecided_links.get(&key.namespace).cloned().unwrap_or_default(),
             hides_findings,
-            needs_no_advice: false,
+            skips_advice: false,
         }
     }
 
@@ -293,7 +293,7 @@ impl ApplicationAnalysis {
         self.restores.contains_key(&redis.server.id.workload)
     }
 
-    pub(crate) fn only_uses_redis(&self, workload: &ObjectKey) -> bool {
+    pub(crate) fn is_pure_client(&self, workload: &ObjectKey) -> bool {
         self.pure_clients.contains(workload)
     }
 
@@ -305,14 +305,14 @@ impl ApplicationAnalysis {
 
         let index = ObjectIndex::new(set);
         let related: HashSet<ObjectKey> =
-            index.relevant_with(roles, self.clients.iter()).map(Object::key).collect();
+            index.relevant_with(roles, self.client_workloads.iter()).map(Object::key).collect();
         let unrelated = set.objects.iter().filter(|object| !related.contains(&object.key()));
         describe_unrelated_objects(unrelated.map(Object::kind))
     }
 
     /// Returns one client workload for each connection to this Redis, and the objects that decide
     /// whether those connections work.
-    pub(crate) fn clients_of<'a>(
+    pub(crate) fn objects_for_connections_to<'a>(
         &'a self,
         index: &'a ObjectIndex<'a>,
         redis: &Redis,
@@ -326,7 +326,7 @@ impl ApplicationAnalysis {
             };
             // Also take the Services in front of the client. For a client from a Compose file, its
             // Service records which networks it is on.
-            objects.extend(index.selectors("Service", &client));
+            objects.extend(index.selecting_objects("Service", &client));
             objects.push(client.object);
         }
 

@@ -124,7 +124,7 @@ pub(super) fn partly_enforced_by_namespace(
         let plugin_policy = Direction::BOTH
             .into_iter()
             .filter(|direction| !pod.isolating_policies(index, *direction).is_empty())
-            .find_map(|direction| pod.plugin_policy(index, direction));
+            .find_map(|direction| pod.first_plugin_policy(index, direction));
         if let Some(policy) = plugin_policy {
             reasons.insert(pod.namespace.to_owned(), plugin_policy_message(policy));
         }
@@ -270,7 +270,7 @@ fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> PolicyA
         if let Some((key, value)) = labels.find(|(key, value)| !has_label(client, key, value)) {
             let value = value.as_str().unwrap_or_default();
             let why = format!("{why}; it asks for the label {key}: {value}");
-            return missing_label(policy, client, &selector, key, why);
+            return blocked_by_label(policy, client, &selector, key, why);
         }
     }
     PolicyAccess::Blocked { why, place: policy.place_of("/spec/ingress") }
@@ -282,7 +282,7 @@ fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> PolicyA
 /// 1. the kustomization that adds the label to the policy's selectors,
 /// 2. the client's label, if it only has the wrong value,
 /// 3. the policy's list of peers.
-fn missing_label(
+fn blocked_by_label(
     policy: &Object,
     client: &Workload<'_>,
     selector: &PeerSelector<'_>,

@@ -18,7 +18,7 @@ use crate::manifest::{
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// A workload whose pods keep running through the upgrade.
-struct RunningWorkload<'n> {
+struct UnrestartedWorkload<'n> {
     /// The workload in the new set.
     workload: Workload<'n>,
     /// How certain it is that its pods keep their old settings.
@@ -85,10 +85,10 @@ fn variable_values(
 }
 
 /// Returns the workloads that the upgrade does not restart, by the names that reports give them.
-fn running_workloads<'n>(
+fn unrestarted_workloads<'n>(
     old: &ManifestSet,
     new: &'n ManifestSet,
-) -> HashMap<String, RunningWorkload<'n>> {
+) -> HashMap<String, UnrestartedWorkload<'n>> {
     let changed = changed_configuration(old, new);
     let old_index = ObjectIndex::new(old);
     let new_index = ObjectIndex::new(new);
@@ -113,7 +113,8 @@ fn running_workloads<'n>(
         // so there we can only assume that the application does not read the file again.
         let source =
             FactSource::written_if(has_other_variables, "it reads its files only at its start");
-        not_restarted.insert(workload.object.report_name(), RunningWorkload { workload, source });
+        not_restarted
+            .insert(workload.object.report_name(), UnrestartedWorkload { workload, source });
     }
     not_restarted
 }
@@ -132,7 +133,7 @@ fn has_unknown_password(redis: &Redis) -> bool {
 fn outdated_client_connection(
     old_connection: &AppConnection,
     new_connections_by_client: &HashMap<&String, Vec<DialedConnection<'_>>>,
-    not_restarted: &HashMap<String, RunningWorkload<'_>>,
+    not_restarted: &HashMap<String, UnrestartedWorkload<'_>>,
 ) -> Option<AppConnection> {
     let old_dial = old_connection.working_dial()?;
 
@@ -148,7 +149,7 @@ fn outdated_client_connection(
     // Sources sort from certain to assumed. The most certain client stands for all of them.
     clients.sort_by_key(|client| &not_restarted[client].source);
     let first_client = clients.first()?;
-    let RunningWorkload { workload, source: client_source } = &not_restarted[first_client];
+    let UnrestartedWorkload { workload, source: client_source } = &not_restarted[first_client];
 
     // Find the new connection that replaces the old one. Prefer one to the same Redis, and then one
     // from the same setting, such as `REDIS_URL`. `false` sorts first.
@@ -219,7 +220,7 @@ impl ApplicationAnalysis {
     pub(crate) fn for_upgrade(old_set: &ManifestSet, new_set: &ManifestSet) -> Self {
         let old_analysis = Self::from_set(old_set);
         let mut new_analysis = Self::from_set(new_set);
-        let not_restarted = running_workloads(old_set, new_set);
+        let not_restarted = unrestarted_workloads(old_set, new_set);
 
         for connection in &mut new_analysis.connections {
             connection.old_logins = old_analysis.working_logins(&connection.clients);
@@ -235,16 +236,20 @@ impl ApplicationAnalysis {
         for connection in outdated {
             let index = new_analysis.connections.len();
             for redis in &connection.redis {
-                new_analysis.by_redis.entry(redis.clone()).or_default().push(index);
+                new_analysis
+                    .connection_indices_by_redis
+                    .entry(redis.clone())
+                    .or_default()
+                    .push(index);
             }
             new_analysis.connections.push(connection);
         }
 
         // This maps the Kubernetes names of Compose services back to the names that the user wrote.
         // It must cover the services of both versions.
-        if !old_analysis.names.is_empty() {
+        if !old_analysis.compose_names.is_empty() {
             let objects = [&old_set.objects[..], &new_set.objects[..]].concat();
-            new_analysis.names =
+            new_analysis.compose_names =
                 ComposeNames::for_set(&ManifestSet { objects, remarks: Vec::new() });
         }
         new_analysis.passwords.extend(old_analysis.passwords);
@@ -268,7 +273,7 @@ impl ApplicationAnalysis {
     fn connections_of_old_clients(
         &self,
         old_analysis: &Self,
-        not_restarted: &HashMap<String, RunningWorkload<'_>>,
+        not_restarted: &HashMap<String, UnrestartedWorkload<'_>>,
     ) -> Vec<AppConnection> {
         let mut new_connections_by_client: HashMap<&String, Vec<DialedConnection<'_>>> =
             HashMap::new();
@@ -300,7 +305,7 @@ impl ApplicationAnalysis {
     fn connections_to_old_redis(
         &self,
         old_analysis: &Self,
-        not_restarted: &HashMap<String, RunningWorkload<'_>>,
+        not_restarted: &HashMap<String, UnrestartedWorkload<'_>>,
         old_set: &ManifestSet,
         new_set: &ManifestSet,
     ) -> Vec<AppConnection> {

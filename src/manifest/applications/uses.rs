@@ -221,7 +221,7 @@ fn is_own_redis_setting(setting: &ContainerSetting) -> bool {
 impl ConfiguredAddress<'_> {
     /// Returns the use that the first host name of the address suggests.
     fn use_of_host(&self) -> Option<Use> {
-        if !self.is_redis {
+        if !self.is_certainly_redis {
             return None;
         }
 
@@ -250,7 +250,7 @@ impl ConfiguredAddress<'_> {
 
 impl ClientContainer<'_> {
     /// Builds a purpose whose evidence is a statement about this client, such as "runs Celery".
-    fn purpose(
+    fn build_purpose(
         &self,
         redis_use: Use,
         origin: UseOrigin,
@@ -262,7 +262,12 @@ impl ClientContainer<'_> {
     }
 
     fn purpose_from_setting(&self, redis_use: Use, setting: &ContainerSetting) -> RedisPurpose {
-        self.purpose(redis_use, UseOrigin::Client, &format!("has {}", setting.name), &setting.place)
+        self.build_purpose(
+            redis_use,
+            UseOrigin::Client,
+            &format!("has {}", setting.name),
+            &setting.place,
+        )
     }
 
     fn has_other_broker(&self) -> bool {
@@ -307,7 +312,7 @@ impl ClientContainer<'_> {
 
         let (first_pointer, _) = items.first()?;
         let place = self.container.workload.object.place_of(first_pointer);
-        Some(self.purpose(Use::Queue, origin, &format!("runs {}", library.name), &place))
+        Some(self.build_purpose(Use::Queue, origin, &format!("runs {}", library.name), &place))
     }
 
     /// Returns the words in the names of the workload and of the container.
@@ -336,25 +341,30 @@ impl ClientContainer<'_> {
         }
 
         let place = &self.container.workload.object.place;
-        Some(self.purpose(Use::Queue, UseOrigin::Dependency, "has the name of a worker", place))
+        Some(self.build_purpose(
+            Use::Queue,
+            UseOrigin::Dependency,
+            "has the name of a worker",
+            place,
+        ))
     }
 
     /// Returns a queue if a dependency file of the client's source code lists a job library.
-    fn queue_from_dependencies(&self, network: &RedisNetwork<'_>) -> Option<RedisPurpose> {
+    fn queue_from_dependency_file(&self, network: &RedisNetwork<'_>) -> Option<RedisPurpose> {
         let (library, place) = self.container.workload.object.job_library()?;
         if !self.may_queue_in_redis(network, library.needs_redis) {
             return None;
         }
 
         let statement = format!("is built with {}", library.name);
-        Some(self.purpose(Use::Queue, UseOrigin::Dependency, &statement, place))
+        Some(self.build_purpose(Use::Queue, UseOrigin::Dependency, &statement, place))
     }
 
     /// Returns how strongly the manifests show that this container uses Redis at all.
     pub(super) fn evidence(&self, network: &RedisNetwork<'_>) -> ClientEvidence {
         let object = self.container.workload.object;
         // The workload declares that it depends on a Redis, as with Compose's `depends_on`.
-        if !network.dependencies(object).is_empty() {
+        if !network.compose_dependencies(object).is_empty() {
             return ClientEvidence::Written;
         }
 
@@ -373,7 +383,7 @@ impl ClientContainer<'_> {
     /// For a setting that the container imports with a whole env file, ConfigMap or Secret, returns
     /// what is needed to judge whether it really uses that setting. Returns `None` if the setting
     /// is written for this container alone.
-    pub(super) fn bundled(
+    pub(super) fn describe_bundled_setting(
         &self,
         network: &RedisNetwork<'_>,
         setting: &ContainerSetting,
@@ -395,7 +405,7 @@ impl ClientContainer<'_> {
 
     /// Returns the purposes for which the client uses the address `configured`, which is one of its
     /// `all_addresses`. The result is empty if nothing shows a purpose.
-    pub(super) fn uses(
+    pub(super) fn purposes_of_address(
         &self,
         network: &RedisNetwork<'_>,
         configured: &ConfiguredAddress<'_>,
@@ -425,7 +435,7 @@ impl ClientContainer<'_> {
             .or_else(|| self.queue_from_name(network));
         purposes.extend(worker_queue);
         if purposes.is_empty() {
-            purposes.extend(self.queue_from_dependencies(network));
+            purposes.extend(self.queue_from_dependency_file(network));
         }
 
         // If the client has another address for a use, such as `CACHE_URL`, that use does not
@@ -457,13 +467,13 @@ impl ClientContainer<'_> {
     ) -> Option<(ObjectKey, RedisPurpose)> {
         let object = self.container.workload.object;
         let from_command = self.queue_from_command(network, UseOrigin::Dependency);
-        let redis_dependencies = network.dependencies(object);
+        let redis_dependencies = network.compose_dependencies(object);
 
         match (redis_dependencies.as_slice(), network.redis_in(object.namespace())) {
             ([redis], _) => {
                 let purpose = from_command
                     .or_else(|| self.queue_from_name(network))
-                    .or_else(|| self.queue_from_dependencies(network))?;
+                    .or_else(|| self.queue_from_dependency_file(network))?;
                 Some((redis.clone(), purpose))
             }
             ([], [only_redis]) => {
@@ -482,7 +492,7 @@ impl ClientContainer<'_> {
     }
 }
 
-/// Infers the use of a Redis. `purposes_by_address` has the result of [`ClientContainer::uses`] for
+/// Infers the use of a Redis. `purposes_by_address` has the result of [`ClientContainer::purposes_of_address`] for
 /// each address that leads to it.
 pub(super) fn infer(
     purposes_by_address: &[Vec<RedisPurpose>],

@@ -67,7 +67,7 @@ pub(crate) struct WorkerApplication {
 /// The applications that a run starts.
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
-    all: Vec<WorkerApplication>,
+    applications: Vec<WorkerApplication>,
     /// The objects that the workers and Redis need.
     pub(crate) set: ManifestSet,
 }
@@ -81,7 +81,7 @@ impl Workers {
 
         let started = workers.iter().flat_map(|worker| &worker.needed_workloads);
         let objects = index.relevant_with(&roles, started).cloned().collect();
-        Self { all: workers, set: ManifestSet { objects, remarks: set.remarks.clone() } }
+        Self { applications: workers, set: ManifestSet { objects, remarks: set.remarks.clone() } }
     }
 
     /// Returns the workers that use this Redis, or that may use any.
@@ -89,23 +89,20 @@ impl Workers {
         &'w self,
         redis: &'w ObjectKey,
     ) -> impl Iterator<Item = &'w WorkerApplication> {
-        self.all
+        self.applications
             .iter()
             .filter(move |worker| worker.redis.is_empty() || worker.redis.contains(redis))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.applications.is_empty()
     }
 
     /// Whether a workload with this name is started.
-    pub(crate) fn starts(&self, name: &str) -> bool {
-        self.set
-            .objects
-            .iter()
-            .filter(|object| object.is_called(name))
-            .map(Object::key)
-            .any(|key| self.all.iter().any(|worker| worker.needed_workloads.contains(&key)))
+    pub(crate) fn starts_workload(&self, name: &str) -> bool {
+        self.set.objects.iter().filter(|object| object.is_called(name)).map(Object::key).any(
+            |key| self.applications.iter().any(|worker| worker.needed_workloads.contains(&key)),
+        )
     }
 
     /// Returns a text that changes whenever a worker, or anything that it needs, changes.
@@ -114,7 +111,7 @@ impl Workers {
             .set
             .objects
             .iter()
-            .map(|object| format!("{}{:?}", object.hash(), object.restart()))
+            .map(|object| format!("{}{:?}", object.hash(), object.restart_policy()))
             .collect();
         hashes.into_iter().collect()
     }
@@ -184,7 +181,7 @@ pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
         .map(|redis| redis.server.id.workload.clone())
         .collect();
 
-    let mut workers = Workers::find(set, &RunApplications::default()).all;
+    let mut workers = Workers::find(set, &RunApplications::default()).applications;
     if workers.iter().any(has_worker_name) {
         workers.retain(has_worker_name);
     } else {
@@ -420,7 +417,7 @@ mod tests {
                 .iter()
                 .fold(format!("{}:", worker.key.name), |line, key| format!("{line} {}", key.name))
         };
-        assert_eq!(workers.all.iter().map(line).collect::<String>(), expected);
+        assert_eq!(workers.applications.iter().map(line).collect::<String>(), expected);
         assert_eq!(
             workers.set.of_kind("Service").any(|service| service.name() == "db"),
             expected.contains("db")

@@ -178,7 +178,7 @@ impl DeploymentCandidate {
 
     /// Returns the normalized path by which other files refer to this candidate. For a
     /// kustomization or a chart, that is its folder.
-    pub(super) fn folder(&self) -> PathBuf {
+    pub(super) fn normalized_path(&self) -> PathBuf {
         let path = self.path();
         if files::is_kustomization_file(path) || path.ends_with("Chart.yaml") {
             files::normalize_path(&path.with_file_name(""))
@@ -188,7 +188,7 @@ impl DeploymentCandidate {
     }
 
     pub(super) fn depth(&self) -> usize {
-        self.folder().components().count()
+        self.normalized_path().components().count()
     }
 
     /// Returns the folder of the chart, if this candidate is one of its values files.
@@ -201,7 +201,7 @@ impl DeploymentCandidate {
 
     /// Returns the folders that a kustomization builds on. Other kinds have none.
     pub(super) fn base_folders(&self, root: &BaseFolder) -> Vec<PathBuf> {
-        match Kustomization::read(&self.folder(), root) {
+        match Kustomization::read(&self.normalized_path(), root) {
             Ok(Some(kustomization)) if self.kind == CandidateKind::Kustomization => {
                 kustomization.bases()
             }
@@ -218,7 +218,7 @@ impl DeploymentCandidate {
                     plan.files.iter().filter(|file| !self.supporting_files.contains(file));
                 own_files.all(|file| paths.contains(&files::normalize_path(file)))
             }
-            _ => paths.contains(&self.folder()),
+            _ => paths.contains(&self.normalized_path()),
         }
     }
 
@@ -238,7 +238,8 @@ impl DeploymentCandidate {
     /// be loaded.
     pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
         let root = options.root();
-        let kustomizations = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
+        let kustomizations =
+            Kustomization::read_all(&self.normalized_path(), root).unwrap_or_default();
         // Plain manifests and Compose files become candidates only if they hint at a Redis, or if
         // the user names them.
         if matches!(self.kind, CandidateKind::Manifests | CandidateKind::Compose)
@@ -248,7 +249,7 @@ impl DeploymentCandidate {
         }
 
         if self.kind == CandidateKind::Chart {
-            let chart = self.chart_of_values(root).unwrap_or_else(|| self.folder());
+            let chart = self.chart_of_values(root).unwrap_or_else(|| self.normalized_path());
             if has_redis_below(&chart, root) {
                 return true;
             }
@@ -292,7 +293,7 @@ impl DeploymentCandidate {
             equivalent_overlays: Vec::new(),
             fingerprint: None,
         };
-        find_redis(&mut deployment, is_only_candidate);
+        fill_in_redis(&mut deployment, is_only_candidate);
         deployment
     }
 
@@ -320,7 +321,7 @@ impl DeploymentCandidate {
 }
 
 /// Fills in the roles, the Redis workloads and the fingerprint of a deployment that has loaded.
-fn find_redis(deployment: &mut DiscoveredDeployment, is_only_candidate: bool) {
+fn fill_in_redis(deployment: &mut DiscoveredDeployment, is_only_candidate: bool) {
     let Ok((set, releases)) = &mut deployment.loaded else { return };
     let index = ObjectIndex::new(set);
     let roles = Roles::from_index(&index);

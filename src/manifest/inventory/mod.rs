@@ -71,7 +71,7 @@ pub(crate) struct Inventory {
     /// Messages that say which files were skipped, and why.
     pub(crate) remarks: Vec<String>,
     /// For each path without a Redis, a message that says what was searched.
-    pub(crate) without_redis: Vec<String>,
+    pub(crate) no_redis_messages: Vec<String>,
     /// The sets that were read and have no Redis. Plain files are among them only if the path has
     /// no deployment for Kubernetes.
     pub(crate) sets_without_redis: Vec<ManifestSet>,
@@ -156,10 +156,10 @@ impl Inventory {
             given_paths.last().map(|path| path.display().to_string()).unwrap_or_default();
         match deployments.as_mut_slice() {
             [] => {
-                scan.skipped.extend(left_out);
+                scan.skipped_file_errors.extend(left_out);
                 let mut sentences = vec![scan.no_redis_message(&given_name)];
                 sentences.extend(turned_off.first().cloned());
-                self.without_redis.push(sentences.join("; "));
+                self.no_redis_messages.push(sentences.join("; "));
             }
             // The only deployment at the user's path is called by that path.
             [sole] if sole.equivalent_overlays.is_empty() => sole.name = given_name,
@@ -168,7 +168,7 @@ impl Inventory {
 
         self.deployments.append(&mut deployments);
         self.remarks.append(&mut scan.remarks);
-        for reason in &scan.skipped {
+        for reason in &scan.skipped_file_errors {
             self.remarks
                 .push(format!("skipped, because it has nothing to do with Redis: {reason}"));
         }
@@ -201,7 +201,7 @@ impl Inventory {
             .iter()
             .any(|deployment| deployment.candidate.kind != CandidateKind::Compose);
         if !has_kubernetes_deployment {
-            let plain_sets = std::mem::take(&mut scan.parsed).into_values();
+            let plain_sets = std::mem::take(&mut scan.parsed_files).into_values();
             let objects = plain_sets.flat_map(|set| set.objects).collect();
             let mut set = ManifestSet { objects, remarks: Vec::new() };
             set.finalize();
@@ -226,7 +226,7 @@ fn skip_unrelated_failures(
     for deployment in unrelated {
         match deployment.loaded {
             Ok(_) | Err(ManifestError::Empty { .. }) => {}
-            Err(error) => scan.skipped.push(error.to_string()),
+            Err(error) => scan.skipped_file_errors.push(error.to_string()),
         }
     }
 }
@@ -260,7 +260,7 @@ fn describe_turned_off_charts(
             continue;
         }
 
-        if !turned_on.contains(&candidate.folder()) && candidate.may_have_redis(options) {
+        if !turned_on.contains(&candidate.normalized_path()) && candidate.may_have_redis(options) {
             messages.push(format!(
                 "{} mentions a Redis and renders none; if values turn it on, add --values FILE",
                 deployment.name
@@ -344,7 +344,8 @@ async fn load_all(
 
     let mut deployments: Vec<DiscoveredDeployment> = Vec::new();
     loop {
-        let loaded = load_wave(wave, &mut scan.parsed, is_only_candidate, on_error, options).await;
+        let loaded =
+            load_wave(wave, &mut scan.parsed_files, is_only_candidate, on_error, options).await;
         let parts_of_failed = parts_of_failed(&loaded, options.root());
         deployments.extend(loaded);
 
@@ -357,7 +358,7 @@ async fn load_all(
         wave = pending
             .extract_if(.., |candidate| {
                 candidate.role != CandidateRole::Declared
-                    && parts_of_failed.contains(&candidate.folder())
+                    && parts_of_failed.contains(&candidate.normalized_path())
             })
             .collect();
         if wave.is_empty() && loads_declared {
@@ -385,7 +386,7 @@ async fn load_wave(
     let loads = stream::iter(with_parsed).map(|(parsed, candidate)| {
         candidate
             .load_parsed(parsed, is_only_candidate, options)
-            .then(move |deployment| deployment.repaired(on_error, options))
+            .then(move |deployment| deployment.reload_from_repaired_copy(on_error, options))
     });
     loads.buffered(CONCURRENT_LOADS).collect().await
 }
@@ -408,7 +409,7 @@ fn take_next_declared(
     declaring_paths: &BTreeSet<PathBuf>,
 ) -> Vec<DeploymentCandidate> {
     let rank = |candidate: &DeploymentCandidate| {
-        let declares_nothing = !declaring_paths.contains(&candidate.folder());
+        let declares_nothing = !declaring_paths.contains(&candidate.normalized_path());
         (declares_nothing, candidate.depth())
     };
     let best_rank = pending
@@ -466,7 +467,8 @@ fn without_bare_charts(
         .collect();
 
     deployments.retain(|deployment| {
-        deployment.is_complete() || !charts_with_values.contains(&deployment.candidate.folder())
+        deployment.loaded_without_stand_ins()
+            || !charts_with_values.contains(&deployment.candidate.normalized_path())
     });
     deployments
 }
@@ -479,7 +481,7 @@ fn without_redundant_failures(
 ) -> Vec<DiscoveredDeployment> {
     let failed_by_folder: BTreeMap<PathBuf, bool> = deployments
         .iter()
-        .map(|deployment| (deployment.candidate.folder(), deployment.loaded.is_err()))
+        .map(|deployment| (deployment.candidate.normalized_path(), deployment.loaded.is_err()))
         .collect();
 
     let mut deployments = without_bare_charts(deployments, root);
@@ -520,7 +522,7 @@ impl DiscoveredDeployment {
 
     /// Whether the deployment has loaded without any made-up substitute for a missing value or
     /// file.
-    fn is_complete(&self) -> bool {
+    fn loaded_without_stand_ins(&self) -> bool {
         self.releases().is_some_and(|releases| releases.stand_ins.is_empty())
     }
 

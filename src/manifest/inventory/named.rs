@@ -204,7 +204,7 @@ fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
     });
 
     let replication_sets = replication_sets(&index, &roles);
-    if paths.iter().all(|named| is_complete(named, &paths, &replication_sets)) {
+    if paths.iter().all(|named| is_self_contained(named, &paths, &replication_sets)) {
         return Vec::new();
     }
 
@@ -222,7 +222,7 @@ fn replication_sets(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<BTreeSet<Obje
 }
 
 /// Whether a path has a Redis that needs nothing from the other paths.
-fn is_complete(
+fn is_self_contained(
     named: &NamedPath,
     all_paths: &[&NamedPath],
     replication_sets: &[BTreeSet<ObjectKey>],

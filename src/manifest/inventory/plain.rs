@@ -41,7 +41,7 @@ const SHAREABLE_KINDS: [&str; 4] = ["ConfigMap", "Secret", "Service", "Persisten
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FileContent {
     /// No Redis and no release, but perhaps objects that a Redis needs.
-    Other,
+    Supporting,
     /// Replicas or Sentinels, which belong to a master.
     Followers,
     /// Releases of Flux, Argo CD or helmfile.
@@ -113,7 +113,7 @@ impl PlainFile {
         let analysis = if hints_at_redis(&text) {
             OnceLock::new()
         } else {
-            FileAnalysis::known(FileContent::Other)
+            FileAnalysis::known(FileContent::Supporting)
         };
         Some(Self { path: path.to_owned(), objects: Ok(set), analysis, options: options.clone() })
     }
@@ -126,7 +126,7 @@ impl PlainFile {
         let is_named_redis = text.is_empty()
             && mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
         let may_have_redis = is_unreadable || is_named_redis || is_about_redis(path, &text);
-        let content = if may_have_redis { FileContent::Redis } else { FileContent::Other };
+        let content = if may_have_redis { FileContent::Redis } else { FileContent::Supporting };
 
         Self {
             path: path.to_owned(),
@@ -170,14 +170,14 @@ impl PlainFile {
         } else if roles.servers().next().is_some() {
             FileContent::Followers
         } else if find_releases(&set.objects, &[], &self.options).is_empty() {
-            FileContent::Other
+            FileContent::Supporting
         } else {
             FileContent::Releases
         };
 
         let missing = match content {
             FileContent::Redis | FileContent::Followers => index.missing(&roles),
-            FileContent::Releases | FileContent::Other => BTreeSet::new(),
+            FileContent::Releases | FileContent::Supporting => BTreeSet::new(),
         };
         FileAnalysis { content, missing }
     }
@@ -197,7 +197,7 @@ impl PlainFile {
     /// Whether the file has no Redis, Sentinel or release, so that it can only add objects to the
     /// deployment of another file.
     pub(super) fn is_supporting(&self) -> bool {
-        self.content() == FileContent::Other
+        self.content() == FileContent::Supporting
     }
 
     /// Whether the file can be the main file of a deployment: it has a master or a release.
@@ -332,7 +332,7 @@ pub(super) fn candidates(
     let mut grouping = Grouping {
         top,
         rendered,
-        may_be_whole,
+        top_may_be_one_candidate: may_be_whole,
         all_files: files,
         definitions: OnceCell::new(),
         candidates: Vec::new(),
@@ -345,7 +345,7 @@ pub(super) fn candidates(
 struct Grouping<'a> {
     top: &'a Path,
     rendered: &'a RenderedPaths<'a>,
-    may_be_whole: bool,
+    top_may_be_one_candidate: bool,
     all_files: &'a [PlainFile],
     /// The cache of [`Self::files_defining`].
     definitions: OnceCell<HashMap<ObjectKey, Vec<&'a PlainFile>>>,
@@ -381,7 +381,7 @@ impl<'a> Grouping<'a> {
         }
 
         let may_be_one = if folder == self.top {
-            self.may_be_whole
+            self.top_may_be_one_candidate
         } else {
             looks_like_one_deployment(&direct_files, &subfolders)
         };

@@ -36,11 +36,11 @@ pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<Deploy
             continue;
         }
         let candidate = DeploymentCandidate::from_compose_files(project.paths, root);
-        let is_new = seen.insert(candidate.folder());
+        let is_new = seen.insert(candidate.normalized_path());
         // A file that another project includes is only a part of that project, unless it has a
         // default name such as `compose.yaml`.
-        let runs_by_itself =
-            compose::has_default_name(candidate.path()) || !included.contains(&candidate.folder());
+        let runs_by_itself = compose::has_default_name(candidate.path())
+            || !included.contains(&candidate.normalized_path());
         if is_new && runs_by_itself {
             candidates.push(candidate);
         }
@@ -120,7 +120,7 @@ impl<'f> ComposeTree<'f> {
         let paths: Vec<PathBuf> = if self.default_files.contains(file) {
             compose::files_named_in_env(file, trust).unwrap_or(own_files)
         } else {
-            self.bases(file).into_iter().map(Path::to_owned).chain(own_files).collect()
+            self.guess_bases(file).into_iter().map(Path::to_owned).chain(own_files).collect()
         };
         let sources = compose::sources(&paths, trust);
         ComposeProject { paths, sources }
@@ -128,7 +128,7 @@ impl<'f> ComposeTree<'f> {
 
     /// Returns the files that most likely come before a fragment on the command line: its main
     /// base, and for each service that is still undefined the only sibling that defines it.
-    fn bases(&self, fragment: &Path) -> Vec<&'f Path> {
+    fn guess_bases(&self, fragment: &Path) -> Vec<&'f Path> {
         let changed_services = &self.services_in(fragment).changed;
 
         // A file that changes no service is complete, and usually needs no base.

@@ -32,7 +32,7 @@ const CHART_SUBFOLDERS: [&str; 6] = ["templates", "charts", "crds", "files", "ci
 pub(super) struct RenderedPaths<'t> {
     tree: &'t FolderListing,
     /// The charts that are not part of another chart or of a kustomization.
-    pub(super) charts: Vec<&'t PathBuf>,
+    pub(super) standalone_charts: Vec<&'t PathBuf>,
     /// The normalized folders of all charts.
     all_charts: BTreeSet<PathBuf>,
     kustomize: KustomizeReferences,
@@ -112,20 +112,20 @@ impl<'t> RenderedPaths<'t> {
             !is_in_chart_subfolder(chart, &all_charts)
                 && !kustomize.helm_inputs.contains(&files::normalize_path(chart))
         });
-        Self { tree, charts, all_charts, kustomize, paths_with_inputs }
+        Self { tree, standalone_charts: charts, all_charts, kustomize, paths_with_inputs }
     }
 
     /// Whether the path is in a subfolder that a chart reads, such as `templates`.
-    pub(super) fn is_template(&self, path: &Path) -> bool {
+    pub(super) fn is_chart_content(&self, path: &Path) -> bool {
         is_in_chart_subfolder(path, &self.all_charts)
     }
 
     /// Whether kustomize or Helm reads the file, so that it is not applied by itself.
-    pub(super) fn owns(&self, file: &Path) -> bool {
+    pub(super) fn is_read_by_kustomize_or_helm(&self, file: &Path) -> bool {
         files::is_kustomization_file(file)
             || self.kustomize.referenced.contains(&files::normalize_path(file))
             || self.is_chart_metadata_or_values(file)
-            || self.is_template(file)
+            || self.is_chart_content(file)
     }
 
     fn is_chart_metadata_or_values(&self, file: &Path) -> bool {
@@ -157,7 +157,7 @@ impl<'t> RenderedPaths<'t> {
         let mut candidates: Vec<DeploymentCandidate> =
             kustomizations.into_iter().flatten().collect();
 
-        for chart in self.charts.iter().copied() {
+        for chart in self.standalone_charts.iter().copied() {
             if !self.chart_may_have_redis(chart, root) {
                 continue;
             }
@@ -191,7 +191,7 @@ impl<'t> RenderedPaths<'t> {
         };
 
         let is_component = self.kustomize.components.contains(&files::normalize_path(folder));
-        if is_component || self.is_template(&path) || !may_lead_to_redis(folder, root) {
+        if is_component || self.is_chart_content(&path) || !may_lead_to_redis(folder, root) {
             return None;
         }
 

@@ -36,7 +36,11 @@ pub(crate) enum OnBuildError {
 impl DiscoveredDeployment {
     /// Loads the deployment again from a repaired copy, if known repairs make it build. Otherwise
     /// returns it unchanged, with its error.
-    pub(crate) async fn repaired(self, on_error: OnBuildError, options: &LoadOptions) -> Self {
+    pub(crate) async fn reload_from_repaired_copy(
+        self,
+        on_error: OnBuildError,
+        options: &LoadOptions,
+    ) -> Self {
         if on_error == OnBuildError::Stop || !self.has_repairable_error(options) {
             return self;
         }
@@ -76,7 +80,7 @@ async fn load_repaired(
         match &mut deployment.loaded {
             Ok((set, releases)) => {
                 // Findings about a Helm release render it again, and by then the copy is gone.
-                let has_helm_release = !releases.is_empty();
+                let has_helm_release = !releases.has_no_rendered_chart();
                 // If the copy builds without any repair, it does not explain the original's error.
                 let builds_without_repair = repairs.is_empty();
                 if has_helm_release || builds_without_repair {

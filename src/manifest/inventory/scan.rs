@@ -42,12 +42,12 @@ use std::{
 pub(super) struct Scan {
     pub(super) candidates: Vec<DeploymentCandidate>,
     /// The objects of the plain files, kept so that no file is parsed twice.
-    pub(super) parsed: BTreeMap<PathBuf, ManifestSet>,
+    pub(super) parsed_files: BTreeMap<PathBuf, ManifestSet>,
     /// The files that declare a release from another path of the tree, and the folders above them.
     /// Candidates at these paths are loaded before the candidates that they may install.
     pub(super) declaring_paths: BTreeSet<PathBuf>,
     /// The errors of files that cannot be read but have nothing to do with Redis.
-    pub(super) skipped: Vec<String>,
+    pub(super) skipped_file_errors: Vec<String>,
     /// Notes for the user on anything else that was skipped, such as a patch that no kustomization
     /// lists.
     pub(super) remarks: Vec<String>,
@@ -101,18 +101,18 @@ impl Scan {
         let counts = FileCounts {
             files: tree.files.len(),
             kustomizations: tree.kustomizations.len(),
-            charts: rendered_paths.charts.len(),
+            charts: rendered_paths.standalone_charts.len(),
             compose_files: compose_files.len(),
         };
         let mut scan = Self { counts, ..Self::default() };
         scan.unused_values =
             unused_values::find_unused(&tree.files, &rendered_paths, &release_inputs, base_folder);
-        scan.skip_unlisted_patches(&mut plain_files);
-        scan.skipped = plain::remove_unrelated(&mut plain_files);
+        scan.remove_unlisted_patches(&mut plain_files);
+        scan.skipped_file_errors = plain::remove_unrelated(&mut plain_files);
 
         scan.candidates = rendered_paths.candidates(path, &options.charts, base_folder);
         let is_merged =
-            allow_whole_folder && scan.merge_plain_files(path, &plain_files, base_folder)?;
+            allow_whole_folder && scan.try_merge_plain_files(path, &plain_files, base_folder)?;
         if !is_merged {
             // With `app/compose.yaml` and `app/k8s/redis.yaml`, the name `app` would stand for the
             // Compose project too. The plain files are then named after `app/k8s`.
@@ -137,7 +137,7 @@ impl Scan {
             return Ok(Self::with_named_candidate(DeploymentCandidate::from_path(path, options)));
         }
 
-        scan.parsed = plain_files.into_iter().filter_map(PlainFile::into_parsed).collect();
+        scan.parsed_files = plain_files.into_iter().filter_map(PlainFile::into_parsed).collect();
         Ok(scan)
     }
 
@@ -170,7 +170,7 @@ impl Scan {
     /// Removes the files that only patch a Redis, and adds a remark for each. An example is a
     /// Deployment with a Redis image but no selector or pod labels. Such a file is among the plain
     /// files because no kustomization lists it.
-    fn skip_unlisted_patches(&mut self, plain_files: &mut Vec<PlainFile>) {
+    fn remove_unlisted_patches(&mut self, plain_files: &mut Vec<PlainFile>) {
         for patch in plain_files.extract_if(.., |file| file.is_patch() && file.has_redis()) {
             self.remarks.push(format!(
                 "skipped {}: without a selector it is a patch, and no kustomization lists it",
@@ -185,7 +185,7 @@ impl Scan {
     ///
     /// Returns `false`, and changes nothing, if that is not possible or the files have a Redis of
     /// their own.
-    fn merge_plain_files(
+    fn try_merge_plain_files(
         &mut self,
         scanned_folder: &Path,
         plain_files: &[PlainFile],
@@ -293,11 +293,11 @@ impl Scan {
         } else {
             format!("looked at {}", self.counts.describe())
         };
-        let unreadable = match self.skipped.first() {
+        let unreadable = match self.skipped_file_errors.first() {
             None => String::new(),
             Some(first) => format!(
                 "; {} could not be read, such as {}",
-                self.skipped.len(),
+                self.skipped_file_errors.len(),
                 first.lines().next().unwrap_or_default()
             ),
         };
@@ -311,7 +311,7 @@ impl Scan {
 fn is_installed(candidate: &DeploymentCandidate, installed_paths: &BTreeSet<PathBuf>) -> bool {
     // The ancestors of a relative path end with the empty path, which does not count.
     let is_listed = |path: &Path| !path.as_os_str().is_empty() && installed_paths.contains(path);
-    let folder = candidate.folder();
+    let folder = candidate.normalized_path();
 
     if candidate.role == CandidateRole::Standalone && candidate.kind != CandidateKind::Chart {
         folder.ancestors().any(is_listed)
@@ -449,7 +449,7 @@ fn classify(
     {
         return if is_ignored { FileClass::Other } else { FileClass::Compose(path.to_owned()) };
     }
-    if rendered_paths.owns(path) || is_helmfile(path) {
+    if rendered_paths.is_read_by_kustomize_or_helm(path) || is_helmfile(path) {
         return FileClass::Other;
     }
 
@@ -467,7 +467,8 @@ fn is_compose_file(
     rendered_paths: &RenderedPaths<'_>,
     base_folder: &BaseFolder,
 ) -> bool {
-    let is_compose_by_content =
-        is_compose(text) && !rendered_paths.owns(path) && !is_values_file(path, base_folder);
+    let is_compose_by_content = is_compose(text)
+        && !rendered_paths.is_read_by_kustomize_or_helm(path)
+        && !is_values_file(path, base_folder);
     is_compose_by_content || compose::is_named_for_compose(path, text)
 }

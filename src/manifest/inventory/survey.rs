@@ -146,7 +146,7 @@ impl DeploymentCandidate {
     }
 
     /// Returns the paths at which loading begins.
-    pub(crate) fn roots(&self, options: &LoadOptions) -> Vec<PathBuf> {
+    pub(crate) fn start_paths(&self, options: &LoadOptions) -> Vec<PathBuf> {
         if let Some(plan) = &self.plan {
             return [&plan.files[..], &plan.kustomizations, &plan.charts].concat();
         }
@@ -155,8 +155,8 @@ impl DeploymentCandidate {
         }
         // A values file such as `values-prod.yaml` is loaded together with its chart.
         match self.chart_of_values(options.root()) {
-            Some(chart) => vec![chart, self.folder()],
-            None => vec![self.folder()],
+            Some(chart) => vec![chart, self.normalized_path()],
+            None => vec![self.normalized_path()],
         }
     }
 
@@ -167,7 +167,7 @@ impl DeploymentCandidate {
         if self.kind != CandidateKind::Chart || is_values_file {
             return None;
         }
-        self.roots(options)
+        self.start_paths(options)
             .into_iter()
             .find(|path| path.join("Chart.yaml").under(base_folder).is_file())
     }
@@ -176,7 +176,7 @@ impl DeploymentCandidate {
     /// that it has no Redis.
     pub(crate) fn has_remote_part(&self, options: &LoadOptions) -> bool {
         let base_folder = options.root();
-        self.roots(options).iter().any(|folder| {
+        self.start_paths(options).iter().any(|folder| {
             chart_has_remote_dependency(folder, base_folder)
                 || kustomization_has_remote_part(folder, base_folder)
         })

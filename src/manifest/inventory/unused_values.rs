@@ -26,13 +26,15 @@ pub(super) fn find_unused(
     release_inputs: &BTreeSet<PathBuf>,
     root: &BaseFolder,
 ) -> Vec<PathBuf> {
-    if rendered.charts.is_empty() {
+    if rendered.standalone_charts.is_empty() {
         return Vec::new();
     }
     paths
         .iter()
         .filter(|file| looks_like_values(file, root))
-        .filter(|file| !rendered.owns(file) && chart_of_values(file, root).is_none())
+        .filter(|file| {
+            !rendered.is_read_by_kustomize_or_helm(file) && chart_of_values(file, root).is_none()
+        })
         .map(|file| files::normalize_path(file))
         .filter(|file| !release_inputs.contains(file))
         .collect()

@@ -46,7 +46,7 @@ pub(crate) struct ObjectIndex<'s> {
     by_kind_and_namespace: HashMap<(&'s str, &'s str), Vec<&'s Object>>,
     workloads_by_label: HashMap<LabelKey<'s>, Vec<Workload<'s>>>,
     /// The Services, PodDisruptionBudgets and NetworkPolicies that may select each workload.
-    selectors_by_workload: HashMap<BorrowedKey<'s>, Vec<&'s Object>>,
+    selecting_objects_by_workload: HashMap<BorrowedKey<'s>, Vec<&'s Object>>,
 }
 
 impl<'s> ObjectIndex<'s> {
@@ -68,7 +68,7 @@ impl<'s> ObjectIndex<'s> {
             positions: HashMap::with_capacity(count),
             by_kind_and_namespace: HashMap::with_capacity(count),
             workloads_by_label: HashMap::with_capacity(count / 2),
-            selectors_by_workload: HashMap::with_capacity(count / 2),
+            selecting_objects_by_workload: HashMap::with_capacity(count / 2),
         };
 
         for (position, object) in set.objects.iter().enumerate() {
@@ -77,7 +77,7 @@ impl<'s> ObjectIndex<'s> {
         // The selecting objects come second, because they look up the workloads.
         for object in &set.objects {
             if matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy") {
-                index.insert_selector(object);
+                index.insert_selecting_object(object);
             }
         }
         index
@@ -100,14 +100,14 @@ impl<'s> ObjectIndex<'s> {
 
     /// Lists a Service, PodDisruptionBudget or NetworkPolicy under each workload that it may
     /// select.
-    fn insert_selector(&mut self, selecting_object: &'s Object) {
+    fn insert_selecting_object(&mut self, selecting_object: &'s Object) {
         let workloads = self.selectable_workloads(selecting_object);
         let mut keys: Vec<BorrowedKey<'s>> =
             workloads.iter().map(|workload| workload.object.borrowed_key()).collect();
         keys.dedup();
 
         for key in keys {
-            self.selectors_by_workload.entry(key).or_default().push(selecting_object);
+            self.selecting_objects_by_workload.entry(key).or_default().push(selecting_object);
         }
     }
 
@@ -186,14 +186,14 @@ impl<'s> ObjectIndex<'s> {
     /// Returns the Services, PodDisruptionBudgets or NetworkPolicies, according to `kind`, that may
     /// select the workload. As with [`Self::selectable_workloads`], the caller must still check the
     /// whole selector.
-    pub(crate) fn selectors<'i>(
+    pub(crate) fn selecting_objects<'i>(
         &'i self,
         kind: &'i str,
         workload: &Workload<'i>,
     ) -> impl Iterator<Item = &'i Object> + use<'i> {
         let key = workload.object.borrowed_key();
         let selecting_objects: &[&Object] =
-            self.selectors_by_workload.get(&key).map_or(&[], Vec::as_slice);
+            self.selecting_objects_by_workload.get(&key).map_or(&[], Vec::as_slice);
         selecting_objects.iter().copied().filter(move |object| object.kind() == kind)
     }
 }
@@ -251,7 +251,7 @@ mod tests {
                 let selects = |service: &&Object| selector::selects(&service.json["spec"]["selector"], pod.labels());
                 let near = set.of_kind("Service").filter(|service| service.namespace() == pod.object.namespace());
                 let expected: Vec<_> = near.filter(selects).map(Object::name).collect();
-                prop_assert_eq!(index.selectors("Service", &pod).filter(selects).map(Object::name).collect::<Vec<_>>(), expected);
+                prop_assert_eq!(index.selecting_objects("Service", &pod).filter(selects).map(Object::name).collect::<Vec<_>>(), expected);
             }
         }
     }

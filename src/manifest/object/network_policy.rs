@@ -140,7 +140,7 @@ impl<'a> PolicyPod<'a> {
     }
 
     /// Returns the first of [`Self::plugin_policies`].
-    pub(crate) fn plugin_policy<'s>(
+    pub(crate) fn first_plugin_policy<'s>(
         &self,
         index: &ObjectIndex<'s>,
         direction: Direction,
@@ -376,7 +376,7 @@ pub(crate) fn decide<'a>(
     };
     let standard_decision =
         decide_by_standard_policies(index, direction, selected_pod, peer_pod, port);
-    let Some(first_plugin_policy) = selected_pod.plugin_policy(index, direction) else {
+    let Some(first_plugin_policy) = selected_pod.first_plugin_policy(index, direction) else {
         return standard_decision;
     };
 

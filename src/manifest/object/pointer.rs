@@ -30,7 +30,7 @@ pub fn join(pointer: &str, key: &str) -> String {
 /// Like [`join`], but in place.
 pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     pointer.push('/');
-    let needs_escaping = unescaped_prefix_length(key) < key.len();
+    let needs_escaping = length_before_slash_or_tilde(key) < key.len();
     if needs_escaping {
         pointer.push_str(&escape(key));
     } else {
@@ -56,7 +56,7 @@ pub(in crate::manifest) fn push_index(pointer: &mut String, index: usize) {
 
 /// Returns the number of bytes before the first `/` or `~`. It uses a plain loop, because keys are
 /// too short for `str::find` to pay off.
-fn unescaped_prefix_length(text: &str) -> usize {
+fn length_before_slash_or_tilde(text: &str) -> usize {
     let bytes = text.as_bytes();
     let mut length = 0;
     while length < bytes.len() && !matches!(bytes[length], b'/' | b'~') {
@@ -98,7 +98,7 @@ pub(crate) fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
     let mut rest = pointer;
     while let [b'/', ..] = rest.as_bytes() {
         let tokens = &rest[1..];
-        let (token, after_token) = tokens.split_at(unescaped_prefix_length(tokens));
+        let (token, after_token) = tokens.split_at(length_before_slash_or_tilde(tokens));
         // The token was cut short at an escape, as in `kubernetes.io~1name`.
         if let [b'~', ..] = after_token.as_bytes() {
             return get_with_escapes(value, tokens);

@@ -71,9 +71,9 @@ pub(crate) struct LooseEndFinder<'s> {
     /// The custom resources from which a controller generates a Secret, by the key of that Secret.
     secret_generators: OnceLock<BTreeMap<ObjectKey, SecretGenerator>>,
     /// By namespace, the name of a claim that is named for Redis and that no pod refers to.
-    idle_claims: OnceLock<HashMap<&'s str, &'s str>>,
+    unused_redis_claims: OnceLock<HashMap<&'s str, &'s str>>,
     /// By namespace, a Service that has the port of Redis and selects no pod.
-    idle_services: OnceLock<HashMap<&'s str, &'s Object>>,
+    services_without_pods: OnceLock<HashMap<&'s str, &'s Object>>,
     /// Whether a program other than a server has a variable about Redis.
     has_client: OnceLock<bool>,
     /// All strings in custom resources. An operator or a release may create or use an object of
@@ -89,8 +89,8 @@ impl<'s> LooseEndFinder<'s> {
             unused_configs: OnceLock::new(),
             referenced_names: OnceLock::new(),
             secret_generators: OnceLock::new(),
-            idle_claims: OnceLock::new(),
-            idle_services: OnceLock::new(),
+            unused_redis_claims: OnceLock::new(),
+            services_without_pods: OnceLock::new(),
             has_client: OnceLock::new(),
             custom_resource_strings: OnceLock::new(),
         }
@@ -217,7 +217,10 @@ impl<'s> LooseEndFinder<'s> {
         if kind != CLAIM {
             return None;
         }
-        self.idle_claims.get_or_init(|| self.find_idle_claims()).get(namespace).copied()
+        self.unused_redis_claims
+            .get_or_init(|| self.find_unused_redis_claims())
+            .get(namespace)
+            .copied()
     }
 
     /// Returns [`LooseEnd::NoService`] if clients have no way to reach this Redis.
@@ -229,7 +232,7 @@ impl<'s> LooseEndFinder<'s> {
 
         let selecting_services: Vec<&'s Object> = self
             .index
-            .selectors("Service", workload)
+            .selecting_objects("Service", workload)
             .filter(|service| service_selects(service, workload))
             .collect();
         // `hidden_start` is set if, for example, a script in the image may choose another port.
@@ -242,7 +245,8 @@ impl<'s> LooseEndFinder<'s> {
         }
 
         // A Service with the port of Redis that selects no pod may be meant for this Redis.
-        let services_without_pods = self.idle_services.get_or_init(|| self.find_idle_services());
+        let services_without_pods =
+            self.services_without_pods.get_or_init(|| self.find_services_without_pods());
         let service_without_pods = services_without_pods.get(workload.object.namespace()).copied();
         if service_without_pods.is_some_and(|service| self.may_get_endpoints(service)) {
             return None;
@@ -250,8 +254,8 @@ impl<'s> LooseEndFinder<'s> {
 
         let has_no_other_programs = self.roles.others.is_empty()
             && workload.containers().all(|other| other.init || other.pointer == server.id.pointer);
-        let is_needed =
-            has_no_other_programs || *self.has_client.get_or_init(|| self.find_client());
+        let is_needed = has_no_other_programs
+            || *self.has_client.get_or_init(|| self.any_program_has_redis_variable());
         Some(LooseEnd::NoService {
             meant: service_without_pods.or(selecting_services.first().copied()),
             is_needed,
@@ -316,13 +320,13 @@ impl<'s> LooseEndFinder<'s> {
         strings.into_iter().collect()
     }
 
-    fn find_client(&self) -> bool {
+    fn any_program_has_redis_variable(&self) -> bool {
         let mut containers =
             self.roles.others.iter().filter_map(|id| self.index.get(&id.workload)?.at(&id.pointer));
         containers.any(|container| mentions_redis(&container["env"].to_string()))
     }
 
-    fn find_idle_services(&self) -> HashMap<&'s str, &'s Object> {
+    fn find_services_without_pods(&self) -> HashMap<&'s str, &'s Object> {
         let mut idle = HashMap::new();
         for service in
             self.index.manifests.objects.iter().filter(|object| object.kind() == "Service")
@@ -359,7 +363,7 @@ impl<'s> LooseEndFinder<'s> {
         referenced
     }
 
-    fn find_idle_claims(&self) -> HashMap<&'s str, &'s str> {
+    fn find_unused_redis_claims(&self) -> HashMap<&'s str, &'s str> {
         let mut idle = HashMap::new();
         for claim in self.index.manifests.objects.iter().filter(|object| object.kind() == CLAIM) {
             // A StatefulSet uses a claim such as `data-redis-0` without naming it, through its

@@ -30,7 +30,7 @@ impl Object {
     }
 
     /// Whether this object is a CustomResourceDefinition in the resource's API group.
-    pub(crate) fn defines(&self, resource: &Self) -> bool {
+    pub(crate) fn is_crd_for_group_of(&self, resource: &Self) -> bool {
         self.kind() == CRD && self.str_at("/spec/group") == Some(resource.group())
     }
 }
@@ -56,7 +56,7 @@ pub(crate) fn installation(resource: &Object, objects: &[Object]) -> Vec<Object>
     let workloads = operator_workloads(resource, objects);
 
     let mut parts: Vec<&Object> =
-        objects.iter().filter(|object| object.defines(resource)).collect();
+        objects.iter().filter(|object| object.is_crd_for_group_of(resource)).collect();
     for workload in &workloads {
         parts.extend(referenced_objects(workload.object, objects));
         parts.extend(bound_roles(workload, objects));

@@ -119,7 +119,10 @@ impl Roles {
     }
 
     /// Returns every Redis that has pods in the namespace of `redis`, with its position.
-    fn neighbours<'r>(&'r self, redis: &'r Redis) -> impl Iterator<Item = (usize, &'r Redis)> {
+    fn redis_in_same_namespace<'r>(
+        &'r self,
+        redis: &'r Redis,
+    ) -> impl Iterator<Item = (usize, &'r Redis)> {
         let namespace = &redis.server.id.workload.namespace;
         self.redis.iter().enumerate().filter(move |(_, other)| {
             has_pods(other) && other.server.id.workload.namespace == *namespace
@@ -147,8 +150,9 @@ impl Roles {
     /// and it is in another workload.
     fn fixed_master<'r>(&'r self, redis: &'r Redis) -> Option<&'r Redis> {
         let host = redis.server.config.value("replicaof")?;
-        let mut masters =
-            self.neighbours(redis).filter(|(_, other)| other.server.is_reached_by(host));
+        let mut masters = self
+            .redis_in_same_namespace(redis)
+            .filter(|(_, other)| other.server.is_reached_by(host));
         let (_, master) = masters.next()?;
 
         let is_ambiguous = masters.next().is_some();
@@ -164,7 +168,7 @@ impl Roles {
         for _ in 0..self.redis.len() {
             let redis = &self.redis[position];
             let mut masters = self
-                .neighbours(redis)
+                .redis_in_same_namespace(redis)
                 .filter(|(_, other)| redis.server.names_as_master(&other.server));
 
             let Some((master, _)) = masters.next() else { return Some(position) };
@@ -188,7 +192,7 @@ impl Roles {
         create_commands: &[ScriptCommand],
     ) -> Option<usize> {
         let nodes: Vec<(usize, &Redis)> =
-            self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
+            self.redis_in_same_namespace(redis).filter(|(_, other)| other.is_cluster()).collect();
 
         // Nodes that one `--cluster create` command names belong together. If there are several
         // such commands, there may be several Clusters, so nothing is guessed.
@@ -278,7 +282,7 @@ impl Redis {
         };
         let is_read_only =
             object.at(&self.data.mount).is_some_and(|mount| mount["readOnly"] == true);
-        let restart = (object.restart(), object.has_data_in_container());
+        let restart = (object.restart_policy(), object.has_data_in_container());
 
         let mut summary = json!([
             object.kind(),

@@ -316,7 +316,7 @@ impl ImageRef {
 
     /// Whether the image may have a command that a plain Redis 7.0 lacks. `is_known_command` says
     /// that some version of Redis has a command of this name.
-    pub(crate) fn may_add_command(&self, name: &str, is_known_command: bool) -> bool {
+    pub(crate) fn may_have_command_after_7_0(&self, name: &str, is_known_command: bool) -> bool {
         // A name such as `JSON.SET` belongs to a module.
         if name.contains('.') {
             return self.has_modules()
@@ -365,8 +365,8 @@ impl ImageRef {
     }
 
     /// Whether the image may have this setting, which a plain Redis 7.0 lacks.
-    pub(crate) fn may_add_setting(&self, name: &str) -> bool {
-        self.adds_setting(name)
+    pub(crate) fn may_have_setting_after_7_0(&self, name: &str) -> bool {
+        self.may_have_setting_after_oldest_version(name)
             || self.rows_up_to(self.newest_version()).any(|row| is_listed(name, row.new_settings))
     }
 
@@ -380,7 +380,7 @@ impl ImageRef {
     /// Whether the image may have this setting, although a plain Redis of the tag's oldest version
     /// refuses it. For example, `redis:7` may be 7.2 and have `locale-collate`, which 7.0 lacks.
     /// The settings of bundled modules count too.
-    pub(crate) fn adds_setting(&self, name: &str) -> bool {
+    pub(crate) fn may_have_setting_after_oldest_version(&self, name: &str) -> bool {
         let [oldest, newest] = self.versions();
         let came_after_oldest = self
             .rows_up_to(newest)

@@ -16,7 +16,7 @@ use std::{
 
 /// Returns the location of the first thing in a chart that needs Helm: a `{{` in a template, or the
 /// list of dependencies. `None` if the whole chart is plain YAML.
-pub(in crate::manifest) fn first_template(
+pub(in crate::manifest) fn first_use_of_helm(
     chart: &Path,
     root: &BaseFolder,
 ) -> Result<Option<Place>, ManifestError> {

@@ -91,7 +91,8 @@ pub(in crate::manifest) async fn helm_request_if_reachable<T>(
     }
 
     let host_resolves = async { tokio::net::lookup_host((without_port(host), 0)).await.is_ok() };
-    request_if_reachable(url, unless_unresolved(&DNS_OUTAGE, host, host_resolves, request)).await
+    request_if_reachable(url, request_unless_dns_is_down(&DNS_OUTAGE, host, host_resolves, request))
+        .await
 }
 
 fn has_proxy() -> bool {
@@ -102,7 +103,7 @@ fn has_proxy() -> bool {
 
 /// Makes a request, and records in `dns_outage` if the name server did not answer. After that, a
 /// request to a host that does not resolve is skipped and fails with the recorded error.
-async fn unless_unresolved<T>(
+async fn request_unless_dns_is_down<T>(
     dns_outage: &OnceLock<String>,
     host: &str,
     host_resolves: impl Future<Output = bool>,
@@ -240,11 +241,15 @@ mod tests {
             Err::<(), _>(format!("Get \"https://a.example/index.yaml\": dial tcp: {first}")),
         );
         assert_eq!(
-            unless_unresolved(&known, "a.example", async { false }, async { error.clone() }).await,
+            request_unless_dns_is_down(&known, "a.example", async { false }, async {
+                error.clone()
+            })
+            .await,
             error
         );
         let second =
-            unless_unresolved(&known, "b.example", async { resolves }, async { Ok(()) }).await;
+            request_unless_dns_is_down(&known, "b.example", async { resolves }, async { Ok(()) })
+                .await;
         assert_eq!(
             second.err().map(|error| outage_reason("b.example", &error).unwrap()).as_deref(),
             reason

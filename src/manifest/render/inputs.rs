@@ -90,7 +90,7 @@ struct InputNode {
 pub(crate) struct InputGraph {
     options: LoadOptions,
     /// Nothing outside this folder is read.
-    top: PathBuf,
+    boundary: PathBuf,
     nodes: BTreeMap<PathBuf, InputNode>,
     /// The releases as their files declare them, before any patch.
     pub(crate) releases: BTreeSet<ReleaseSummary>,
@@ -99,7 +99,12 @@ pub(crate) struct InputGraph {
 impl InputGraph {
     /// Creates an empty graph that reads nothing outside `top`.
     pub(crate) fn within(top: &Path, options: LoadOptions) -> Self {
-        Self { top: top.to_owned(), options, nodes: BTreeMap::new(), releases: BTreeSet::new() }
+        Self {
+            boundary: top.to_owned(),
+            options,
+            nodes: BTreeMap::new(),
+            releases: BTreeSet::new(),
+        }
     }
 
     /// Returns the inputs of these paths and of everything that they refer to.
@@ -138,7 +143,7 @@ impl InputGraph {
         let Ok(canonical) = explicit_path.under(self.options.root()).canonicalize() else {
             return InputNode::default();
         };
-        if !canonical.starts_with(&self.top) {
+        if !canonical.starts_with(&self.boundary) {
             return InputNode::default();
         }
 

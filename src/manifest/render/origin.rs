@@ -132,16 +132,16 @@ impl Origins {
         if let Some(path) = origin["path"].as_str() {
             match origin["repo"].as_str() {
                 Some(repo) => object.place = Place::of_file(format!("{repo}/{path}")),
-                None => self.place_from_source(object, path),
+                None => self.locate_in_source(object, path),
             }
         } else if let Some(configured_in) = origin["configuredIn"].as_str() {
-            self.place_from_generator(object, configured_in, text(&origin, "/configuredBy/kind"));
+            self.locate_in_generator(object, configured_in, text(&origin, "/configuredBy/kind"));
         }
-        self.place_merged_entries(object);
+        self.locate_merged_entries(object);
     }
 
     /// Locates an object that kustomize read from the file at `path`.
-    fn place_from_source(&mut self, object: &mut Object, path: &str) {
+    fn locate_in_source(&mut self, object: &mut Object, path: &str) {
         let path =
             files::normalize_path(&self.rendered_in.join(path.replace(PARENT_FOLDER_ALIAS, "..")));
         let file = Arc::new(self.file_namer.name(&path));
@@ -165,7 +165,7 @@ impl Origins {
     }
 
     /// Locates an object that a generator in the kustomization file `configured_in` produced.
-    fn place_from_generator(&self, object: &mut Object, configured_in: &str, generator_kind: &str) {
+    fn locate_in_generator(&self, object: &mut Object, configured_in: &str, generator_kind: &str) {
         let file = files::normalize_path(&self.rendered_in.join(configured_in));
         object.place = Place::of_file(self.file_namer.name(&file));
 
@@ -184,7 +184,7 @@ impl Origins {
         for entry in self.generated_entries(kustomization, &at, folder) {
             object.places.insert(pointer::join("/data", &entry.key), entry.place);
         }
-        self.place_patched_entries(object);
+        self.locate_patched_entries(object);
     }
 
     /// Returns the content of the kustomization in a canonical folder.
@@ -198,7 +198,7 @@ impl Origins {
     }
 
     /// Locates the entries of a generated object that a patch has replaced.
-    fn place_patched_entries(&self, object: &mut Object) {
+    fn locate_patched_entries(&self, object: &mut Object) {
         // A generated object has no source document, so all layers of this finder are patches.
         let finder = FieldFinder::new(
             &self.patches,
@@ -222,7 +222,7 @@ impl Origins {
     /// An overlay's generator with `behavior: merge` may replace `redis.conf` in a ConfigMap of its
     /// base. Kustomize still names the base as the origin, so the entry would be located in the
     /// wrong file.
-    fn place_merged_entries(&self, object: &mut Object) {
+    fn locate_merged_entries(&self, object: &mut Object) {
         let field = match object.kind() {
             "ConfigMap" => "/configMapGenerator",
             "Secret" => "/secretGenerator",
@@ -412,7 +412,8 @@ impl<'f> FieldFinder<'f> {
             Value::Array(items) => {
                 for (index, item) in items.iter().enumerate() {
                     let pointers = self.child_pointers(layer_pointers, |layer, list| {
-                        let layer_index = same_item(item, index, layer.at(list)?.as_array()?)?;
+                        let layer_index =
+                            index_of_same_item(item, index, layer.at(list)?.as_array()?)?;
                         Some(format!("{list}/{layer_index}"))
                     });
                     self.locate_recursively(item, &format!("{at}/{index}"), &pointers, places);
@@ -582,7 +583,7 @@ fn label_field(kustomization: &Object, key: &str) -> Option<String> {
 /// Returns the index of the same item in another version of its list. Items are matched by the key
 /// that identifies them in Kubernetes, such as a container's `name`, else by value. Only a map or a
 /// list is matched by its position as a last resort.
-fn same_item(item: &Value, index: usize, others: &[Value]) -> Option<usize> {
+fn index_of_same_item(item: &Value, index: usize, others: &[Value]) -> Option<usize> {
     if let Some(key) = IDENTITY_KEYS.iter().find(|key| item.get(key).is_some()) {
         return others.iter().position(|other| other.get(key) == item.get(key));
     }

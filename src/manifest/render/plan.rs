@@ -143,7 +143,7 @@ pub(in crate::manifest) fn plan_for_chart(
     base_folder: &BaseFolder,
 ) -> Result<RenderPlan, ManifestError> {
     let templates = chart.join("templates");
-    let has_template_or_dependency = helm::first_template(chart, base_folder)?.is_some();
+    let has_template_or_dependency = helm::first_use_of_helm(chart, base_folder)?.is_some();
     let needs_helm = has_template_or_dependency
         || chart.join("charts").under(base_folder).is_dir()
         || !templates.under(base_folder).is_dir();
@@ -167,7 +167,7 @@ fn standalone_charts(
             continue;
         }
         // A chart with no `{{` in its templates and no dependencies is read as plain files instead.
-        if helm::first_template(chart, base_folder)?.is_some() {
+        if helm::first_use_of_helm(chart, base_folder)?.is_some() {
             charts.push(chart.clone());
         }
     }

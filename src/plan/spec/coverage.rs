@@ -65,9 +65,9 @@ impl Coverage {
         let mut titled = Vec::new();
         let mut uncited = Vec::new();
         for (index, document) in self.documents.iter().enumerate() {
-            if title.is_none_or(|title| document.has_title(title)) {
+            if title.is_none_or(|title| document.is_known_as(title)) {
                 titled.push(index);
-            } else if !cited_titles.iter().any(|cited| document.has_title(cited)) {
+            } else if !cited_titles.iter().any(|cited| document.is_known_as(cited)) {
                 uncited.push(index);
             }
         }

@@ -90,12 +90,12 @@ impl FeatureListing {
             let entries = match metadata {
                 Ok(metadata) if !metadata.is_dir() => {
                     let is_feature_file = metadata.is_file() && is_feature(&path);
-                    if is_feature_file && guard.is_first_visit(root.canonicalize(&path)) {
+                    if is_feature_file && guard.mark_first_visit(root.canonicalize(&path)) {
                         listing.files.push(path);
                     }
                     continue;
                 }
-                Ok(_) if !guard.is_first_visit(root.canonicalize(&path)) => continue,
+                Ok(_) if !guard.mark_first_visit(root.canonicalize(&path)) => continue,
                 Ok(_) => root.entries(&path),
                 // A broken link such as `README.md` is ignored. One such as `orders` or
                 // `orders.feature` may have led to features, so it counts as unreadable.

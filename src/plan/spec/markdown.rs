@@ -125,12 +125,12 @@ impl Markdown {
     pub(crate) fn covering_section(&self, index: usize) -> Option<&Section> {
         let candidates = self
             .self_and_ancestors(Some(index))
-            .filter(|ancestor| *ancestor == index || !self.spans_document(*ancestor));
+            .filter(|ancestor| *ancestor == index || !self.contains_all_sections(*ancestor));
         candidates.map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
     }
 
     /// Whether this is the first section, and all others are part of it.
-    fn spans_document(&self, index: usize) -> bool {
+    fn contains_all_sections(&self, index: usize) -> bool {
         let last = self.sections.len().checked_sub(1);
         index == 0 && self.self_and_ancestors(last).any(|ancestor| ancestor == 0)
     }
@@ -141,7 +141,7 @@ impl Markdown {
     }
 
     /// Whether `title` is the end of the document's path or a part of its first heading.
-    pub(crate) fn has_title(&self, title: &str) -> bool {
+    pub(crate) fn is_known_as(&self, title: &str) -> bool {
         self.path.ends_with(title)
             || self
                 .sections

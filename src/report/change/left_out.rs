@@ -34,7 +34,7 @@ pub(super) fn text(changes: &Changes, shown: &[usize], style: &Style) -> String 
         let findings = findings_at(changes, &indices);
         for fault in shared::group(&findings) {
             number += 1;
-            out.push_str(&diagnostic::text(number, &fault, names_system, style));
+            out.push_str(&diagnostic::render_finding(number, &fault, names_system, style));
         }
     }
     out

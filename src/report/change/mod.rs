@@ -89,7 +89,7 @@ pub(super) fn is_green(changes: &Changes) -> bool {
         && !changes.changes.iter().any(needs_review)
 }
 
-fn paint(turn: Turn) -> Paint {
+fn paint_of_turn(turn: Turn) -> Paint {
     match turn {
         Turn::Worse => Paint::Bad,
         Turn::Unknown | Turn::Gone | Turn::NewAndBad | Turn::AsBad | Turn::Accepted => {
@@ -252,15 +252,15 @@ pub(super) fn headlines(compared: &Compared) -> Vec<String> {
 
 /// Renders the differences for the terminal, with the verdict as the last line.
 pub(super) fn text(compared: &Compared, style: &Style) -> String {
-    text_with(compared, Detail::Usual, style)
+    render_text(compared, Detail::Usual, style)
 }
 
 /// Renders the text report with every reason, finding and entry of `accept`.
 pub(super) fn whole_text(compared: &Compared) -> String {
-    text_with(compared, Detail::Verbose, &Style::PLAIN)
+    render_text(compared, Detail::Verbose, &Style::PLAIN)
 }
 
-fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
+fn render_text(compared: &Compared, detail: Detail, style: &Style) -> String {
     let changes = &compared.changes;
     let shown = shown_findings(compared);
     let findings = findings_at(changes, &shown);
@@ -272,7 +272,7 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
         write_table(&mut out, &table, style);
     }
 
-    out.push_str(&diagnostic::all(&without_repeated_excerpts(findings), style));
+    out.push_str(&diagnostic::render_all(&without_repeated_excerpts(findings), style));
     if detail == Detail::Verbose {
         out.push_str(&left_out::text(changes, &shown, style));
     } else if let Some(line) = old_findings_line(compared) {
@@ -323,7 +323,7 @@ fn write_table(out: &mut String, table: &ChangeTable, style: &Style) {
         };
         let result_text =
             strip_control_chars(&format!("{}{reason_suffix}", row.result)).replace('\n', "\n    ");
-        let result = style.paint(paint(row.turn), result_text);
+        let result = style.paint(paint_of_turn(row.turn), result_text);
         // A long label gets its own line.
         let gap = if row.label.chars().count() > width { "\n    " } else { "  " };
         let _ = writeln!(out, "  {:width$}{gap}{result}", strip_control_chars(&row.label));

@@ -159,7 +159,7 @@ impl Store {
         let run_lock = Flock::lock(run_lock, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| unwritable(error.into()))?;
 
-        let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
+        let mut warnings = Vec::from_iter(remove_old_runs(root, run_id).map_err(unwritable)?);
         if contents == EvidenceContents::Scenarios
             && let Err(error) = update_latest_link(root, run_id)
         {
@@ -234,7 +234,7 @@ impl Store {
 /// without a lock file was not made by this program, and is left alone.
 ///
 /// Returns a warning for the oldest run that could not be removed.
-fn prune(root: &Path, current_run_id: &str) -> io::Result<Option<String>> {
+fn remove_old_runs(root: &Path, current_run_id: &str) -> io::Result<Option<String>> {
     let mut finished: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(root)? {
         let path = entry?.path();

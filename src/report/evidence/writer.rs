@@ -102,11 +102,11 @@ impl EvidenceWriter {
         self.timeline_bytes += line.len() as u64;
         self.timeline_hash.update(&line);
         let result = self.timeline.write_all(line.as_bytes());
-        self.record_error("timeline.jsonl".into(), result);
+        self.remember_first_error("timeline.jsonl".into(), result);
     }
 
     fn write_file(&mut self, name: &str, bytes: &[u8]) {
-        let name = self.free_name(name);
+        let name = self.reserve_name(name);
         let redacted = self.redactor.bytes(bytes);
         let kept = truncate_middle(&redacted);
         let original_size =
@@ -117,12 +117,12 @@ impl EvidenceWriter {
             path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, &kept));
         self.index_entries.push(index_entry(&name, &kept, original_size));
         drop(redacted);
-        self.record_error(name, result);
+        self.remember_first_error(name, result);
     }
 
     /// Reserves and returns an unused file name, such as `redis-2.log` if `redis.log` is taken.
     /// Parts such as `..` are dropped, so that the name cannot lead out of the folder.
-    fn free_name(&mut self, name: &str) -> PathBuf {
+    fn reserve_name(&mut self, name: &str) -> PathBuf {
         let safe_name: PathBuf = Path::new(name)
             .components()
             .filter(|part| matches!(part, Component::Normal(_)))
@@ -154,10 +154,10 @@ impl EvidenceWriter {
             self.timeline_hash.update(&line);
             self.timeline_bytes += line.len() as u64;
             let written = self.timeline.write_all(line.as_bytes());
-            self.record_error("timeline.jsonl".into(), written);
+            self.remember_first_error("timeline.jsonl".into(), written);
         }
         let flushed = self.timeline.flush();
-        self.record_error("timeline.jsonl".into(), flushed);
+        self.remember_first_error("timeline.jsonl".into(), flushed);
 
         let finished = result.is_some();
         if let Some(result) = result {
@@ -167,7 +167,7 @@ impl EvidenceWriter {
                 self.index_entries.push(index_entry(Path::new("result.json"), &bytes, None));
                 fs::write(self.folder.join("result.json"), bytes)
             });
-            self.record_error("result.json".into(), written);
+            self.remember_first_error("result.json".into(), written);
         }
 
         let timeline = json!({
@@ -181,12 +181,12 @@ impl EvidenceWriter {
         let written = serde_json::to_vec_pretty(&index)
             .map_err(io::Error::from)
             .and_then(|bytes| fs::write(self.folder.join("manifest.json"), bytes));
-        self.record_error("manifest.json".into(), written);
+        self.remember_first_error("manifest.json".into(), written);
     }
 
     /// Remembers the error if `result` is the first write that failed. `Finish` reports it, and the
     /// scenario then gets no verdict.
-    fn record_error(&mut self, name: PathBuf, result: io::Result<()>) {
+    fn remember_first_error(&mut self, name: PathBuf, result: io::Result<()>) {
         if let Err(cause) = result
             && self.first_error.is_none()
         {

@@ -51,7 +51,7 @@ pub(super) struct Card<'a> {
     snippet: Option<String>,
     /// Labelled notes for the fold, such as `log` or `source`, in addition to the notes that the
     /// findings have.
-    details: Vec<(&'static str, String)>,
+    extra_notes: Vec<(&'static str, String)>,
     /// The scenarios that this cause kept from passing, one for each distinct way in which they
     /// failed.
     failures: Vec<&'a ScenarioResult>,
@@ -113,7 +113,7 @@ impl<'a> Card<'a> {
             places: Vec::new(),
             findings: Vec::new(),
             snippet: None,
-            details: Vec::new(),
+            extra_notes: Vec::new(),
             failures: Vec::new(),
             guarantees: Vec::new(),
             finding_indices: Vec::new(),
@@ -147,7 +147,7 @@ impl<'a> Card<'a> {
         for source in &problem.further_sources {
             for (_, finding) in source.findings() {
                 if finding.text != card.text {
-                    card.details.push(("also", finding.text.clone()));
+                    card.extra_notes.push(("also", finding.text.clone()));
                 }
             }
         }
@@ -175,7 +175,7 @@ impl<'a> Card<'a> {
         Self {
             places: scenario.lines_to_edit().collect(),
             findings: scenario.errors().collect(),
-            details,
+            extra_notes: details,
             ..card
         }
     }
@@ -207,7 +207,7 @@ impl<'a> Card<'a> {
             subject,
             places: finding.place.iter().collect(),
             findings: vec![finding],
-            details,
+            extra_notes: details,
             finding_indices: group.indices.clone(),
             ..Self::new(urgency_of_finding(finding), finding.title(), finding.text.clone())
         }
@@ -218,7 +218,7 @@ impl<'a> Card<'a> {
             Outcome::Unsupported { capability, .. } => format!("The target lacks `{capability}`"),
             _ => reason.scenario.title(),
         };
-        let (text, snippet) = match reason.snippet() {
+        let (text, snippet) = match reason.config_suggestion() {
             Some((first_line, snippet)) => (first_line.to_owned(), Some(snippet.to_owned())),
             None => (reason.text(), None),
         };
@@ -249,7 +249,7 @@ impl<'a> Card<'a> {
         row.mark == OutcomeMark::Blocked && self.urgency.is_error() && self.caused_a_failure_in(row)
     }
 
-    fn kind(&self) -> &'static str {
+    fn urgency_label(&self) -> &'static str {
         match self.mark() {
             OutcomeMark::Violated => "Error",
             OutcomeMark::Warning => "Warning",
@@ -262,7 +262,7 @@ impl<'a> Card<'a> {
     pub(super) fn link(&self) -> Markup {
         html! {
             a href={ "#problem_" (self.number) } {
-                @if self.explains_untested { "Reason" } @else { (self.kind()) " " (self.number) }
+                @if self.explains_untested { "Reason" } @else { (self.urgency_label()) " " (self.number) }
             }
         }
     }
@@ -275,7 +275,7 @@ impl<'a> Card<'a> {
     fn notes(&self, lead: &str) -> CardNotes {
         let text_after_lead = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
         let finding_notes = self.findings.iter().flat_map(|finding| finding.notes());
-        let details = self.details.iter().map(|(name, text)| (*name, text.as_str()));
+        let details = self.extra_notes.iter().map(|(name, text)| (*name, text.as_str()));
 
         let mut shown: Vec<(&'static str, String)> = Vec::new();
         let mut folded = Vec::new();
@@ -335,7 +335,7 @@ impl<'a> Card<'a> {
                 }
                 @if let Some(snippet) = &self.snippet { pre { (snippet) } }
                 p.affects {
-                    span.word { (self.kind()) } " "
+                    span.word { (self.urgency_label()) } " "
                     @if let Some(subject) = &self.subject { span { (subject) } " " }
                     (links("Affects", &affected)) (links("Blocks", &blocked))
                     @for line in &self.places { (place(line)) " " }

@@ -60,7 +60,7 @@ impl SystemOrigin {
 }
 
 /// The names of the systems, or their number.
-pub(super) fn name(systems: &[&str]) -> String {
+pub(super) fn page_name(systems: &[&str]) -> String {
     match systems {
         [] | ["."] => "Redis".into(),
         few if few.len() <= MAX_LISTED_NAMES => few.join(", "),
@@ -99,7 +99,8 @@ pub(super) fn frame(
 pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
     let run = page.run;
     let ending = run.exit();
-    let redis_names: Vec<String> = run.verdict.survivals().iter().map(survival::name).collect();
+    let redis_names: Vec<String> =
+        run.verdict.survivals().iter().map(survival::redis_name).collect();
     let facts = html! {
         dl.about {
             (fact("Documents", &documents(extras)))
@@ -121,7 +122,7 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
     // Warnings do not count as flaws here, but lost writes and untested parts do.
     let is_flawless = run.verdict.is_fully_tested()
         && page.rows().all(|row| matches!(row.mark, OutcomeMark::Holds | OutcomeMark::Warning));
-    frame(&name(&page.systems()), &ending.exit.label(), &ending, is_flawless, &facts)
+    frame(&page_name(&page.systems()), &ending.exit.label(), &ending, is_flawless, &facts)
 }
 
 /// Shortens an RFC 3339 time such as `2025-01-31T09:05:42Z` to `2025-01-31 09:05`.

@@ -91,7 +91,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
         common_notes: common_notes(&guarantees),
     };
     let rows = Vec::from_iter(page.rows());
-    let hints = diagnostic::hints(&run.verdict.hints());
+    let hints = diagnostic::hints_line(&run.verdict.hints());
     let body = html! {
         (svg::patterns())
         (header::render(&page, extras))
@@ -104,7 +104,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
         }
         (footer(&page))
     };
-    html_document(&header::name(&page.systems()), &run.exit(), &body)
+    html_document(&header::page_name(&page.systems()), &run.exit(), &body)
 }
 
 /// Renders the page of `check`, which predicts findings without running anything. It has no rows.
@@ -113,10 +113,10 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     let cards = card::cards_for_finding_groups(&shared::group(&predicted.findings));
     let deployments: Vec<&str> =
         predicted.deployments.iter().map(|deployment| deployment.name.as_str()).collect();
-    let name = header::name(&deployments);
+    let name = header::page_name(&deployments);
 
     let is_flawless = cards.is_empty();
-    let hints = diagnostic::hints(&predicted.hints);
+    let hints = diagnostic::hints_line(&predicted.hints);
     let no_facts = html! {};
     let max_unfolded = cards.len();
     let body = html! {

@@ -121,7 +121,7 @@ impl Picture {
         let (flags, flag_rows) = flags(&history.events, scale);
         let two_masters = history.two_masters.as_ref().map(|period| {
             let text = format!("two writable masters for {}", brief_duration(period.span.time()));
-            scale.measure("two", period.span, text)
+            scale.bracket("two", period.span, text)
         });
 
         Self {
@@ -152,7 +152,7 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
         } else {
             format!("RPO {}, {} lost", brief_duration(loss.span.time()), loss.writes)
         };
-        measures.push(scale.measure("rpo", loss.span, text));
+        measures.push(scale.bracket("rpo", loss.span, text));
     }
 
     if let Some(outage) = &history.outage {
@@ -161,7 +161,7 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
         } else {
             "writes had not come through again".into()
         };
-        let mut bracket = scale.measure("rto", outage.span, text);
+        let mut bracket = scale.bracket("rto", outage.span, text);
         if !outage.recovered {
             bracket.is_open_ended = true;
         }
@@ -170,7 +170,7 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
 
     if let Some(limit) = &history.limit {
         let text = format!("limit {}", brief_duration(limit.span.time()));
-        measures.push(scale.measure("limit", limit.span, text));
+        measures.push(scale.bracket("limit", limit.span, text));
     }
     measures
 }
@@ -180,7 +180,7 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
 struct Scale(Span);
 
 impl Scale {
-    fn at(self, time: Duration) -> f64 {
+    fn position_of(self, time: Duration) -> f64 {
         let Self(chart_span) = self;
         let since_start = time.as_secs_f64() - chart_span.from.as_secs_f64();
         // The minimum avoids a division by zero.
@@ -189,11 +189,11 @@ impl Scale {
     }
 
     fn range_of(self, span: Span) -> XRange {
-        XRange { from: self.at(span.from), until: self.at(span.until) }
+        XRange { from: self.position_of(span.from), until: self.position_of(span.until) }
     }
 
     /// Lays out the bracket for a period, with `text` as its label.
-    fn measure(self, name: &'static str, span: Span, text: String) -> MeasuredSpan {
+    fn bracket(self, name: &'static str, span: Span, text: String) -> MeasuredSpan {
         let range = self.range_of(span);
         let label_width = (width(&text) + LABEL_GAP) / MIN_CHART_WIDTH;
         // The label has its row to itself. It starts with the bracket if it fits, else it ends with
@@ -284,7 +284,7 @@ fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
     let mut flags: Vec<Flag> = Vec::new();
     let mut row_count: usize = 0;
     for event in events {
-        let label = ChartLabel::at(scale.at(event.at), &flag_text(event));
+        let label = ChartLabel::at(scale.position_of(event.at), &flag_text(event));
         let is_free = |row: &usize| flags.iter().all(|other| is_clear_of(&label, *row, other));
         let row = (0..row_count).find(is_free).unwrap_or(row_count);
 
@@ -403,7 +403,7 @@ fn ticks(history: &History, scale: Scale) -> Vec<AxisTick> {
         && time >= history.span.from
     {
         let text = format!("\u{2212}{}", tick_text(step, steps_before));
-        ticks.push(AxisTick { at: scale.at(time), text });
+        ticks.push(AxisTick { at: scale.position_of(time), text });
         steps_before += 1;
     }
     ticks.reverse();
@@ -411,7 +411,7 @@ fn ticks(history: &History, scale: Scale) -> Vec<AxisTick> {
     let mut steps_after: u32 = 0;
     while fault_time + step * steps_after <= history.span.until {
         let text = if steps_after == 0 { "0".into() } else { tick_text(step, steps_after) };
-        ticks.push(AxisTick { at: scale.at(fault_time + step * steps_after), text });
+        ticks.push(AxisTick { at: scale.position_of(fault_time + step * steps_after), text });
         steps_after += 1;
     }
     ticks

@@ -39,7 +39,7 @@ pub(super) struct PageRow<'a> {
     /// Short caveats of a guarantee's verdict, such as `without the container stats`.
     pub(super) qualifiers: Vec<String>,
     /// Further measurements of an event.
-    measured: Vec<String>,
+    measurements: Vec<String>,
     /// How long clients could not write, as a text.
     downtime: Option<String>,
     /// `None` for an event.
@@ -57,7 +57,7 @@ pub(super) fn groups<'a>(
     findings: &[Reported],
 ) -> Vec<RowGroup<'a>> {
     let mut groups: Vec<RowGroup<'a>> =
-        run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
+        run.verdict.survivals().iter().map(|redis| event_group(run, redis, findings)).collect();
 
     for guarantee in guarantees.iter().filter(|guarantee| !is_shown_as_events(guarantee)) {
         let system = guarantee.system;
@@ -97,7 +97,11 @@ fn is_shown_as_events(guarantee: &Guarantee<'_>) -> bool {
 
 /// Returns the rows for the events of one Redis. `redis` has the result of each event, and the
 /// texts come from the table that the terminal report shows.
-fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) -> RowGroup<'a> {
+fn event_group<'a>(
+    run: &'a RunReport,
+    redis: &Survivals<'a>,
+    findings: &[Reported],
+) -> RowGroup<'a> {
     let table = survival::rows(redis, findings);
     // The table has a row for each event, in the same order. The exception is a Redis that never
     // took a write, for example because it does not start: it may have one row for all events.
@@ -128,7 +132,7 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
             name: if is_compose { table_row.event } else { capitalize(&table_row.event) },
             text: capitalize(&unstressed(&table_row.words)),
             qualifiers: Vec::new(),
-            measured: table_row.details.iter().map(|line| unstressed(line)).collect(),
+            measurements: table_row.details.iter().map(|line| unstressed(line)).collect(),
             downtime: table_row.down,
             guarantee: None,
             scenarios,
@@ -136,10 +140,10 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
         });
     }
     RowGroup {
-        title: survival::name(redis),
+        title: survival::redis_name(redis),
         system: redis.system,
         rows,
-        remarks: survival::clients(redis),
+        remarks: survival::client_lines(redis),
     }
 }
 
@@ -152,7 +156,7 @@ fn anchor(parts: &[&str]) -> String {
 impl<'a> PageRow<'a> {
     fn from_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
         let scenarios = guarantee.scenarios.clone();
-        let mut qualifiers = guarantee.qualifiers();
+        let mut qualifiers = guarantee.qualifier_descriptions();
         // A scenario can pass and still note that a claim of the system's design document is wrong.
         let is_refuted = scenarios
             .iter()
@@ -174,7 +178,7 @@ impl<'a> PageRow<'a> {
             name: guarantee.id.clone(),
             text: guarantee.promise.to_owned(),
             qualifiers,
-            measured: Vec::new(),
+            measurements: Vec::new(),
             downtime,
             guarantee: Some(guarantee),
             scenarios,
@@ -206,7 +210,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
     html! {
         section {
             h2 { (title) }
-            (filter(page))
+            (filter_bar(page))
             @for group in &page.groups {
                 div.group.card.events[group.rows.iter().any(|row| row.guarantee.is_none())] {
                     h3 {
@@ -214,7 +218,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
                             " " small { (group.system) }
                         }
                     }
-                    @for row in &group.rows { (details(page, row, has_room_to_unfold)) }
+                    @for row in &group.rows { (render_row(page, row, has_room_to_unfold)) }
                     @if !group.remarks.is_empty() {
                         ul { @for remark in &group.remarks { li { (prose(remark)) } } }
                     }
@@ -226,7 +230,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
 }
 
 /// Renders the filter bar, which is hidden until the script shows it.
-fn filter(page: &Page<'_>) -> Markup {
+fn filter_bar(page: &Page<'_>) -> Markup {
     let mut marks: Vec<OutcomeMark> = page.counts_by_mark().into_keys().collect();
     // The filter works by CSS class. Two marks share the class `not-tested`, and get one button.
     marks.dedup_by_key(|mark| mark.class());
@@ -253,7 +257,7 @@ fn filter(page: &Page<'_>) -> Markup {
 ///
 /// `has_room_to_unfold` says that the page has few guarantees. A guarantee with a chart then starts
 /// unfolded.
-fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Markup {
+fn render_row(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Markup {
     // A history is the record of a fault over time. That of the longest outage is drawn as a small
     // chart beside the downtime.
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
@@ -271,7 +275,7 @@ fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Mark
                 (row.mark.sign()) " " a.name href={ "#" (row.anchor) } { (row.name) } " "
                 span.promise {
                     (prose(&row.text))
-                    @for line in &row.measured { " " span.measured { (prose(line)) } }
+                    @for line in &row.measurements { " " span.measured { (prose(line)) } }
                     @if !row.qualifiers.is_empty() || !related_cards.is_empty() {
                         " " span.tags {
                             @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " }

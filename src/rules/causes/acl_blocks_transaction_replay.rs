@@ -21,7 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// Explains writes that a restart lost, if the new process logs that an ACL denied their replay.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.shard_with_loss_at_restart()?;
-    let denial_line = context.new_log()?.find(Logged::ReplayDenied)?;
+    let denial_line = context.log_after_event()?.find(Logged::ReplayDenied)?;
 
     let default_user_line = context.facts.line_mentioning(context.server(), &["user default"]);
     let place = default_user_line.or_else(|| context.place_of_setting("aclfile"));

@@ -22,14 +22,14 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !is_turned_off {
         return None;
     }
-    let saved_at_shutdown = context.old_log().and_then(logs::final_save).is_some();
+    let saved_at_shutdown = context.log_before_event().and_then(logs::final_save).is_some();
     if saved_at_shutdown {
         return None;
     }
 
     let why = "the change turns off appendonly, so Redis ignores the append-only file, and the \
                old Redis saved no snapshot";
-    let server = context.new_server();
+    let server = context.server_after_event();
     let setting_place = context.facts.place_of_setting_or_mention(server, "appendonly");
     let place = setting_place.or_else(|| context.facts.place_of_field(server, "args"));
     Some(context.explain(why).at(place))

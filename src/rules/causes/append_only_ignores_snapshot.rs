@@ -43,14 +43,15 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !is_turned_on {
         return None;
     }
-    let log = context.new_log()?;
+    let log = context.log_after_event()?;
     if log.has(Logged::SnapshotLoaded) {
         return None;
     }
 
     let why = "Redis started empty: the change turns on appendonly, so it ignores the snapshot \
                unless `CONFIG SET appendonly yes` has run before";
-    let place = context.facts.place_of_setting_or_mention(context.new_server(), "appendonly");
+    let place =
+        context.facts.place_of_setting_or_mention(context.server_after_event(), "appendonly");
     Some(context.explain(why).at(place).quote(log.find(Logged::AppendOnlyCreated)))
 }
 

@@ -51,7 +51,7 @@ fn started_with_new_id(context: &SymptomContext<'_>, member: &Member, redis: &Re
     let view_before = &context.observation.before.view;
     let has_new_id = redis.myself().is_some_and(|node| !knows_node(view_before, &node.id));
     let had_old_id = context
-        .later_views()
+        .views_since_event()
         .flat_map(HealthView::redis)
         .filter(|(seen, _)| seen.run_id.is_some() && seen.run_id == member.run_id)
         .filter_map(|(_, status)| status.myself())

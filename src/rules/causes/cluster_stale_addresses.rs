@@ -69,7 +69,7 @@ fn has_moved(peer: &ClusterNode, before: &HealthView, now: &HealthView) -> bool 
 /// Adds a `postStart` hook that runs `CLUSTER MEET` with the current address of each pod.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    let first_pod_host = facts.pod_name(server, 0)?;
+    let first_pod_host = facts.pod_dns_name(server, 0)?;
     if facts.field_value("lifecycle/postStart").is_some() {
         return None;
     }

@@ -105,9 +105,9 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let variable = host.strip_prefix('$')?.trim_matches(['{', '}']);
 
     // Clients in other namespaces get this name from the Sentinels, so it needs its domain.
-    let has_dns_name = facts.pod_name(sentinel, 0).is_some();
+    let has_dns_name = facts.pod_dns_name(sentinel, 0).is_some();
     let domain = if has_dns_name { ".$(hostname -d | cut -d. -f2-)" } else { "" };
-    let first_pod = facts.pod_name(&facts.redis.server, 0)?;
+    let first_pod = facts.pod_dns_name(&facts.redis.server, 0)?;
     let host_with_default = format!("${{{variable}:-{first_pod}{domain}}}");
     Some(vec![Edit::replace(place, "sentinel monitor ", host, host_with_default)])
 }

@@ -73,7 +73,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 fn log_of_failed_server<'a>(context: &SymptomContext<'a>) -> Option<&'a ContainerLog> {
     // If a restart lost writes, the process that was stopped may have failed to save them.
     if context.shard_with_loss_at_restart().is_some() {
-        return context.old_log();
+        return context.log_before_event();
     }
 
     let has_crashed = context.has_problem(&[ProblemKind::Crash]) && context.is_down();

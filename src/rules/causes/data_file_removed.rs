@@ -39,7 +39,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// the old one wrote one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard_with_loss_at_restart()?;
-    let log = context.new_log()?;
+    let log = context.log_after_event()?;
     let has_started = log.has(Logged::Initialized) && log.has(Logged::Ready);
     if !has_started || log.has(Logged::DataLoaded) {
         return None;
@@ -51,7 +51,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         ("append-only file", file, log.find(Logged::AppendOnlyCreated))
     } else {
         let file = shard.config.get("dbfilename").map_or("dump.rdb", String::as_str);
-        let final_save = logs::final_save(context.old_log()?)?;
+        let final_save = logs::final_save(context.log_before_event()?)?;
         ("snapshot", file, Some(final_save))
     };
 
@@ -95,7 +95,8 @@ fn command_that_moves(
     names.push(file.to_owned());
 
     facts.scripts(server).iter().find_map(|script| {
-        let files = DataFiles::named(facts, server, &shard.persistence.directory, &names, script)?;
+        let files =
+            DataFiles::locate_named(facts, server, &shard.persistence.directory, &names, script)?;
         first_command_with(DataFileEffect::Moves, script, &files)
     })
 }
@@ -134,7 +135,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 /// Returns the first command of the pod's scripts that removes a snapshot or an append-only file.
 fn command_that_removes(facts: &ManifestFacts<'_>) -> Option<ScriptCommand> {
     facts.scripts(&facts.redis.server).iter().find_map(|script| {
-        let files = DataFiles::all(facts, script)?;
+        let files = DataFiles::locate_all(facts, script)?;
         first_command_with(DataFileEffect::Removes, script, &files)
     })
 }

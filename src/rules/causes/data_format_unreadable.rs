@@ -22,7 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// does not start, or misses the append-only folder and starts empty.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
-    let place = context.facts.place_of_field(context.new_server(), "image");
+    let place = context.facts.place_of_field(context.server_after_event(), "image");
     if context.is_down() {
         let mut new_logs = context.logs().filter(|log| !log.before_event);
         let line = new_logs.find_map(|log| log.find(Logged::UnreadableFormat))?;

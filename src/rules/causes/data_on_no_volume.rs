@@ -178,7 +178,7 @@ fn mount_new_claim(facts: &ManifestFacts<'_>, workload: &Workload<'_>) -> Option
     if server.replicas != Some(1) {
         return None;
     }
-    let (volume, claim_edits) = facts.claim_volume(volume_name)?;
+    let (volume, claim_edits) = facts.volume_with_claim(volume_name)?;
     edits.push(facts.push_to_list(&format!("{}/volumes", workload.pod_spec()), volume)?);
     edits.extend(claim_edits);
     Some(edits)

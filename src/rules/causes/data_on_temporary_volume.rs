@@ -206,7 +206,7 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
 
     let volume_name = object.str_at(&format!("{}/name", data.mount))?;
     let (pointer, _) = facts.workload(&facts.redis.server)?.volume(volume_name)?;
-    let (new_volume, claim_edits) = facts.claim_volume(volume_name)?;
+    let (new_volume, claim_edits) = facts.volume_with_claim(volume_name)?;
     let mut edits = vec![Edit::set(object, &pointer, new_volume)];
     edits.extend(claim_edits);
     Some(edits)

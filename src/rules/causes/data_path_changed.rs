@@ -18,7 +18,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old, new) = context.shard_with_loss_at_upgrade()?;
     let facts = context.facts;
-    let server = context.new_server();
+    let server = context.server_after_event();
     // This names a volume that outlives the pod, such as `claim data-redis-0`.
     let volume = old.persistence.source.as_ref()?;
 

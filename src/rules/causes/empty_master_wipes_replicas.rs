@@ -93,7 +93,7 @@ fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explan
         return None;
     }
 
-    let view_while_empty = context.later_views().find(|view| has_no_keys(view, promoted))?;
+    let view_while_empty = context.views_since_event().find(|view| has_no_keys(view, promoted))?;
     let wiped = find_wiped_replica(view_while_empty, context.view(), promoted)?;
     let why = format!(
         "{pod} restarted empty, with appendonly off, and became master before it had synced; {} \
@@ -149,7 +149,7 @@ fn find_root_cause(context: &SymptomContext<'_>) -> Option<(&'static CauseRule, 
 /// started after the event began.
 fn replica_follows_restarted_master(context: &SymptomContext<'_>, old_master: &Member) -> bool {
     let before = &context.observation.before.view;
-    for view in context.later_views() {
+    for view in context.views_since_event() {
         for (master, _) in view.masters() {
             let has_old_replica = view
                 .replicas_of(master)
@@ -176,7 +176,7 @@ fn has_started_as_master(context: &SymptomContext<'_>, master: &Member) -> bool 
         return false;
     }
 
-    let mut replicas = context.later_views().flat_map(HealthView::replicas);
+    let mut replicas = context.views_since_event().flat_map(HealthView::replicas);
     !replicas.any(|(replica, redis)| replica.run_id == master.run_id && redis.link_up)
 }
 

@@ -57,7 +57,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let log = context.old_log()?;
+    let log = context.log_before_event()?;
     // If the save ended, with or without success, or Redis exited, then it did not lack time.
     let has_finished = logs::final_save(log).is_some()
         || log.has(Logged::FinalSaveFailed)

@@ -37,13 +37,13 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
     let why =
         format!("{} did not end within its grace period, so it was killed", sign.container_label());
     let explanation =
-        sign.explain(facts, why).only_hint_if(!sign.is_of_redis() && !prolongs_outage);
+        sign.explain(facts, why).only_hint_if(!sign.is_in_redis_container() && !prolongs_outage);
     Some(add_fix(facts, sign, explanation))
 }
 
 /// Adds the fix for the cause of the delay, if the log or the manifests show that cause.
 fn add_fix(facts: &ManifestFacts<'_>, sign: &Sign<'_>, explanation: Explanation) -> Explanation {
-    let log = sign.log();
+    let log = sign.log_before_event();
     if let Some(line) = log.and_then(|log| log.find(Logged::FinalSaveFailed)) {
         return explanation.quote(line).fix(
             "Redis does not exit until it has saved. Give it a writable data directory with free \

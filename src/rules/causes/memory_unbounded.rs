@@ -30,7 +30,7 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let Some(measurements) = &observation.capacity else { return Vec::new() };
     let has_limit =
         measurements.maxmemory_bytes.is_some() || measurements.memory_limit_bytes.is_some();
-    if has_limit || !observation.filled(FilledResource::Memory) {
+    if has_limit || !observation.event_fills(FilledResource::Memory) {
         return Vec::new();
     }
     vec![

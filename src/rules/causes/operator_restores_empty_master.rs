@@ -33,7 +33,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let before = &observation.before.view;
 
     // First a replica takes over. In a later view it follows the old master's pod again.
-    let mut views = context.later_views();
+    let mut views = context.views_since_event();
     let successor = views.find_map(|view| promoted_replica(before, view))?;
     let view_after_return = views.find(|view| follows_pod(view, successor, old_pod))?;
 

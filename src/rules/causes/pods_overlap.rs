@@ -56,10 +56,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let save_line = context.old_log().and_then(logs::final_save);
-    let start_line = context.new_log().and_then(|log| log.find(Logged::Initialized));
+    let save_line = context.log_before_event().and_then(logs::final_save);
+    let start_line = context.log_after_event().and_then(|log| log.find(Logged::Initialized));
     let ran_together =
-        context.later_views().any(|view| has_old_and_new_pod(view, before, old_master));
+        context.views_since_event().any(|view| has_old_and_new_pod(view, before, old_master));
     let started_before_save = match (start_line, save_line) {
         (Some(start_line), Some(save_line)) => logs::in_order(start_line, save_line),
         _ => ran_together && event.spec().graceful,

@@ -62,7 +62,7 @@ pub(super) fn is_address_of_removed_pod(context: &SymptomContext<'_>, host: &str
     if has_address(context.view()) {
         return false;
     }
-    has_address(&context.observation.before.view) || context.later_views().any(has_address)
+    has_address(&context.observation.before.view) || context.views_since_event().any(has_address)
 }
 
 /// Returns the last error that the replica logged since it was last in sync.

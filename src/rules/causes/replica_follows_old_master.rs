@@ -32,7 +32,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let view = context.view();
     for (replica, replica_status) in view.replicas() {
         let Some(host) = &replica_status.follows else { continue };
-        let Some((followed_replica, _)) = view.replicas().find(|(other, _)| other.is_at(host))
+        let Some((followed_replica, _)) =
+            view.replicas().find(|(other, _)| other.has_own_address(host))
         else {
             continue;
         };

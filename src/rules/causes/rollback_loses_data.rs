@@ -32,5 +32,5 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if old_image == new_image {
         return Some(explanation);
     }
-    Some(explanation.at(context.facts.place_of_field(context.new_server(), "image")))
+    Some(explanation.at(context.facts.place_of_field(context.server_after_event(), "image")))
 }

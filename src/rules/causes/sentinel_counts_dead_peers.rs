@@ -83,7 +83,11 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         monitor.other_sentinels + 1,
         context.voter_count()
     );
-    Some(explain(context.facts, sentinel, why).quote(lost_election_line).with_member_states(view))
+    Some(
+        blame_sentinel_id(context.facts, sentinel, why)
+            .quote(lost_election_line)
+            .with_member_states(view),
+    )
 }
 
 fn explain_wrong_count(context: &SymptomContext<'_>) -> Option<Explanation> {
@@ -97,7 +101,7 @@ fn explain_wrong_count(context: &SymptomContext<'_>) -> Option<Explanation> {
         monitor.votes_needed(),
         monitor.other_sentinels + 1
     );
-    Some(explain(context.facts, sentinel, why))
+    Some(blame_sentinel_id(context.facts, sentinel, why))
 }
 
 /// Whether a Sentinel counts dead peers, and needs more votes than there were live Sentinels.
@@ -123,7 +127,7 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let mut explanations = Vec::new();
     for (sentinel, monitor) in after.view.monitors() {
         if counts_dead_peers(observation, monitor) {
-            let explanation = explain(facts, sentinel, why.to_owned()).predicted();
+            let explanation = blame_sentinel_id(facts, sentinel, why.to_owned()).predicted();
             explanations.push(Explanation { event: observation.event, ..explanation });
         }
     }
@@ -131,7 +135,7 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
 }
 
 /// Blames the Sentinel's `myid` line, or else its `sentinel monitor` line.
-fn explain(facts: &ManifestFacts<'_>, sentinel: &Member, why: String) -> Explanation {
+fn blame_sentinel_id(facts: &ManifestFacts<'_>, sentinel: &Member, why: String) -> Explanation {
     let server = facts.server_of(sentinel);
     let place =
         facts.line_mentioning(server, &["myid"]).or_else(|| facts.place_of_monitor_line(server));

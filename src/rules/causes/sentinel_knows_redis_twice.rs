@@ -57,7 +57,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let view = context.view();
     let replica = find_replica_of_itself(view)?;
     let (sentinel, _) = context
-        .later_views()
+        .views_since_event()
         .flat_map(HealthView::monitors)
         .find(|(_, monitor)| is_listed_twice(replica, &monitor.reachable_replicas))?;
 
@@ -76,7 +76,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 fn find_replica_of_itself(view: &HealthView) -> Option<&Member> {
     for (replica, redis) in view.replicas() {
-        if redis.follows.as_ref().is_some_and(|host| replica.is_at(host)) {
+        if redis.follows.as_ref().is_some_and(|host| replica.has_own_address(host)) {
             return Some(replica);
         }
     }

@@ -97,10 +97,9 @@ fn describe_wrong_address(
 
     // A Sentinel knows the run id of its master once that master has answered.
     let has_answered = !monitor.run_id.is_empty();
-    let leads_to_a_pod = view
-        .members
-        .iter()
-        .any(|member| member.is_at(host) || is_behind_service(context.facts, member, host));
+    let leads_to_a_pod = view.members.iter().any(|member| {
+        member.has_own_address(host) || is_behind_service(context.facts, member, host)
+    });
     if has_answered || leads_to_a_pod {
         return None;
     }

@@ -50,7 +50,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let log_line = evidence_of_missed_sigterm(context.old_log()?)?;
+    let log_line = evidence_of_missed_sigterm(context.log_before_event()?)?;
     if !context.observation.faults.iter().any(|fault| fault.outlived_grace) {
         return None;
     }
@@ -77,7 +77,7 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
     }
 
     let server = facts.server_of(sign.server()?);
-    evidence_of_missed_sigterm(sign.log()?)?;
+    evidence_of_missed_sigterm(sign.log_before_event()?)?;
 
     let why = format!(
         "{} was killed at the end of its grace period: it is not the container's first process, \
@@ -87,7 +87,7 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
     Some(
         sign.explain(facts, why)
             .at(place_of_start(facts, server))
-            .only_hint_if(!sign.is_of_redis()),
+            .only_hint_if(!sign.is_in_redis_container()),
     )
 }
 
@@ -113,7 +113,7 @@ fn is_from_child_process(line: &str) -> bool {
 
 /// Returns the location of the command that starts the server.
 fn place_of_start(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place> {
-    if let Some((_, place)) = facts.start_line(server) {
+    if let Some((_, place)) = facts.best_start_line(server) {
         return Some(place);
     }
     server.starts.first().cloned().or_else(|| facts.place_of_field(server, "command"))
@@ -141,12 +141,12 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let mut start_lines = facts.start_lines_in_script(server);
-    start_lines.extend(facts.start_line(server));
+    start_lines.extend(facts.best_start_line(server));
 
     let mut edits = Vec::new();
     for (line, place) in start_lines {
         let command = server_commands(&line).into_iter().next()?;
-        let before_program = &line[..command.program.start];
+        let before_program = &line[..command.program_span.start];
         let command_prefix = before_program.rsplit([';', '&', '|']).next()?;
         if command_prefix.split_whitespace().any(|word| word == "exec") {
             continue;
@@ -154,7 +154,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
         // The edit changes the first mention of the program in the line. Give up if that is an
         // earlier one, such as in a message.
-        let program = &line[command.program];
+        let program = &line[command.program_span];
         if before_program.contains(program) {
             return None;
         }

@@ -32,7 +32,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let was_graceful = context.observation.event?.spec().graceful;
-    if was_graceful || context.old_log().and_then(logs::final_save).is_some() {
+    if was_graceful || context.log_before_event().and_then(logs::final_save).is_some() {
         return None;
     }
 

@@ -80,7 +80,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let explanation = context
         .explain(format!("{why}, and min-replicas-to-write is 0"))
         .at(config.place_of("min-replicas-to-write"));
-    Some(adapt_advice(context.facts, explanation))
+    Some(advise_second_replica_if_needed(context.facts, explanation))
 }
 
 /// Reports two writable masters without a time limit, even if no write was lost. It is a matter of
@@ -100,7 +100,7 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let why =
         format!("two masters were writable at the same time (split brain), and {setting} is 0");
     let explanation = blame_master_setting(facts, observation, setting, why);
-    let explanation = adapt_advice(facts, explanation).with_member_states(view);
+    let explanation = advise_second_replica_if_needed(facts, explanation).with_member_states(view);
     vec![Explanation { event: observation.event, ..explanation }]
 }
 
@@ -156,12 +156,15 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let why = "a master that is cut off would keep taking writes and drop them later: \
                min-replicas-to-write is 0";
-    Some(adapt_advice(facts, facts.blame_setting("min-replicas-to-write", why)))
+    Some(advise_second_replica_if_needed(facts, facts.blame_setting("min-replicas-to-write", why)))
 }
 
 /// Asks for a second replica if there is only one. With the usual fix alone, the new master would
 /// refuse all writes after a failover.
-fn adapt_advice(facts: &ManifestFacts<'_>, explanation: Explanation) -> Explanation {
+fn advise_second_replica_if_needed(
+    facts: &ManifestFacts<'_>,
+    explanation: Explanation,
+) -> Explanation {
     if facts.replica_count() == Some(1) {
         explanation.fix("Add a second replica. Then set `min-replicas-to-write 1`.")
     } else {

@@ -35,7 +35,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // The symptom must be that a shard lost writes.
     context.shard_with_lost_writes()?;
 
-    let views: Vec<&HealthView> = context.later_views().collect();
+    let views: Vec<&HealthView> = context.views_since_event().collect();
     for (index, view) in views.iter().enumerate() {
         let Some((successor, stale)) = successor_and_stale_master(view) else { continue };
 

@@ -43,7 +43,7 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
             .fix(fix)
     } else {
         let is_failed_start_of_other_container =
-            !sign.is_of_redis() && !sign.had_been_up(restarted);
+            !sign.is_in_redis_container() && !sign.crashed_after_being_healthy(restarted);
         explain_restart(facts, sign, &format!("it exited with code {exit_code}"))
             .quote(last_line_of_failed_start(sign))
             .only_hint_if(is_failed_start_of_other_container)

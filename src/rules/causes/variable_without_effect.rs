@@ -31,7 +31,7 @@ pub(super) const RULE: CauseRule = CauseRule {
         "container: {env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, \
          $(REDIS_PASSWORD)]}",
     ]),
-    trial_repair: Some(sketch),
+    trial_repair: Some(trial_repair),
     ..CauseRule::FALLBACK
 };
 
@@ -155,7 +155,7 @@ fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Opti
 
 /// Returns the edits that pass each ignored variable to Redis as an argument. They are only tried
 /// in memory, to test the rule's advice.
-fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn trial_repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // `replicaof` needs the master's address, which none of these variables holds.
     let ignored = ignored_variables(facts);
     if ignored.is_empty() || ignored.iter().any(|variable| variable.setting == "replicaof") {

@@ -38,7 +38,7 @@ struct WorkloadChange {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old_shard, new_shard) = context.shard_with_loss_at_upgrade()?;
     let old_volume = old_shard.persistence.source.as_ref()?;
-    let server = context.new_server();
+    let server = context.server_after_event();
     let workload = context.facts.workload(server)?;
 
     // The old workload is known as text, such as `StatefulSet shop/redis`.

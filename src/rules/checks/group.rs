@@ -90,7 +90,7 @@ impl<'a> ManifestFacts<'a> {
     /// that watch this Redis or its master.
     pub(in crate::rules) fn sentinels(&self) -> Vec<&'a Sentinel> {
         let watches = self.watches_in_namespace();
-        let adopts_unmatched = LazyCell::new(|| self.takes_stray_sentinels(&watches));
+        let adopts_unmatched = LazyCell::new(|| self.adopts_unmatched_sentinels(&watches));
 
         let mut sentinels = Vec::new();
         for watch in &watches {
@@ -141,7 +141,7 @@ impl<'a> ManifestFacts<'a> {
     /// The rules check a Sentinel only together with the Redis that it belongs to. A Sentinel that
     /// belonged to none would never be checked, and its misspelt host would not be reported. So it
     /// goes to a Redis that has no other Sentinels, if possible, and among equals to a replica.
-    fn takes_stray_sentinels(&self, watches: &[SentinelWatch<'_>]) -> bool {
+    fn adopts_unmatched_sentinels(&self, watches: &[SentinelWatch<'_>]) -> bool {
         let priority = |redis: &Redis| {
             let has_sentinels = watches.iter().any(|watch| self.watch_covers(watch, redis));
             (!has_sentinels, redis.replicates)

@@ -22,7 +22,7 @@ use crate::{
     },
     rules::{
         CauseRule, ManifestFacts, causes::sentinel_monitors_wrong_address, connections,
-        draft::FindingDraft, explanation::Explanation, finalize_findings,
+        draft::FindingDraft, explanation::Explanation, finish_with_connection_findings,
     },
     verdicts::{finding::Finding, outlook::Outlook},
 };
@@ -92,7 +92,11 @@ fn predict_for_redis(facts: &ManifestFacts<'_>, loose_ends: &[LooseEnd<'_>]) -> 
         FindingDraft::new(rule, explanation.predicted()).add_to(&mut drafts);
     }
     let test_run = None;
-    let findings = if has_pods { finalize_findings(facts, drafts, test_run) } else { Vec::new() };
+    let findings = if has_pods {
+        finish_with_connection_findings(facts, drafts, test_run)
+    } else {
+        Vec::new()
+    };
     RedisPrediction { findings, outlook }
 }
 

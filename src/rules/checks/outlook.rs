@@ -112,7 +112,7 @@ impl DataRetention {
     }
 
     /// Makes each loss unknown, because a replica may have the data.
-    fn allow_for_failover(&mut self) {
+    fn mark_losses_unknown(&mut self) {
         for kept in [&mut self.restart, &mut self.kill, &mut self.rollout] {
             if *kept != KeptWrites::All {
                 *kept = KeptWrites::Unknown;
@@ -124,7 +124,7 @@ impl DataRetention {
     /// Takes into account the fields of a Compose service that the translation to Kubernetes
     /// ignores. A result that such a field can decide becomes unknown. The ignored fields that the
     /// other results may depend on are named in `storage`.
-    fn allow_for_ignored_fields(&mut self, workload: &Object) {
+    fn apply_ignored_compose_fields(&mut self, workload: &Object) {
         let ignored_fields = workload.ignored_fields();
         // If a kill may lose writes, a graceful stop keeps them only because Redis saves then.
         let needs_last_save = self.kill != KeptWrites::All;
@@ -215,14 +215,14 @@ fn predict_retention(
     };
 
     if may_have_replicas(facts) {
-        retention.allow_for_failover();
+        retention.mark_losses_unknown();
     }
 
     // A rule lists the events at which its cause may lose data, so that only a run can tell.
     for (rule, _) in predicted {
         retention.mark_unknown(rule.doubtful_events, &format!("see {}", rule.id));
     }
-    retention.allow_for_ignored_fields(workload);
+    retention.apply_ignored_compose_fields(workload);
     mark_unreported_unknowns(facts, workload, &mut retention);
     retention
 }
@@ -349,7 +349,7 @@ fn may_be_on_host_path(facts: &ManifestFacts<'_>) -> bool {
 /// Whether the container of the script mounts the data files of Redis, and runs anything that is
 /// not known to leave them alone.
 fn may_change_data(facts: &ManifestFacts<'_>, script: &Script) -> bool {
-    let Some(files) = DataFiles::all(facts, script) else { return false };
+    let Some(files) = DataFiles::locate_all(facts, script) else { return false };
     // Without a command the container runs its image's entry point, which may do anything.
     script.start.is_empty()
         || script.start.iter().any(|command| files.effect_of(command) != DataFileEffect::None)

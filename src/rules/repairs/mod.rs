@@ -189,7 +189,7 @@ impl ManifestFacts<'_> {
 
     /// Returns a volume of this name, and the edits that its claim needs. The volume uses the claim
     /// that is meant for this Redis, or else a new one.
-    pub(super) fn claim_volume(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
+    pub(super) fn volume_with_claim(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
         let object = self.redis_workload()?;
         let volume_on =
             |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
@@ -219,7 +219,7 @@ impl ManifestFacts<'_> {
     }
 
     /// Returns the DNS name of a pod of the server's StatefulSet.
-    pub(super) fn pod_name(&self, server: &Server, ordinal: u64) -> Option<String> {
+    pub(super) fn pod_dns_name(&self, server: &Server, ordinal: u64) -> Option<String> {
         let object = self.objects.get(&server.id.workload)?;
         Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
     }
@@ -237,7 +237,7 @@ impl ManifestFacts<'_> {
     }
 
     /// Returns the lines of a command or script that start this server.
-    fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
+    fn all_start_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let program = self.program_of(server);
         let mut lines = self.command_and_file_lines(server);
         // `server.starts` has the locations at which the server is known to start. A line of a
@@ -254,11 +254,11 @@ impl ManifestFacts<'_> {
     }
 
     /// Returns the shortest line that starts this server, preferably a line of a script.
-    pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
+    pub(super) fn best_start_line(&self, server: &Server) -> Option<(String, Place)> {
         // For `sh -c "redis-server x.conf"`, both the last item and the joined command are start
         // lines. The shorter one is the item. Among equals `max_by_key` takes the last, so
         // reversing makes the earliest win.
-        self.start_lines(server)
+        self.all_start_lines(server)
             .into_iter()
             .rev()
             .max_by_key(|(line, place)| (is_inside_text(place), Reverse(line.len())))
@@ -267,7 +267,7 @@ impl ManifestFacts<'_> {
     /// Returns the lines of a script that start this server: often one for the first pod and one
     /// for the others.
     pub(super) fn start_lines_in_script(&self, server: &Server) -> Vec<(String, Place)> {
-        let mut start_lines = self.start_lines(server);
+        let mut start_lines = self.all_start_lines(server);
         start_lines.retain(|(_, place)| is_inside_text(place));
         if !start_lines.is_empty() {
             return start_lines;
@@ -349,7 +349,7 @@ impl ManifestFacts<'_> {
             }
         }
 
-        if let Some((_, place)) = self.start_line(server) {
+        if let Some((_, place)) = self.best_start_line(server) {
             return Some(Edit::replace(&place, "", "-server", format!("-server {word}")));
         }
         let uses_entry_point = container.items("command").next().is_none();
@@ -382,7 +382,7 @@ impl ManifestFacts<'_> {
         };
 
         // The first alternative that fits the text of the file is made.
-        let mut alternatives = Vec::from_iter(self.start_line(server).map(append_to));
+        let mut alternatives = Vec::from_iter(self.best_start_line(server).map(append_to));
         alternatives.push(list_edit);
         Some(vec![Edit::FirstOf(alternatives)])
     }
@@ -400,7 +400,7 @@ impl ManifestFacts<'_> {
             .flat_map(|field| container.items(field))
             .filter_map(|(_, word)| word.as_str());
         let is_start_line =
-            |word: &str| self.start_line(server).is_some_and(|(line, _)| line == word);
+            |word: &str| self.best_start_line(server).is_some_and(|(line, _)| line == word);
 
         // A script of one line is a single item of the command, as in `sh -c "redis-server …"`.
         let has_script = !self.start_lines_in_script(server).is_empty() || words.any(is_start_line);

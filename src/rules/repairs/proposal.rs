@@ -77,7 +77,7 @@ pub(super) fn has_shown_trial_repair(finding: &Finding) -> bool {
 
 /// Adds the risks and preparations that the guard finds in a repair to the advice of its finding.
 pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Finding) {
-    if facts.usage.needs_no_advice {
+    if facts.usage.skips_advice {
         return;
     }
     // A trial repair may invent a value, so it is only used to check advice that its rule marks as

@@ -189,10 +189,7 @@ fn predict_without_advice(
     let index = ObjectIndex::new(set);
     let roles = Roles::from_index(&index);
     let applications = ApplicationAnalysis::analyze(&index, &roles);
-    check(&index, &roles, |redis| RedisUsage {
-        needs_no_advice: true,
-        ..usage(&applications, redis)
-    })
+    check(&index, &roles, |redis| RedisUsage { skips_advice: true, ..usage(&applications, redis) })
 }
 
 /// Whether the finding can count against the change that was made for `fixed`.
@@ -222,7 +219,7 @@ struct ValueLine {
     place: Place,
     /// Whether the advice would write the new value to the file of this line. If it would go to
     /// another file, the line stays as it is, and those who share it are not affected.
-    is_edited: bool,
+    is_in_edited_file: bool,
 }
 
 impl<'t> RedisSite<'t> {
@@ -267,7 +264,7 @@ impl<'t> RedisSite<'t> {
             .map(|service| &service.key);
         let related_keys = services.chain(&redis.budgets).chain(&redis.policies);
         objects.extend(related_keys.filter_map(|key| self.set.get(key)));
-        objects.extend(self.deployment.applications.clients_of(self.set, redis));
+        objects.extend(self.deployment.applications.objects_for_connections_to(self.set, redis));
 
         ManifestSet {
             objects: with_references(self.set, objects).into_iter().cloned().collect(),
@@ -287,7 +284,7 @@ impl<'t> RedisSite<'t> {
             .iter()
             .filter_map(Edit::file)
             .any(|file| normalize_path(file) == normalize_path(&place.file));
-        Some(ValueLine { place: with_normal_path(&place), is_edited })
+        Some(ValueLine { place: with_normal_path(&place), is_in_edited_file: is_edited })
     }
 }
 
@@ -439,7 +436,8 @@ impl<'t> AdviceTrials<'t> {
 
         // Releases of one chart share its templates, but not their values. So an edit for one
         // release never equals that for another.
-        let release = (!site.deployment.releases.is_empty()).then_some((system, &finding.subject));
+        let release = (!site.deployment.releases.has_no_rendered_chart())
+            .then_some((system, &finding.subject));
         let lines_and_values: Vec<_> =
             changes.iter().map(|change| (&change.written, &change.difference.after)).collect();
         let edit_key = format!("{} {release:?} {lines_and_values:?}", finding.id);
@@ -495,7 +493,7 @@ impl<'t> AdviceTrials<'t> {
             // The key names the value that the advice sets. It is empty if none was found.
             let key = advice.finding.values_key.as_deref().unwrap_or_default();
             let Some(edited_line) = advice.site.value_line(key) else { return Vec::new() };
-            if key.is_empty() || !edited_line.is_edited {
+            if key.is_empty() || !edited_line.is_in_edited_file {
                 return Vec::new();
             }
             changes_by_site.retain(|index, _| {
@@ -506,7 +504,9 @@ impl<'t> AdviceTrials<'t> {
 
         changes_by_site
             .into_iter()
-            .filter_map(|(index, changes)| self.try_on_site(self.sites[index], changes, advice))
+            .filter_map(|(index, changes)| {
+                self.try_on_sharing_site(self.sites[index], changes, advice)
+            })
             .collect()
     }
 
@@ -563,7 +563,7 @@ impl<'t> AdviceTrials<'t> {
 
     /// Applies the changes to a site that shares their lines. `None` if they cause no finding there
     /// and the site has no data to protect.
-    fn try_on_site(
+    fn try_on_sharing_site(
         &self,
         site: RedisSite<'t>,
         mut changes: Vec<Difference>,

@@ -33,7 +33,8 @@ impl Case {
     /// Whether a step needs more nodes than the manifests show.
     fn asks_for_nodes(&self) -> bool {
         let steps = &self.scenario.steps;
-        let hits_a_node = self.injected_at_least_in_part().any(|event| event.traits().hits_node);
+        let hits_a_node =
+            self.injected_at_least_in_part().any(|event| event.traits().needs_spare_nodes);
         // A built-in feature that adds pods states how many nodes it needs. A user's own feature
         // may add pods without stating that.
         let may_grow = steps.any_has(Property::MayAddPods) && !self.is_built_in();

@@ -235,7 +235,7 @@ impl Case {
     /// That other Redis is called the representative. The first call chooses all representatives,
     /// and adds remarks about them to the report. From then on, their results count for the Redis
     /// servers that they represent.
-    pub(crate) async fn is_represented(&self) -> bool {
+    pub(crate) async fn try_leave_to_representative(&self) -> bool {
         let Some(redis) = self.redis else { return false };
         let Some(event) = self.tagged_event() else { return false };
         let subject = &self.subject;
@@ -347,7 +347,7 @@ impl Case {
 
     /// Whether this is a generic scenario about applications, and the user allows none of the
     /// applications of its Redis to run.
-    pub(crate) async fn lacks_workers(&self) -> bool {
+    pub(crate) async fn lacks_allowed_applications(&self) -> bool {
         if !self.is_generic() || !self.runs_applications() {
             return false;
         }

@@ -170,8 +170,9 @@ impl OperatorDiscovery<'_> {
             self.subject.remark(remark);
         }
 
-        let workloads_and_definition =
-            objects.iter().filter(|object| is_workload(object) || object.defines(resource));
+        let workloads_and_definition = objects
+            .iter()
+            .filter(|object| is_workload(object) || object.is_crd_for_group_of(resource));
         Ok(workloads_and_definition.map(Object::key).collect())
     }
 
@@ -364,7 +365,7 @@ impl OperatorDiscovery<'_> {
 
 /// Whether the objects include the CustomResourceDefinition of the resource.
 fn has_definition(objects: &[Object], resource: &Object) -> bool {
-    objects.iter().any(|object| object.defines(resource))
+    objects.iter().any(|object| object.is_crd_for_group_of(resource))
 }
 
 fn is_workload(object: &Object) -> bool {

@@ -65,7 +65,7 @@ impl SetRepresentatives {
         }
 
         for set in roles.replication_sets(index) {
-            let tested = representatives.choose_representatives(&set, &roles, &usages, index);
+            let tested = representatives.assign_within_set(&set, &roles, &usages, index);
             for position in tested {
                 if let Some(remark) = representatives.remark(position, index) {
                     representatives.remarks.push(remark);
@@ -77,7 +77,7 @@ impl SetRepresentatives {
 
     /// Assigns representatives to the members of one set. Returns the members that are tested
     /// themselves in events that hit one workload.
-    fn choose_representatives(
+    fn assign_within_set(
         &mut self,
         set: &[usize],
         roles: &Roles,

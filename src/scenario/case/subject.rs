@@ -126,7 +126,7 @@ pub struct Subject {
     remarks: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<ExporterCrash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
-    pub(crate) starts: StartHistory,
+    pub(crate) start_history: StartHistory,
 
     // Computed from the manifests on first use.
     predictions: OnceCell<Vec<Finding>>,
@@ -218,7 +218,7 @@ impl Subject {
             remarks: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
             first_starts: std::sync::Mutex::default(),
-            starts: StartHistory::default(),
+            start_history: StartHistory::default(),
             predictions: OnceCell::new(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),
@@ -324,8 +324,9 @@ impl Subject {
     /// names that reveal it may be in a supplied ConfigMap.
     fn infer_namespace(&self, set: &mut ManifestSet) {
         let releases = self.releases();
-        let has_releases =
-            releases.is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
+        let has_releases = releases.is_some_and(|releases| {
+            !releases.has_no_rendered_chart() || !releases.declared.is_empty()
+        });
         // A Helm release has a namespace already, and so do the objects if the user has given one.
         let is_namespace_known = has_releases || self.options.charts.namespace.is_some();
         if self.supplied_paths.is_empty() || is_namespace_known {
@@ -605,7 +606,7 @@ impl Subject {
     async fn load_repaired_copy(&self, path: &Path) -> LoadResult {
         let options = &self.options;
         let deployment = DeploymentCandidate::from_path(path, options).load(options).await;
-        deployment.repaired(OnBuildError::RepairCopy, options).await.loaded
+        deployment.reload_from_repaired_copy(OnBuildError::RepairCopy, options).await.loaded
     }
 
     fn has_build_repair(&self, repair: &BuildRepair) -> bool {
@@ -616,7 +617,7 @@ impl Subject {
     /// Empty if they run on the user's own files.
     pub(crate) fn repaired_errors(&self) -> Vec<Finding> {
         let start_errors =
-            self.starts.repaired_faults().into_iter().map(rules::mark_repaired_in_copy);
+            self.start_history.repaired_faults().into_iter().map(rules::mark_repaired_in_copy);
         let build_errors = self.build_repairs().iter().map(rules::repaired_build_finding);
         build_errors.chain(start_errors).collect()
     }
@@ -667,7 +668,7 @@ impl Subject {
         }
 
         let loaded = Box::pin(self.load(path)).await;
-        let rendered = self.keep_releases(path, loaded);
+        let rendered = self.store_releases_and_take_set(path, loaded);
         cache.insert(path.to_path_buf(), rendered.clone());
         rendered
     }
@@ -686,12 +687,12 @@ impl Subject {
     /// Caches manifests that were loaded elsewhere, so that the path is not rendered again.
     pub(crate) async fn cache_loaded(&self, path: &Path, loaded: LoadResult) {
         let mut cache = self.rendered.lock().await;
-        cache.insert(path.to_owned(), self.keep_releases(path, loaded));
+        cache.insert(path.to_owned(), self.store_releases_and_take_set(path, loaded));
     }
 
     /// Returns the loaded manifests. Also stores their Helm releases if the path is the system's
     /// own.
-    fn keep_releases(&self, path: &Path, loaded: LoadResult) -> Rendered {
+    fn store_releases_and_take_set(&self, path: &Path, loaded: LoadResult) -> Rendered {
         let has_variants = self.parts.is_variant || !self.parts.variants.is_empty();
         let is_chart =
             || DeploymentCandidate::from_path(path, &self.options).kind == CandidateKind::Chart;

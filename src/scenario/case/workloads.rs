@@ -58,7 +58,8 @@ impl Case {
         }
         if self.runs_applications() {
             let workers = self.subject.workers().await;
-            let started = workers.set.objects.iter().filter(|object| workers.starts(object.name()));
+            let started =
+                workers.set.objects.iter().filter(|object| workers.starts_workload(object.name()));
             objects.extend(started.cloned());
         }
 

@@ -154,12 +154,16 @@ pub(crate) fn explain_silence(
         }
 
         let mut alert_mistakes = wrong_labels_in_chain(&chain, simulation);
-        if let Some(mistake) = too_slow(alert, rules, longest_for) {
+        if let Some(mistake) = find_slowness_mistake(alert, rules, longest_for) {
             alert_mistakes.push(mistake);
         }
         if alert_mistakes.is_empty() {
             let reason = format!("its `expr` is not true in time at {situation}");
-            alert_mistakes.push(AlertMistake::for_late_alert(alert, &reason, missing_rate(&chain)));
+            alert_mistakes.push(AlertMistake::for_late_alert(
+                alert,
+                &reason,
+                fix_for_missing_rate(&chain),
+            ));
         }
         mistakes.extend(alert_mistakes);
     }
@@ -203,7 +207,11 @@ fn wrong_labels_in_chain(chain: &[&Rule], simulation: &AlertSimulation) -> Vec<A
 }
 
 /// Reports an alert whose `for`, or else whose `interval`, makes it fire too late.
-fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<AlertMistake> {
+fn find_slowness_mistake(
+    alert: &Rule,
+    rules: &[Rule],
+    longest_for: Duration,
+) -> Option<AlertMistake> {
     if let Some((for_as_written, pending)) = alert.pending()
         && pending > longest_for
     {
@@ -224,7 +232,7 @@ fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<Alert
 
 /// Returns the fix for an alert that divides counters without `rate`. Any other wrong `expr` has
 /// too many possible corrections.
-fn missing_rate(chain: &[&Rule]) -> Option<String> {
+fn fix_for_missing_rate(chain: &[&Rule]) -> Option<String> {
     let looks_back_in_time =
         chain.iter().any(|rule| rule.query().contains('[') || rule.query().contains(" offset "));
     if looks_back_in_time {
@@ -344,7 +352,7 @@ mod tests {
     #[case("rate(misses_total[5m]) / rate(hits_total[5m]) > 0.5", false)]
     #[case("used_bytes / max_bytes > 0.5", false)]
     fn only_a_ratio_of_bare_counters_lacks_a_rate(#[case] query: &str, #[case] lacks_it: bool) {
-        assert_eq!(missing_rate(&[&rules(query, "1m")[1]]).is_some(), lacks_it);
+        assert_eq!(fix_for_missing_rate(&[&rules(query, "1m")[1]]).is_some(), lacks_it);
     }
 
     #[rstest]

@@ -153,7 +153,7 @@ fn unit_test(simulation: &AlertSimulation, expected: AlertExpectation) -> Value 
     let (AlertExpectation::Silence(end) | AlertExpectation::Alarm(end)) = expected;
     // Prometheus records each firing alert in the series `ALERTS`. The query lists the alerts that
     // have fired at any time between `watched_from` and `end`. Its range must not be empty.
-    let range_secs = end.saturating_sub(simulation.watched_from).as_secs().max(1);
+    let range_secs = end.saturating_sub(simulation.alerts_count_from).as_secs().max(1);
     let fired_query = format!(
         "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{range_secs}s]))"
     );

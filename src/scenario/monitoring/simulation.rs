@@ -149,7 +149,7 @@ pub struct AlertSimulation {
     /// How long the series continue after the change.
     time_after_change: Duration,
     /// The time from which alerts count. An alert that has stopped firing by then is ignored.
-    pub(super) watched_from: Duration,
+    pub(super) alerts_count_from: Duration,
 }
 
 /// The name under which [`AlertSimulation`] was released.
@@ -166,7 +166,7 @@ impl AlertSimulation {
     /// Creates a simulation without series, to which the steps of a feature file add their own.
     /// Alerts count only from the change on.
     pub(crate) fn empty() -> Self {
-        Self { series: Vec::new(), time_after_change: Self::REST, watched_from: Self::CHANGE }
+        Self { series: Vec::new(), time_after_change: Self::REST, alerts_count_from: Self::CHANGE }
     }
 
     /// Gives a series this value from the change on, and adds the series if it is new.
@@ -265,7 +265,7 @@ impl AlertSimulation {
             let value_after = values_after.get(&sample.to_string()).copied();
             series.push(SimulatedSeries { sample, before: Some(value), after: value_after });
         }
-        Self { series, time_after_change: Self::REST, watched_from: Duration::ZERO }
+        Self { series, time_after_change: Self::REST, alerts_count_from: Duration::ZERO }
     }
 
     /// Returns the series that change, appear or disappear.

@@ -38,7 +38,7 @@ pub(crate) struct VerifyCommand<'a> {
     /// Ordinary command-line arguments, which a user could pass too.
     pub(crate) arguments: &'a [String],
     /// The working directory of the child.
-    pub(crate) folder: &'a Path,
+    pub(crate) working_dir: &'a Path,
     /// Limits the environment variables that the child inherits.
     pub(crate) trust: &'a Trust,
     /// Whether the child's log is copied to our standard error.
@@ -93,7 +93,7 @@ impl VerifyCommand<'_> {
         if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
-        command.current_dir(self.folder);
+        command.current_dir(self.working_dir);
 
         run_child(command, self.shows_log, stop, on_test_or_scenario).await
     }
@@ -117,7 +117,7 @@ async fn run_child(
         for_each_line(stdout, |line| output.receive(line, shows_log, &mut on_test_or_scenario));
     let read_stderr = for_each_line(stderr, |line| {
         if shows_log {
-            show(&line);
+            print_to_stderr(&line);
         }
         stderr_lines.push(line);
         Ok(())
@@ -166,7 +166,7 @@ async fn for_each_line(
 }
 
 /// Writes a line of the child to our standard error.
-fn show(line: &str) {
+fn print_to_stderr(line: &str) {
     if let Err(error) = writeln!(io::stderr(), "{}", escape_ci_commands(line)) {
         tracing::debug!(%error, "progress cannot be shown");
     }
@@ -181,7 +181,7 @@ impl VerifyOutput {
         on_test_or_scenario: &mut impl FnMut(RunMessage),
     ) -> anyhow::Result<()> {
         match decode(&line) {
-            Ok(RunMessage::Waiting(text)) => show(&text),
+            Ok(RunMessage::Waiting(text)) => print_to_stderr(&text),
             Ok(message @ (RunMessage::Test { .. } | RunMessage::Scenario(_))) => {
                 on_test_or_scenario(message);
             }
@@ -200,7 +200,7 @@ impl VerifyOutput {
             // `--report json=/dev/stdout` write to standard output too.
             Err(DecodeError::Foreign) => {
                 if shows_log {
-                    show(&line);
+                    print_to_stderr(&line);
                 }
                 self.log.push(line);
             }

@@ -53,7 +53,7 @@ struct FixtureProcess {
     log_reader: Option<JoinHandle<String>>,
     /// Whether the child speaks our protocol. This becomes true when it sends
     /// [`RunMessage::Accepted`], and false again if it sends a message that we cannot decode.
-    has_accepted: bool,
+    speaks_our_protocol: bool,
     /// The child's remarks about the run that were printed already. A remark that the child sends
     /// again is not printed twice.
     shown_remarks: BTreeSet<String>,
@@ -112,7 +112,7 @@ impl FixtureProcess {
             stdin,
             stdout: BufReader::new(stdout),
             log_reader: Some(log_reader),
-            has_accepted: false,
+            speaks_our_protocol: false,
             shown_remarks: BTreeSet::new(),
             error: None,
         })
@@ -125,16 +125,16 @@ impl FixtureProcess {
         mut later_requests: UnboundedReceiver<PendingRequest>,
     ) {
         let (request, reply_to) = first_request;
-        send_scenario_reply(reply_to, self.ask(&request));
+        send_scenario_reply(reply_to, self.send_and_await_reply(&request));
 
         while let Some((request, reply_to)) = later_requests.blocking_recv() {
-            send_scenario_reply(reply_to, self.ask(&request));
+            send_scenario_reply(reply_to, self.send_and_await_reply(&request));
         }
         self.finish();
     }
 
     /// Sends a request. Returns the reply, or the reason why the child exited without one.
-    fn ask(&mut self, request: &ScenarioRequest) -> ReplyResult {
+    fn send_and_await_reply(&mut self, request: &ScenarioRequest) -> ReplyResult {
         let encoded =
             request.line().map_err(|error| ScenarioRequestError::no_verdict(error.to_string()))?;
         let line = encoded + "\n";
@@ -142,22 +142,22 @@ impl FixtureProcess {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
 
-        self.next_reply()
+        self.read_until_reply()
             .unwrap_or_else(|| Err(ScenarioRequestError::no_verdict(self.explain_failure())))
     }
 
     /// Reads messages up to the next reply. Returns `None` if the output ends first.
-    fn next_reply(&mut self) -> Option<ReplyResult> {
+    fn read_until_reply(&mut self) -> Option<ReplyResult> {
         for line in (&mut self.stdout).split(b'\n').map_while(Result::ok) {
             match decode(&String::from_utf8_lossy(&line)) {
-                Ok(RunMessage::Accepted) => self.has_accepted = true,
+                Ok(RunMessage::Accepted) => self.speaks_our_protocol = true,
                 Ok(RunMessage::Remarks(remarks)) => {
                     for remark in remarks.difference(&self.shown_remarks) {
                         eprintln!("note: {}", escape_ci_commands(remark));
                     }
                     self.shown_remarks.extend(remarks);
                 }
-                Ok(RunMessage::Reply(reply)) if self.has_accepted => return Some(reply),
+                Ok(RunMessage::Reply(reply)) if self.speaks_our_protocol => return Some(reply),
                 // Keep only the first error, because later ones are its consequences.
                 Ok(RunMessage::Failed(error)) => {
                     self.error.get_or_insert(error);
@@ -171,7 +171,7 @@ impl FixtureProcess {
                     close(&self.stdin);
                     self.error =
                         Some(format!("the reply of {} cannot be read: {error}", self.name));
-                    self.has_accepted = false;
+                    self.speaks_our_protocol = false;
                 }
             }
         }
@@ -185,7 +185,7 @@ impl FixtureProcess {
         // Keep the error for later requests, because the log can be read only once.
         self.error = Some(error.clone());
 
-        if self.has_accepted { error } else { [error, installation_hint()].join("\n") }
+        if self.speaks_our_protocol { error } else { [error, installation_hint()].join("\n") }
     }
 
     /// Waits for the child's log to end, and builds an error message from its last lines. This is
@@ -206,7 +206,7 @@ impl FixtureProcess {
 
         // Read the rest of the output. If cleaning up fails, this stores that error in
         // `self.error`, and no request is left to return it to.
-        while self.next_reply().is_some() {}
+        while self.read_until_reply().is_some() {}
 
         if let Err(error) = self.child.wait() {
             eprintln!("warning: {error}");

@@ -35,7 +35,7 @@ pub(super) struct CaseAttempt {
     number: usize,
     /// How the load of the machine spoiled an earlier attempt. `None` unless the case was retried
     /// with fewer jobs or alone: a retry on changed manifests does not set it.
-    pub(super) retry_reason: Option<String>,
+    pub(super) load_retry_reason: Option<String>,
     /// Whether no other case may run at the same time.
     is_alone: bool,
     earlier: EarlierAttempts,
@@ -69,7 +69,7 @@ impl CaseAttempt {
         Self {
             index,
             number: 1,
-            retry_reason: None,
+            load_retry_reason: None,
             is_alone: false,
             earlier: EarlierAttempts::default(),
         }
@@ -86,7 +86,7 @@ impl CaseAttempt {
             Retry::WithFewerJobs { message, writes } => {
                 // Name the loss in the reason. If the retry fails in another way, its result
                 // replaces this one, and only the reason still tells of the loss.
-                next.retry_reason = Some(match &writes {
+                next.load_retry_reason = Some(match &writes {
                     WritesOutcome::Lost(loss) if !message.contains(loss.as_str()) => {
                         format!("{message}; {loss}")
                     }
@@ -97,7 +97,7 @@ impl CaseAttempt {
                 }
             }
             Retry::Alone { message, .. } => {
-                next.retry_reason =
+                next.load_retry_reason =
                     Some(format!("beside other scenarios, {message}; it ran again alone"));
                 next.is_alone = true;
 
@@ -112,7 +112,7 @@ impl CaseAttempt {
 
     /// Whether the case was already retried because of the load of the machine.
     fn was_retried_for_load(&self) -> bool {
-        self.retry_reason.is_some()
+        self.load_retry_reason.is_some()
     }
 
     /// Removes and returns the attempts of the next round: those that allow the most jobs.
@@ -121,13 +121,13 @@ impl CaseAttempt {
     /// that run alone.
     pub(super) fn take_round(pending: &mut Vec<Self>) -> Vec<Self> {
         let no_limit = usize::MAX;
-        let most_jobs = pending.iter().map(|attempt| attempt.jobs(no_limit)).max();
-        pending.extract_if(.., |attempt| Some(attempt.jobs(no_limit)) == most_jobs).collect()
+        let most_jobs = pending.iter().map(|attempt| attempt.max_jobs(no_limit)).max();
+        pending.extract_if(.., |attempt| Some(attempt.max_jobs(no_limit)) == most_jobs).collect()
     }
 
     /// Returns the maximum number of jobs in this attempt's round, given the limit of the whole
     /// run.
-    pub(super) fn jobs(&self, run_limit: usize) -> usize {
+    pub(super) fn max_jobs(&self, run_limit: usize) -> usize {
         if self.is_alone {
             1
         } else if self.was_retried_for_load() {
@@ -194,11 +194,12 @@ impl CaseAttempt {
         // Limit the retries. Without repairs, only attempt 1 may be retried without its exporter.
         // Each repair adds two attempts: one on the new copy, which shows again which exporters
         // crash, and one without those exporters.
-        let repair_count = case.subject.starts.repaired_faults().len();
+        let repair_count = case.subject.start_history.repaired_faults().len();
         let has_attempts_left = self.number <= 1 + 2 * repair_count;
 
         // This also records the crashes, so that later attempts leave those exporters out.
-        let has_crashing_exporter = end.failure.is_some() && world.has_crashing_exporter().await;
+        let has_crashing_exporter =
+            end.failure.is_some() && world.check_for_crashing_exporter().await;
         if has_crashing_exporter && has_attempts_left {
             return Some(Retry::WithoutExporter);
         }
@@ -231,7 +232,7 @@ fn qualify_pass_with_doubt(result: &mut ScenarioResult, doubt: Doubt) {
     );
     match &mut result.survival {
         Some(event) => event.details.doubt = Some(doubt),
-        None => result.qualify(vec![Qualifier::from_assumption(&assumption)]),
+        None => result.add_qualifiers(vec![Qualifier::from_assumption(&assumption)]),
     }
     result.assumed.push(assumption);
 }
@@ -267,7 +268,7 @@ impl Retry {
 
     /// Checks for lost writes, because the attempt may have ended before its steps did that check.
     /// Adds any loss to the retry and to the message of the outcome.
-    pub(super) async fn with_lost_writes(
+    pub(super) async fn check_for_lost_writes(
         self,
         round: &Round<'_>,
         case: &Case,
@@ -406,7 +407,7 @@ mod tests {
             writes: WritesOutcome::Lost("3 writes are lost".into()),
         };
         assert_eq!(
-            CaseAttempt::first(0).next(retry, &without_verdict()).retry_reason.as_deref(),
+            CaseAttempt::first(0).next(retry, &without_verdict()).load_retry_reason.as_deref(),
             Some("a stall; 3 writes are lost")
         );
     }
@@ -470,7 +471,7 @@ mod tests {
         for expected in [(1, 40), (0, 1)] {
             let round: Vec<_> = CaseAttempt::take_round(&mut open)
                 .iter()
-                .map(|attempt| (attempt.index, attempt.jobs(40)))
+                .map(|attempt| (attempt.index, attempt.max_jobs(40)))
                 .collect();
             assert_eq!(round, [expected]);
         }

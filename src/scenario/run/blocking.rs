@@ -98,7 +98,7 @@ fn is_caused_by_known_crash(case: &Case, result: &ScenarioResult) -> bool {
 }
 
 fn is_caused_by_repaired_fault(case: &Case, result: &ScenarioResult) -> bool {
-    let faults = case.subject.starts.repaired_faults();
+    let faults = case.subject.start_history.repaired_faults();
     faults.iter().any(|fault| result.rule_errors().any(|cause| cause.has_cause_of(fault)))
 }
 

@@ -87,7 +87,7 @@ impl Runner {
 
         // Do everything that needs the running deployment, then tear it down.
         let mut retry =
-            self.find_retry(attempt, case, round, &load_meter, &mut world, &mut end).await;
+            self.check_for_retry(attempt, case, round, &load_meter, &mut world, &mut end).await;
         self.gather_evidence(&mut world).await;
         // An interrupted run has no later round, so this attempt is the last.
         if self.cancel.is_cancelled() {
@@ -98,9 +98,9 @@ impl Runner {
             self.tear_down(case, environments, &mut world, &mut end, is_last_attempt).await;
 
         // Write the result.
-        require_mutation(case, &world, &mut end);
+        discard_verdict_if_not_mutated(case, &world, &mut end);
         let mut result = ScenarioResult {
-            retried: attempt.retry_reason.clone(),
+            retried: attempt.load_retry_reason.clone(),
             ..self.new_result(case, end.outcome.clone(), started_at)
         };
         complete_result(case, &mut world, end, &mut result);
@@ -113,7 +113,7 @@ impl Runner {
             retry = Retry::after_long_outage(round, &result);
         }
         match retry {
-            Some(retry) => Err(self.run_again(attempt, retry, &result)),
+            Some(retry) => Err(self.announce_retry(attempt, retry, &result)),
             None => Ok(self.finish(index, result, world, &teardown)),
         }
     }
@@ -150,7 +150,7 @@ impl Runner {
 
     /// Returns the reason to run the case again, or `None` if this attempt counts. The deployment
     /// must still be up.
-    async fn find_retry(
+    async fn check_for_retry(
         &self,
         attempt: &CaseAttempt,
         case: &Case,
@@ -166,7 +166,7 @@ impl Runner {
         let overload = if may_be_our_load { load_meter.overload() } else { None };
         if let Some(retry) = attempt.needed_retry(case, world, end, overload.as_deref()).await {
             return tokio::select! {
-                retry = retry.with_lost_writes(round, case, world, end) => Some(retry),
+                retry = retry.check_for_lost_writes(round, case, world, end) => Some(retry),
                 () = self.cancel.cancelled() => None,
             };
         }
@@ -177,7 +177,7 @@ impl Runner {
 
         // A step that was merely too slow gets a retry, but only if the rest of the scenario is
         // sound. To find out, run the remaining steps and then the checks on the whole run.
-        let is_only_late = self.is_only_late(attempt.index, case, world, end).await;
+        let is_only_late = self.run_steps_after_late_one(attempt.index, case, world, end).await;
         if !is_only_late {
             return None;
         }
@@ -259,7 +259,7 @@ impl Runner {
     }
 
     /// Reports that the case will be retried, and returns its next attempt.
-    fn run_again(
+    fn announce_retry(
         &self,
         attempt: &CaseAttempt,
         retry: Retry,
@@ -307,7 +307,9 @@ impl Runner {
 /// Whether the case should wait for the next round. Another case has confirmed a fault in the
 /// manifests that this one would deploy, and the next round runs on a repaired copy.
 fn awaits_repair(case: &Case) -> bool {
-    case.subject.starts.has_new_repairs() && case.mutant.is_none() && !case.reads_only_files()
+    case.subject.start_history.has_new_repairs()
+        && case.mutant.is_none()
+        && !case.reads_only_files()
 }
 
 /// Returns the outcome of a scenario whose evidence (its logs and other files) cannot be stored.
@@ -317,7 +319,7 @@ fn evidence_error_outcome(step: &str, error: EvidenceError) -> Outcome {
 
 /// Discards the verdict if the case has a mutant that changed nothing, because it then says nothing
 /// about that mutant.
-fn require_mutation(case: &Case, world: &World, end: &mut ScenarioEnd) {
+fn discard_verdict_if_not_mutated(case: &Case, world: &World, end: &mut ScenarioEnd) {
     let has_verdict = matches!(end.outcome, Outcome::Passed | Outcome::Failed { .. });
     if has_verdict && case.mutant.is_some() && !world.mutated() {
         end.outcome = Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() };
@@ -360,12 +362,12 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
 
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();
-    result.notes.extend(departures(case));
+    result.notes.extend(departure_notes(case));
     result.findings.extend(recommendations::warnings(world));
     result.fixtures = world.fixtures();
     result.history = world.history().map(Box::new);
     // `survival` holds the measurements of a built-in event, such as a deleted pod or an upgrade.
-    result.survival = world.event_row(result).map(Box::new);
+    result.survival = world.take_event_row(result).map(Box::new);
     if let Some(survival) = &mut result.survival {
         survival.details.old_do_not_run = old_manifests_do_not_run;
     }
@@ -376,7 +378,7 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
 
 /// Returns a note for each point in which the case's guarantee differs from the specification
 /// document that it is based on.
-fn departures(case: &Case) -> Vec<String> {
+fn departure_notes(case: &Case) -> Vec<String> {
     let guarantees = case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
     guarantees
         .filter(|guarantee| guarantee.id == case.guarantee)

@@ -76,7 +76,7 @@ pub(crate) async fn dry_run(
     checker.remark_on_started_workloads();
 
     checker.check_steps_of_definitions();
-    checker.check_hidden_steps()?;
+    checker.check_shadowing_definitions()?;
     checker.check_citations(cases, coverage)?;
 
     Ok(checker.mistakes.values().map(|message| checker.redactor.text(message)).collect())
@@ -269,7 +269,7 @@ impl DryRun<'_> {
     }
 
     fn check_file(&mut self, name: &str, lines: &[StepLine]) {
-        let root = self.subject.config.root();
+        let root = self.subject.config.repository_root();
         if !root.join(name).exists() {
             let problem =
                 format!("there is no file {name}; write its path from {}", root.display());
@@ -369,7 +369,7 @@ impl DryRun<'_> {
     }
 
     /// Records each definition that matches the text of a built-in step, and would thus replace it.
-    fn check_hidden_steps(&mut self) -> Result<(), SpecError> {
+    fn check_shadowing_definitions(&mut self) -> Result<(), SpecError> {
         let subject = self.subject;
         for error in shadowing_definition_errors(&subject.system, subject.options.root())? {
             let place = match &error {

@@ -119,7 +119,7 @@ impl<'a> Experiments<'a> {
                 .experiment
                 .baseline()
                 .iter()
-                .filter_map(|case| position(&cases, case))
+                .filter_map(|case| index_of_same_scenario(&cases, case))
                 .map(|index| results[index].clone())
                 .collect();
         }
@@ -134,7 +134,7 @@ impl<'a> Experiments<'a> {
                 continue;
             }
             for case in tracked.experiment.baseline() {
-                if position(&cases, case).is_none() {
+                if index_of_same_scenario(&cases, case).is_none() {
                     cases.push(case.clone());
                 }
             }
@@ -183,7 +183,7 @@ impl<'a> Experiments<'a> {
 }
 
 /// Returns the index of the case that has the same scenario as `case`.
-fn position(cases: &[Case], case: &Case) -> Option<usize> {
+fn index_of_same_scenario(cases: &[Case], case: &Case) -> Option<usize> {
     cases.iter().position(|other| is_same_scenario(other, case))
 }
 

@@ -56,7 +56,7 @@ fn record_failed_start(case: &Case, failure: &Failure, outcome: &Outcome) {
     }
 
     for error in errors {
-        case.subject.starts.record_error(error, failure.cause().cloned());
+        case.subject.start_history.record_error(error, failure.cause().cloned());
     }
 }
 

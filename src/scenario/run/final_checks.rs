@@ -40,7 +40,7 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
     }
 
     // Warn about problems that were observed during the run.
-    match Box::pin(whole_run::warnings_of_run(world)).await {
+    match Box::pin(whole_run::conclude_and_collect_warnings(world)).await {
         Ok(warnings) => recommendations::add_warnings(world, warnings),
         Err(failure) => {
             world.stage.assumptions.add(Assumption::left_out(
@@ -65,7 +65,7 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
 
 impl QualifiedPass {
     pub(super) fn add_to(self, result: &mut ScenarioResult) {
-        result.qualify(self.qualifiers);
+        result.add_qualifiers(self.qualifiers);
         if let Some(crash) = self.crash {
             result.manifests = crash.places;
             result.cause = Some(crash.cause);

@@ -45,7 +45,7 @@ const MAY_EXPOSE_REDIS: &str =
 
 /// The scenarios of one system, and the mistakes that they should notice.
 pub(crate) struct MistakeExperiment {
-    set: Arc<ManifestSet>,
+    manifests: Arc<ManifestSet>,
     roles: Roles,
     /// The selected cases; at least one.
     cases: Vec<Case>,
@@ -55,14 +55,14 @@ pub(crate) struct MistakeExperiment {
     is_target_in_use: bool,
     /// The cases of the first round, which start each Redis with and without each mistake. The run
     /// thus waits only once for a Redis that cannot start, and not in every scenario.
-    starts: Vec<Case>,
+    start_cases: Vec<Case>,
 }
 
 /// A general mistake, applied to the system's manifests.
 struct PreparedMistake {
     mistake: &'static GeneralMistake,
     /// The manifests with the mistake, or its fate if it is not made.
-    changed: Result<ManifestSet, MistakeFate>,
+    manifests_or_fate: Result<ManifestSet, MistakeFate>,
     comparisons: Vec<StartComparison>,
 }
 
@@ -70,7 +70,7 @@ struct PreparedMistake {
 struct MutatedCase<'c> {
     mutant_name: &'static str,
     original: &'c Case,
-    changed: Case,
+    under_mistake: Case,
 }
 
 /// The result of a case of the first round. Each such case looks for the settings of a mistake,
@@ -80,9 +80,9 @@ enum StartOutcome {
     /// Redis does not start, for this reason.
     Fails(String),
     /// Redis runs, and its settings have the values that the mistake sets.
-    WithTheSettings,
+    RunsWithMistakeSettings,
     /// Redis runs, but some setting differs from the value that the mistake sets.
-    WithOtherSettings,
+    RunsWithOtherSettings,
     /// The test itself failed, or did not run.
     Unknown,
 }
@@ -90,8 +90,8 @@ enum StartOutcome {
 /// Two starts of one Redis: without the mistake and with it. Each is given by its index among the
 /// cases of the first round.
 struct StartComparison {
-    before: usize,
-    after: usize,
+    without_mistake: usize,
+    with_mistake: usize,
     /// Whether the mistake sets any Redis settings.
     has_settings: bool,
 }
@@ -108,14 +108,14 @@ impl Experiment for MistakeExperiment {
     }
 
     fn first_round(&self, results: &ExperimentResults) -> Vec<Case> {
-        if results.has_green_baseline { self.starts.clone() } else { Vec::new() }
+        if results.has_green_baseline { self.start_cases.clone() } else { Vec::new() }
     }
 
     fn second_round(&self, results: &ExperimentResults) -> Vec<Case> {
         if !results.has_green_baseline {
             return Vec::new();
         }
-        self.mutated_cases(results).into_iter().map(|mutated| mutated.changed).collect()
+        self.mutated_cases(results).into_iter().map(|mutated| mutated.under_mistake).collect()
     }
 
     fn conclude(&self, results: &ExperimentResults, run: &mut MutationRun) {
@@ -129,7 +129,7 @@ impl Experiment for MistakeExperiment {
         }
 
         // The user has named both the guarantees and the mistakes to try on them.
-        let user_chose_both = run.mistakes.scope == MutationScope::Selected;
+        let user_chose_both = run.mistakes.scope == MutationScope::SomeOfBoth;
         let mut guarantees = self.guarantees_with_reactions(results);
         for prepared in &self.mistakes {
             let fate = self.fate_of_general(prepared, results, &guarantees);
@@ -168,22 +168,28 @@ impl MistakeExperiment {
     ) -> Self {
         let mut experiment = Self {
             roles: Roles::of(&set),
-            set,
+            manifests: set,
             cases,
             mistakes: Vec::new(),
             targeted,
             is_target_in_use,
-            starts: Vec::new(),
+            start_cases: Vec::new(),
         };
 
         let mut unchanged_starts = BTreeMap::new();
         for &mistake in mistakes {
-            let changed = apply_mistake(mistake, &experiment.set, is_target_in_use);
+            let changed = apply_mistake(mistake, &experiment.manifests, is_target_in_use);
             let comparisons = match &changed {
-                Ok(changed) => experiment.add_starts(mistake, changed, &mut unchanged_starts),
+                Ok(changed) => {
+                    experiment.plan_start_comparisons(mistake, changed, &mut unchanged_starts)
+                }
                 Err(_) => Vec::new(),
             };
-            experiment.mistakes.push(PreparedMistake { mistake, changed, comparisons });
+            experiment.mistakes.push(PreparedMistake {
+                mistake,
+                manifests_or_fate: changed,
+                comparisons,
+            });
         }
         experiment
     }
@@ -202,7 +208,7 @@ impl MistakeExperiment {
     ///
     /// Mistakes share their starts on the unchanged manifests. `unchanged_starts` holds the index
     /// of each such start, by its Redis and the settings that it checks.
-    fn add_starts(
+    fn plan_start_comparisons(
         &mut self,
         mistake: &'static GeneralMistake,
         changed: &ManifestSet,
@@ -212,7 +218,8 @@ impl MistakeExperiment {
         let mut comparisons = Vec::new();
         for redis_index in one_redis_per_deployment(&self.roles) {
             // The same Redis may have another index in the changed manifests, or be gone.
-            let Some(changed_redis_index) = changed.counterpart(&self.set, redis_index) else {
+            let Some(changed_redis_index) = changed.counterpart(&self.manifests, redis_index)
+            else {
                 continue;
             };
             let settings = (mistake.settings)(&self.roles, &self.roles.redis[redis_index]);
@@ -223,31 +230,28 @@ impl MistakeExperiment {
             } else {
                 "unchanged: Redis starts".into()
             };
-            let without_mistake = *unchanged_starts
-                .entry((redis_index, settings))
-                .or_insert_with(|| self.add_start(self.start_case(&title, redis_index, settings)));
+            let without_mistake =
+                *unchanged_starts.entry((redis_index, settings)).or_insert_with(|| {
+                    self.add_start(self.build_start_case(&title, redis_index, settings))
+                });
 
             let title = format!("{name}: Redis starts with it");
-            let start = self.start_case(&title, changed_redis_index, settings);
+            let start = self.build_start_case(&title, changed_redis_index, settings);
             let with_mistake = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
 
-            comparisons.push(StartComparison {
-                before: without_mistake,
-                after: with_mistake,
-                has_settings,
-            });
+            comparisons.push(StartComparison { without_mistake, with_mistake, has_settings });
         }
         comparisons
     }
 
     /// Adds a case to the first round, and returns its index.
     fn add_start(&mut self, start: Case) -> usize {
-        self.starts.push(start);
-        self.starts.len() - 1
+        self.start_cases.push(start);
+        self.start_cases.len() - 1
     }
 
     /// Returns a case that starts this Redis and checks that it has these settings.
-    fn start_case(&self, title: &str, redis_index: usize, settings: RedisSettings) -> Case {
+    fn build_start_case(&self, title: &str, redis_index: usize, settings: RedisSettings) -> Case {
         let mut steps = vec![build_step("Given", StepType::Given, "Redis runs".to_owned())];
         for (name, value) in settings {
             let text = format!("the setting \"{name}\" of each master is \"{value}\"");
@@ -278,12 +282,12 @@ impl MistakeExperiment {
         prepared: &PreparedMistake,
         results: &ExperimentResults,
     ) -> Option<MistakeFate> {
-        if let Err(fate) = &prepared.changed {
+        if let Err(fate) = &prepared.manifests_or_fate {
             return Some(fate.clone());
         }
 
         let starts: Vec<StartOutcome> = self
-            .starts
+            .start_cases
             .iter()
             .zip(&results.first_round)
             .map(|(case, result)| StartOutcome::from_result(case, result))
@@ -310,7 +314,7 @@ impl MistakeExperiment {
                 if can_notice(original, early_fate.as_ref())
                     && let Some(changed) = self.case_under_mistake(prepared, original)
                 {
-                    mutated.push(MutatedCase { mutant_name, original, changed });
+                    mutated.push(MutatedCase { mutant_name, original, under_mistake: changed });
                 }
             }
         }
@@ -320,7 +324,7 @@ impl MistakeExperiment {
                 mutated.push(MutatedCase {
                     mutant_name: targeted.mutant.name,
                     original: &targeted.original,
-                    changed: targeted.changed.clone(),
+                    under_mistake: targeted.changed.clone(),
                 });
             }
         }
@@ -330,9 +334,9 @@ impl MistakeExperiment {
     /// Returns the case under the mistake, or `None` if the mistake is not made or removes the
     /// case's Redis.
     fn case_under_mistake(&self, prepared: &PreparedMistake, case: &Case) -> Option<Case> {
-        let changed = prepared.changed.as_ref().ok()?;
+        let changed = prepared.manifests_or_fate.as_ref().ok()?;
         let redis = match case.redis {
-            Some(index) => Some(changed.counterpart(&self.set, index)?),
+            Some(index) => Some(changed.counterpart(&self.manifests, index)?),
             None => None,
         };
 
@@ -395,7 +399,11 @@ impl MistakeExperiment {
             let mut reactions = Vec::new();
             for (case, result) in mutated.iter().zip(&results.second_round) {
                 if case.mutant_name == mutant && belongs_to(case.original, feature, id) {
-                    reactions.push(reaction(&case.changed, &case.original.scenario.name, result));
+                    reactions.push(classify_reaction(
+                        &case.under_mistake,
+                        &case.original.scenario.name,
+                        result,
+                    ));
                 }
             }
 
@@ -501,7 +509,7 @@ impl MistakeExperiment {
 
 /// Whether a general mistake was tried, and not a targeted mutant. Only the name tells them apart.
 fn is_general_mistake(attempt: &MistakeAttempt) -> bool {
-    !TargetedMutant::is_possible_name(attempt.mutant)
+    !TargetedMutant::has_targeted_prefix(attempt.mutant)
 }
 
 /// Whether the case tests the guarantee with this id in this feature.
@@ -563,9 +571,9 @@ fn one_redis_per_deployment(roles: &Roles) -> Vec<usize> {
 
 impl StartOutcome {
     fn from_result(case: &Case, result: &ScenarioResult) -> Self {
-        match reaction(case, &case.scenario.name, result) {
-            Reaction::Holds => Self::WithTheSettings,
-            Reaction::Violated { .. } => Self::WithOtherSettings,
+        match classify_reaction(case, &case.scenario.name, result) {
+            Reaction::Holds => Self::RunsWithMistakeSettings,
+            Reaction::Violated { .. } => Self::RunsWithOtherSettings,
             Reaction::Blocked { reason } => Self::Fails(reason),
             Reaction::Broken { .. } | Reaction::NotTested { .. } => Self::Unknown,
         }
@@ -575,9 +583,9 @@ impl StartOutcome {
 impl StartComparison {
     /// Returns the reason of the failure, if Redis starts without the mistake but not with it.
     fn new_failure<'s>(&self, starts: &'s [StartOutcome]) -> Option<&'s str> {
-        match (&starts[self.before], &starts[self.after]) {
+        match (&starts[self.without_mistake], &starts[self.with_mistake]) {
             (
-                StartOutcome::WithTheSettings | StartOutcome::WithOtherSettings,
+                StartOutcome::RunsWithMistakeSettings | StartOutcome::RunsWithOtherSettings,
                 StartOutcome::Fails(reason),
             ) => Some(reason.as_str()),
             _ => None,
@@ -586,11 +594,11 @@ impl StartComparison {
 
     /// Returns the reason why the mistake does not change the running Redis, if it does not.
     fn why_no_effect(&self, starts: &[StartOutcome]) -> Option<&'static str> {
-        match (&starts[self.before], &starts[self.after]) {
-            (StartOutcome::WithTheSettings, _) => {
+        match (&starts[self.without_mistake], &starts[self.with_mistake]) {
+            (StartOutcome::RunsWithMistakeSettings, _) => {
                 Some("the running Redis has these settings already")
             }
-            (_, StartOutcome::WithOtherSettings) => {
+            (_, StartOutcome::RunsWithOtherSettings) => {
                 Some("the start of Redis ignores or overrides the options")
             }
             _ => None,
@@ -624,7 +632,7 @@ fn fate_from_starts(
 
 /// Classifies the result of a case under a mistake. `scenario_name` is the name in the feature
 /// file, without the name of the mistake.
-fn reaction(case: &Case, scenario_name: &str, result: &ScenarioResult) -> Reaction {
+fn classify_reaction(case: &Case, scenario_name: &str, result: &ScenarioResult) -> Reaction {
     let (step, message) = step_and_message(&result.outcome);
     let full_reason = result.cause.as_ref().map_or(message, |cause| &cause.text);
     let reason = full_reason.lines().next().unwrap_or_default().to_owned();
@@ -794,7 +802,7 @@ mod tests {
         let executor = Scripted(result);
         let mut experiments = Experiments::new([&challenge as &dyn Experiment], &executor);
         let mut run = MutationRun::default();
-        run.mistakes.scope = MutationScope::Selected;
+        run.mistakes.scope = MutationScope::SomeOfBoth;
         run.mutation.baseline.scenarios = experiments.run_baseline(true);
         experiments.run_changes(&mut run);
         (

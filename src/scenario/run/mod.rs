@@ -126,7 +126,7 @@ impl Runner {
             // If the manifests did not start in the last round, a scenario may have proposed a
             // repair. From this round on, the cases deploy a copy with that repair.
             for case in cases {
-                case.subject.starts.adopt_repairs();
+                case.subject.start_history.adopt_repairs();
             }
 
             let round_results = self.run_round(cases, &attempts, limits, on_result).await;
@@ -166,7 +166,7 @@ impl Runner {
         // A scenario that only waits has the weight 0, so `max_jobs` does not limit how many of
         // those run. Each still holds open files, so the number of cases has a limit of its own.
         let max_running = open_files::max_parallel_jobs();
-        let allowed_jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max();
+        let allowed_jobs = attempts.iter().map(|attempt| attempt.max_jobs(self.jobs)).max();
         let max_jobs = allowed_jobs.unwrap_or(1).min(max_running);
         let round = Round {
             environments: Arc::new(Environments::of(Arc::clone(&self.provider), &cases)),
@@ -302,7 +302,7 @@ impl Runner {
 
     /// Reports the progress of the clients that were already writing before the step, if any. Never
     /// returns, so that it can run beside the step in a `select!`.
-    async fn follow_clients(
+    async fn report_writes_forever(
         &self,
         case_index: usize,
         clients: Option<watch::Receiver<Progress>>,

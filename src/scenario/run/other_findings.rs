@@ -66,7 +66,7 @@ fn unreported_start_errors(
     redactor: &Redactor,
 ) -> Vec<Finding> {
     let mut unreported: Vec<Finding> = Vec::new();
-    for (error, cause) in subject.starts.errors() {
+    for (error, cause) in subject.start_history.errors() {
         let cause_text = cause.map(|cause| redactor.text(&cause.text));
         let is_cause_of_scenario = scenarios
             .iter()
@@ -111,7 +111,7 @@ async fn unreported_predictions(
         let redis = rules::concerned_redis(&roles, finding).next();
         if let Some(redis) = redis
             && let Some(releases) = subject.releases()
-            && !releases.is_empty()
+            && !releases.has_no_rendered_chart()
         {
             let usage = subject.config.usage(&applications, redis);
             let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);

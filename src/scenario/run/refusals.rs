@@ -46,7 +46,7 @@ pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
 /// Scans the script that a step runs on this machine for calls of `kubectl` and `docker`. Returns
 /// `None` if the step runs no script, or if its runbook cannot be read, which the real run reports.
 fn scan_script_of_step(case: &Case, step: &Step) -> Option<ScriptCalls> {
-    let root = case.subject.config.root();
+    let root = case.subject.config.repository_root();
     if Property::RunsDocString.applies_to(step) {
         return Some(ScriptCalls::in_script(step.docstring.as_ref()?, &root, None));
     }

@@ -46,7 +46,7 @@ impl Runner {
         // The scenario counts as passed until a step fails or the run is interrupted.
         let mut end = ScenarioEnd::new(Outcome::Passed);
         for (step_index, step) in steps.iter().enumerate() {
-            self.announce(case_index, scenario, step_index, world).await;
+            self.announce_step(case_index, scenario, step_index, world).await;
             world.advance_to_step(step_index);
 
             let started_at = Instant::now();
@@ -76,7 +76,7 @@ impl Runner {
     /// A scenario that is only late gets a retry. Without the remaining steps, that retry could
     /// hide a loss of data: if a failover is slow and also loses writes, the step that counts the
     /// writes would never see it.
-    pub(super) async fn is_only_late(
+    pub(super) async fn run_steps_after_late_one(
         &self,
         case_index: usize,
         case: &Case,
@@ -90,7 +90,7 @@ impl Runner {
         let Some(late_index) = end.last_step else { return false };
 
         for (step_index, step) in steps.iter().enumerate().skip(late_index + 1) {
-            self.announce(case_index, &case.scenario, step_index, world).await;
+            self.announce_step(case_index, &case.scenario, step_index, world).await;
             world.advance_to_step(step_index);
             match self.call_step(case_index, step, world).await {
                 Some(Ok(())) => {}
@@ -117,7 +117,7 @@ impl Runner {
 
     /// Announces the step in the progress display and in the timeline. In a demo, pauses before a
     /// fault to show the healthy deployment.
-    async fn announce(
+    async fn announce_step(
         &self,
         case_index: usize,
         scenario: &Scenario,
@@ -139,7 +139,7 @@ impl Runner {
             // Keep showing the clients' writes during the pause.
             tokio::select! {
                 () = pause(pause_before_fault) => {}
-                never = self.follow_clients(case_index, world.clients()) => match never {},
+                never = self.report_writes_forever(case_index, world.clients()) => match never {},
             }
         }
 
@@ -171,7 +171,7 @@ impl Runner {
         tokio::select! {
             result = watched(self.wait_reporter(case_index), step.call(world)) => Some(result),
             () = self.cancel.cancelled() => None,
-            never = self.follow_clients(case_index, clients) => match never {},
+            never = self.report_writes_forever(case_index, clients) => match never {},
         }
     }
 }

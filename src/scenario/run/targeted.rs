@@ -45,7 +45,7 @@ impl TargetedMutant {
     pub(crate) fn for_cases(cases: &[Case], manifests: &ManifestSet) -> Vec<Self> {
         let mut mutants: Vec<Self> = Vec::new();
         for case in cases {
-            for check in checks(case) {
+            for check in decisive_checks(case) {
                 // A check may be about the answer to an earlier request, so it needs that step.
                 let last_request = steps_before(case, check.index)
                     .rfind(|step| Property::SendsRequest.applies_to(step));
@@ -70,7 +70,7 @@ impl TargetedMutant {
 
     /// Whether the name has the prefix of a targeted mutant. That does not mean that the mutant
     /// exists, which depends on the manifests.
-    pub(crate) fn is_possible_name(name: &str) -> bool {
+    pub(crate) fn has_targeted_prefix(name: &str) -> bool {
         name.starts_with(SETTING_PREFIX) || name.starts_with(FIELD_PREFIX)
     }
 
@@ -187,7 +187,7 @@ fn decisive_steps(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
 }
 
 /// Returns the `Then` steps that can violate the guarantee.
-fn checks(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
+fn decisive_checks(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
     decisive_steps(case).filter(|indexed| indexed.role == StepType::Then)
 }
 
@@ -207,7 +207,7 @@ fn is_always_true(step: &Step) -> bool {
 
 /// Whether the scenario requires that writes are kept.
 pub(super) fn checks_data(case: &Case) -> bool {
-    checks(case).any(|check| requires_kept_writes(check.step))
+    decisive_checks(case).any(|check| requires_kept_writes(check.step))
 }
 
 fn requires_kept_writes(step: &Step) -> bool {
@@ -219,5 +219,5 @@ fn requires_kept_writes(step: &Step) -> bool {
 
 /// Whether the scenario requires that Redis recovers.
 pub(super) fn checks_recovery(case: &Case) -> bool {
-    checks(case).any(|check| Property::ChecksRecovery.applies_to(check.step))
+    decisive_checks(case).any(|check| Property::ChecksRecovery.applies_to(check.step))
 }

@@ -48,7 +48,7 @@ pub(super) fn complete_findings(case: &Case, result: &mut ScenarioResult, mut ad
 fn map_to_original_lines(case: &Case, result: &mut ScenarioResult, advice: &mut Advice) {
     let finding_locations = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
     for location in finding_locations.chain(&mut result.manifests).chain(&mut advice.place) {
-        *location = case.subject.starts.original_place(location.clone());
+        *location = case.subject.start_history.original_place(location.clone());
     }
 }
 

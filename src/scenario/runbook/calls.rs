@@ -64,13 +64,13 @@ impl ScriptCalls {
     }
 
     /// The result for a call that leaves a question which only running the script can answer.
-    fn from_unknown(question: String) -> Self {
+    fn from_open_question(question: String) -> Self {
         Self { open_questions: vec![question], ..Self::default() }
     }
 
     /// The result for a program whose commands we cannot read.
     fn for_opaque_program(program: &str) -> Self {
-        Self::from_unknown(format!("how `{program}` calls kubectl, if it does"))
+        Self::from_open_question(format!("how `{program}` calls kubectl, if it does"))
     }
 }
 
@@ -109,7 +109,7 @@ impl CallScanner<'_> {
         match program {
             // For example, `kubectl $ACTION pod/redis-0`.
             "kubectl" if has_variable_verb(arguments) => {
-                ScriptCalls::from_unknown("which verb of kubectl a variable holds".into())
+                ScriptCalls::from_open_question("which verb of kubectl a variable holds".into())
             }
             "kubectl" => ScriptCalls::from_refusal(refusal_by_kubectl(arguments)),
             "docker" | "docker-compose" if !self.has_real_docker => {

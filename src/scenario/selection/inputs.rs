@@ -44,7 +44,7 @@ impl Selection {
         for path in &self.manifests {
             related.extend(neighbouring_files(path, root));
         }
-        related.extend(self.manifests_given().and_then(Dashboard::file_near));
+        related.extend(self.last_manifests_path().and_then(Dashboard::file_near));
         inputs.extend(related.into_iter().filter(|path| path.under(root).exists()));
 
         inputs.extend(self.shared_files().cloned());

@@ -148,7 +148,7 @@ impl Selection {
     }
 
     /// Returns the last path of `--manifests`.
-    pub(crate) fn manifests_given(&self) -> Option<&Path> {
+    pub(crate) fn last_manifests_path(&self) -> Option<&Path> {
         self.manifests.last().map(PathBuf::as_path)
     }
 
@@ -160,7 +160,7 @@ impl Selection {
     /// Whether manifests are read from standard input.
     pub(crate) fn reads_standard_input(&self) -> bool {
         self.names.iter().any(|name| name == STANDARD_INPUT)
-            || self.manifests_given() == Some(Path::new(STANDARD_INPUT))
+            || self.last_manifests_path() == Some(Path::new(STANDARD_INPUT))
     }
 
     /// Whether the guarantee with this id is selected.

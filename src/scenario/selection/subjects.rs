@@ -148,11 +148,12 @@ impl Selection {
         let options = &subject.options;
         let deployment =
             DeploymentCandidate::from_paths(subject.paths(), options).load(options).await;
-        let loaded = deployment.repaired(self.on_build_error, options).await.loaded;
+        let loaded =
+            deployment.reload_from_repaired_copy(self.on_build_error, options).await.loaded;
 
         subject.cache_loaded(&subject.system.manifests, loaded).await;
         // Faults that show only when the deployment starts may be repaired in a copy too.
-        subject.starts.allow_repairs();
+        subject.start_history.allow_repairs();
     }
 
     /// Adds the subjects of the names that are paths.
@@ -231,7 +232,7 @@ impl Selection {
         }
 
         subjects.remarks.extend(inventory.remarks);
-        subjects.without_redis.extend(inventory.without_redis);
+        subjects.without_redis.extend(inventory.no_redis_messages);
         Ok(())
     }
 
@@ -293,7 +294,7 @@ impl Selection {
     fn variant_subject(&self, system: &System, config: &Config) -> Arc<Subject> {
         // A variant without manifests of its own inherits the system's folder, `system.tree`. It
         // must then apply the same part of that folder as the system does.
-        let manifests = match self.manifests_given() {
+        let manifests = match self.last_manifests_path() {
             Some(path) if path != system.tree.as_path() => path.to_owned(),
             _ => system.manifests.clone(),
         };
@@ -411,7 +412,7 @@ impl Selection {
             ));
         }
 
-        let manifests = self.manifests_given().unwrap_or(&paths.manifests).to_owned();
+        let manifests = self.last_manifests_path().unwrap_or(&paths.manifests).to_owned();
         let system = System { name: name.into(), documents, tree: manifests.clone(), manifests };
         Ok(SystemWithRemarks { system, remarks })
     }
@@ -425,7 +426,7 @@ impl Selection {
         let root = self.trust.root();
         let system_selection = self.for_system(name, config);
 
-        let manifests = system_selection.manifests_given();
+        let manifests = system_selection.last_manifests_path();
         let lookup = System::resolve(config.built_ins, name, built_ins_dir, manifests, root);
         let mut system = lookup.map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => CommandError::usage(unknown),

@@ -87,8 +87,12 @@ impl World {
         };
 
         let run_traits = self.engine.run.as_deref().map(RunTraits::from_run).unwrap_or_default();
-        let traits =
-            DeploymentTraits { set: &set, roles: &roles, redis: &redis, observed: run_traits };
+        let traits = DeploymentTraits {
+            manifests: &set,
+            roles: &roles,
+            redis: &redis,
+            observed: run_traits,
+        };
         let mut fix =
             join_applicable(candidates, |condition| traits.meets(condition) == Some(true))?;
         if redis.is_from_compose {
@@ -130,9 +134,9 @@ pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) 
     {
         let advice = Box::pin(advise_corrections(world, requested, failure.places().first())).await;
         return match advice {
-            Some((fix, place)) => failure.with_advice(Some(fix), place),
+            Some((fix, place)) => failure.with_corrections_resolved(Some(fix), place),
             // No edit is known to be right, so the request is dropped and there is no fix.
-            None => failure.with_advice(None, None),
+            None => failure.with_corrections_resolved(None, None),
         };
     }
 
@@ -246,7 +250,7 @@ fn value_for_pod_count(correction: &Correction) -> Option<PodCountValue> {
 #[derive(Clone, Copy)]
 struct PodCounts {
     /// The number in the base manifests, before the scenario scaled the workload.
-    written: u64,
+    in_base_manifests: u64,
     /// The number that ran in this scenario.
     tested: u64,
 }
@@ -254,7 +258,7 @@ struct PodCounts {
 /// Advises to change the value and `replicas` together. Returns `None` unless the value is at least
 /// 1 and less than the tested number of pods.
 fn advise_changing_with_replicas(value: &PodCountValue, counts: PodCounts) -> Option<Fix> {
-    let PodCounts { written, tested } = counts;
+    let PodCounts { in_base_manifests: written, tested } = counts;
 
     // A value that needs every pod, such as `minAvailable: 3` for 3 pods, is harmful even together
     // with the new `replicas`.
@@ -297,7 +301,7 @@ async fn changed_pod_count(
 
         // A fault may have stopped the workload by scaling it to 0. That is no size to advise.
         if tested > 0 && tested != written {
-            return Ok(Some(PodCounts { written, tested }));
+            return Ok(Some(PodCounts { in_base_manifests: written, tested }));
         }
     }
     Ok(None)
@@ -386,7 +390,7 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
         let redis =
             RedisUnderTest::in_set(&set, None).unwrap_or_else(|failure| panic!("{failure}"));
         ask(&DeploymentTraits {
-            set: &set,
+            manifests: &set,
             roles: &Roles::of(&set),
             redis: &redis,
             observed: RunTraits::default(),

@@ -32,7 +32,7 @@ declare!(every_write_is_still_there: ChecksWrites);
 /// Same as `no acknowledged writes are lost`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> StepResult {
-    let (_ledger, comparison) = world.comparison().await?;
+    let (_ledger, comparison) = world.await_recovery_and_compare().await?;
 
     // The check proves nothing, and so cannot pass, unless a successful `When` step or a fault
     // followed the writes.
@@ -47,7 +47,7 @@ async fn every_write_is_still_there(world: &mut World) -> StepResult {
 /// Same as `all acknowledged writes are lost`.
 #[then("every acknowledged write is lost")]
 async fn every_write_is_lost(world: &mut World) -> StepResult {
-    let (ledger, comparison) = world.comparison().await?;
+    let (ledger, comparison) = world.await_recovery_and_compare().await?;
     // Only writes before the cutoff must be lost, so the latest possible time selects them all.
     let cutoff_unix_ns = u64::MAX;
     data::check_all_are_lost(world, &ledger, &comparison, cutoff_unix_ns)

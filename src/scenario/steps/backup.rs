@@ -114,7 +114,7 @@ impl SlowSnapshots {
     pub(super) async fn end(self, world: &mut World) -> StepResult {
         let reset = ["CONFIG", "SET", DELAY_SETTING, "0"];
         for endpoint in self.0 {
-            let client = world.client().await?;
+            let client = world.get_or_start_client().await?;
             let reply = client.command_within(&endpoint, &reset, Limits::default()).await?;
             world.evidence().timeline("snapshot-delay", json!({ "reset": reply.to_string() }));
         }
@@ -162,7 +162,7 @@ pub(super) async fn replace_snapshots_after_deletion(world: &mut World) -> StepR
 
 /// Whether the container has a snapshot file. If that cannot be checked, the answer is `true`.
 async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepResult<bool> {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let path = run.observation.borrow().shards[0].snapshot_path();
     let output = run.target().exec(container, &["sh", "-c", "test -e \"$0\"", &path], b"").await?;
     // `test` exits with 1 for a missing file. Any other error means that the check did not work.
@@ -171,7 +171,7 @@ async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepR
 
 /// Adds a caveat to a successful restore if Redis may have loaded its own snapshot instead of the
 /// backup.
-pub(super) fn qualify_restore(world: &mut World) {
+pub(super) fn add_caveat_for_old_snapshot(world: &mut World) {
     let first_step = 0;
     let may_have_old_snapshot = !world.premises.files_were_deleted;
     // Redis loads a snapshot only when it starts, so this matters only after a fault has hit it.

@@ -133,7 +133,7 @@ async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
         has_fault && run.is_some_and(|run| run.ledger(with_background_writes).acknowledged() > 0);
     if has_fault_and_writes {
         // The findings from the run go before those from the manifests.
-        findings.splice(..0, judge::observed_findings(world).await?);
+        findings.splice(..0, judge::finish_and_diagnose(world).await?);
     }
 
     findings.retain(|finding| finding.id == id);

@@ -136,7 +136,7 @@ impl ScenarioData {
 impl World {
     /// Returns the client pod of this scenario, which NetworkPolicies let through. The first call
     /// creates it.
-    pub(crate) async fn client(&mut self) -> StepResult<Arc<Client>> {
+    pub(crate) async fn get_or_start_client(&mut self) -> StepResult<Arc<Client>> {
         let namespace = self.stage.redis()?.workload.namespace;
         let target = self.stage.target().await?;
         if admit_clients(target.as_ref(), &namespace).await? {
@@ -152,12 +152,12 @@ impl World {
 
     /// Sends one command and returns the reply. It retries while the connection fails, because a
     /// busy cluster may not resolve a name for a moment.
-    pub(super) async fn reply(
+    pub(super) async fn send_with_retries(
         &mut self,
         endpoint: &Endpoint,
         arguments: &[&str],
     ) -> StepResult<Reply> {
-        let client = self.client().await?;
+        let client = self.get_or_start_client().await?;
         // `met` polls until the closure returns `Look::Ready`.
         Until::within(self.stage.default_timeout())
             .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
@@ -178,7 +178,7 @@ impl World {
         arguments: &[&str],
     ) -> StepResult<Value> {
         let name = arguments.first().copied().unwrap_or_default();
-        match self.reply(endpoint, arguments).await?.answer {
+        match self.send_with_retries(endpoint, arguments).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
             Answer::Refused(reason) => {
                 let message = format!("{} is refused: {reason}", arguments.join(" "));
@@ -243,8 +243,8 @@ impl World {
     }
 
     /// Stops the clients and returns their writes. Fails if no write was acknowledged.
-    pub(super) async fn ledger(&mut self) -> StepResult<Ledger> {
-        let run = self.run().await?;
+    pub(super) async fn stop_clients_and_get_ledger(&mut self) -> StepResult<Ledger> {
+        let run = self.get_or_start_run().await?;
         // The run's "own" clients are those that a step has started, and not those of an event.
         if run.has_own_clients() && run.write_progress().is_some() {
             // Let the clients reconnect first. If one were stopped while it waits for a connection,
@@ -263,7 +263,7 @@ impl World {
 
     /// Waits for recovery, as far as lasting faults allow, and compares the writes with the data of
     /// the masters.
-    pub(super) async fn comparison(&mut self) -> StepResult<(Ledger, Comparison)> {
+    pub(super) async fn await_recovery_and_compare(&mut self) -> StepResult<(Ledger, Comparison)> {
         fault_caveats::require_finished_rollout(self).await?;
         // This call is only for its effect: it records the faults that the run has seen so far.
         run_with_updated_records(self).await?;
@@ -317,10 +317,11 @@ impl World {
 
     /// Stops the clients. Fails if they could not write for longer than `limit` after any fault.
     pub(super) async fn check_outage_is_within(&mut self, limit: Duration) -> StepResult {
-        let ledger = self.ledger().await?;
-        let run = self.run().await?;
+        let ledger = self.stop_clients_and_get_ledger().await?;
+        let run = self.get_or_start_run().await?;
         let faults = possible_faults_unix_ns(self);
-        let wrote_across_fault = faults.last().is_some_and(|&fault| writes_span(&ledger, fault));
+        let wrote_across_fault =
+            faults.last().is_some_and(|&fault| has_writes_around(&ledger, fault));
         if !run.has_own_clients() || !wrote_across_fault {
             return Err(Failure::broken(
                 "this step needs a fault after: Given clients keep writing keys",
@@ -357,7 +358,7 @@ fn longest_allowed_loss(world: &World) -> Option<Duration> {
 }
 
 /// Whether the first write was sent before this moment, and some write was answered after it.
-fn writes_span(ledger: &Ledger, moment_unix_ns: u64) -> bool {
+fn has_writes_around(ledger: &Ledger, moment_unix_ns: u64) -> bool {
     ledger.writes.first().is_some_and(|first| first.sent_unix_ns < moment_unix_ns)
         && ledger.writes.iter().any(|write| write.answered_unix_ns > moment_unix_ns)
 }
@@ -382,9 +383,14 @@ fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
 
 /// Sends a load to the master, which must acknowledge `count` commands. The writes are not
 /// recorded.
-pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> StepResult {
+pub(crate) async fn send_unrecorded_load(
+    world: &mut World,
+    database: u64,
+    load: Load,
+    count: u64,
+) -> StepResult {
     let endpoint = world.endpoint(database).await?;
-    let acknowledged = world.client().await?.load(&endpoint, load).await?.acknowledged;
+    let acknowledged = world.get_or_start_client().await?.load(&endpoint, load).await?.acknowledged;
     if acknowledged < count {
         return Err(Failure::broken(format!(
             "only {acknowledged} of {count} writes were acknowledged"
@@ -443,7 +449,7 @@ pub(super) fn record_flush(world: &mut World, database: Option<u32>) {
 
 /// Starts clients that write in the background until a later step stops them.
 pub(crate) async fn keep_writing(world: &mut World, data: ClientData) -> StepResult {
-    let run = world.steady_run().await?;
+    let run = world.await_steady_run().await?;
     run.keep_writing(data).await?;
     world.data.background_writing_step = world.step_index;
     record_writing_step(world, data);
@@ -456,7 +462,7 @@ pub(crate) async fn keep_writing(world: &mut World, data: ClientData) -> StepRes
     world
         .ensure_settled(&run, "before any fault", state_before_faults)
         .await
-        .map_err(Failure::blocked)
+        .map_err(Failure::marked_as_blocked)
 }
 
 impl ShortenedRun {
@@ -607,7 +613,7 @@ declare!(writes_are_lost: ChecksWrites);
 #[then(expr = "{amount} acknowledged writes are lost")]
 async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult {
     let words::Amount(expects_all_lost) = amount;
-    let (ledger, comparison) = world.comparison().await?;
+    let (ledger, comparison) = world.await_recovery_and_compare().await?;
     let fault_unix_ns = last_change_unix_ns(world)?;
 
     if expects_all_lost {
@@ -621,12 +627,12 @@ async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult
 pub(super) async fn check_none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
     let is_intact = comparison.is_whole();
     if is_intact {
-        qualify_kept_writes(world).await?;
+        add_caveats_for_kept_writes(world).await?;
         world.stage.note(comparison.to_string());
         return Ok(());
     }
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let mut failure = diagnose::lost_writes_failure(world, &run, comparison.to_string()).await;
     let summary = comparison.summary();
     failure = failure.titled(&summary);
@@ -638,10 +644,10 @@ pub(super) async fn check_none_is_lost(world: &mut World, comparison: &Compariso
 
 /// Adds the caveats that apply to a check which found the writes intact. A caveat is a note beside
 /// the pass, which says that the check has proven less than its text claims.
-async fn qualify_kept_writes(world: &mut World) -> StepResult {
+async fn add_caveats_for_kept_writes(world: &mut World) -> StepResult {
     // Writes that are intact after a deletion must have been restored.
     if world.premises.data_was_deleted || world.premises.commands_may_flush {
-        backup::qualify_restore(world);
+        backup::add_caveat_for_old_snapshot(world);
     }
 
     let first_writing_step = world.data.writing_steps.first().map_or(0, |step| step.index);
@@ -693,8 +699,8 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
         return Err(Failure::unprepared_by("each When before it"));
     }
 
-    let (ledger, comparison) = world.comparison().await?;
-    let run = world.run().await?;
+    let (ledger, comparison) = world.await_recovery_and_compare().await?;
+    let run = world.get_or_start_run().await?;
     // Only the error matters: it ends the step unless a fault followed the writes.
     last_change_unix_ns(world)?;
     if let Some(shortened) = world.data.shortened_run.clone() {
@@ -731,7 +737,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
 
     let has_fault = world.fault_timeline.last_fault_or_healing().is_some();
     world.require_premise(Premise::AtLeastOne("fault"), has_fault);
-    qualify_kept_writes(world).await?;
+    add_caveats_for_kept_writes(world).await?;
     // These faults are judged now, so a later check of a bound looks only at later faults.
     world.data.write_age_at_faults = None;
     world.premises.allows_loss = true;
@@ -767,7 +773,7 @@ declare!(clients_were_without_redis: IgnoresData);
 /// took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]
 async fn clients_were_without_redis(world: &mut World) -> StepResult {
-    let ledger = world.ledger().await?;
+    let ledger = world.stop_clients_and_get_ledger().await?;
     // The new Redis may start between two writes, so that none fails. The ledger then still shows
     // that a second server has answered.
     let has_changed_server = ledger.servers() > 1;
@@ -784,8 +790,8 @@ declare!(one_single_redis_answered: IgnoresData);
 /// update: Set `strategy.type` to `Recreate`.
 #[then("only one Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> StepResult {
-    let ledger = world.ledger().await?;
-    let view = world.run().await?.poll().await?;
+    let ledger = world.stop_clients_and_get_ledger().await?;
+    let view = world.get_or_start_run().await?.poll().await?;
     if ledger.servers() == 0 {
         return Err(Failure::broken(
             "no Redis reports its run id, so a restart cannot be detected",
@@ -823,7 +829,13 @@ async fn keys_are_written(world: &mut World, count: u64) -> StepResult {
     }
 
     // No step will read these writes back, so they are sent in a fast pipeline, unrecorded.
-    load(world, DATABASE.into(), Load::set("bulk:{}", 0..count, BULK_VALUE_BYTES), count).await
+    send_unrecorded_load(
+        world,
+        DATABASE.into(),
+        Load::set("bulk:{}", 0..count, BULK_VALUE_BYTES),
+        count,
+    )
+    .await
 }
 
 /// Whether a step may check the writes of the current step, so that they must be recorded.

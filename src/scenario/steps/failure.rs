@@ -232,7 +232,7 @@ impl Failure {
     }
 
     /// Begins the message of a violation with the time after which it was still observed.
-    pub(super) fn after(mut self, time: std::time::Duration) -> Self {
+    pub(super) fn observed_after(mut self, time: std::time::Duration) -> Self {
         if let FailureReason::Violated(message) = &mut self.why {
             message.insert_str(0, &format!("after {:.1} s: ", time.as_secs_f64()));
         }
@@ -241,7 +241,7 @@ impl Failure {
 
     /// Begins the message with `step` and a colon. That text says where the failure happened, such
     /// as in which step or line.
-    pub(super) fn within(mut self, step: &str) -> Self {
+    pub(super) fn prefixed_by(mut self, step: &str) -> Self {
         self.message_mut().insert_str(0, &format!("{step}: "));
         self
     }
@@ -375,7 +375,11 @@ impl Failure {
 
     /// Replaces the requested corrections by the fix that was worked out from them. The line to
     /// edit, `place`, replaces the first location of a violation, also in its message.
-    pub(super) fn with_advice(mut self, fix: Option<Fix>, place: Option<Place>) -> Self {
+    pub(super) fn with_corrections_resolved(
+        mut self,
+        fix: Option<Fix>,
+        place: Option<Place>,
+    ) -> Self {
         if let FailureReason::Violated(message) = &mut self.why
             && let Some(old_place) = self.places.first_mut()
             && let Some(new_place) = place
@@ -428,7 +432,7 @@ impl Failure {
 
     /// Marks that the scenario failed before it could check its guarantee, for example because
     /// clients could not write even before any fault.
-    pub(super) fn blocked(self) -> Self {
+    pub(super) fn marked_as_blocked(self) -> Self {
         Self { is_blocked: true, ..self }
     }
 
@@ -661,7 +665,7 @@ mod tests {
     fn a_title_has_values_if_they_fit_and_never_a_location() {
         let seen = || {
             Failure::violated_at(Place::of_file("a.yaml"), "the claim is too small")
-                .after(std::time::Duration::ZERO)
+                .observed_after(std::time::Duration::ZERO)
         };
         assert_eq!(seen().title(), Some("the claim is too small"));
         assert_eq!(

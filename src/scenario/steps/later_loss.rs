@@ -28,7 +28,7 @@ const RUNTIMES: [&str; 10] =
 pub(super) async fn qualify_kept_writes(world: &mut World) -> StepResult {
     qualify_deletions(world).await?;
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     if let Some((key, time_left)) = Box::pin(run.first_to_expire()).await? {
         let reason = format!(
             "{key} was written without a time to live, and expires in {} s",

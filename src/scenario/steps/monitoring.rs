@@ -180,7 +180,7 @@ pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sa
         }
     }
 
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let redis_workload = world.stage.redis()?.workload;
     let mut scrapes = Vec::new();
     for exporter in &exporters {
@@ -191,7 +191,7 @@ pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sa
             world.stage.redis_pods().await?
         } else {
             let accept_any_pod = |_pod: &Value| Ok(true);
-            world.stage.ready_pods(&exporter.id.workload, accept_any_pod).await?
+            world.stage.await_ready_pods(&exporter.id.workload, accept_any_pod).await?
         };
         if pods.is_empty() {
             return Err(Failure::violated("there is no pod of Redis"));

@@ -68,7 +68,7 @@ pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> StepRe
         return Err(failure);
     }
     if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {
-        return Err(failure.blocked());
+        return Err(failure.marked_as_blocked());
     }
 
     // A scenario that has checked nothing must not pass because its setup was skipped.

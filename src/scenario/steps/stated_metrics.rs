@@ -55,7 +55,7 @@ async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> St
     }
     // Load the manifests if no earlier step has done so.
     if world.stage.set().is_err() {
-        world.stage.read_set(".").await?;
+        world.stage.load_set_without_cluster(".").await?;
     }
 
     // With `Given the metric "jobs" is 0` and `When the metric "jobs" is 600`, the 0 is the
@@ -141,7 +141,7 @@ async fn check_silence(
     alerts.retain(|inputs| simulation.series().any(|series| inputs.reads(series)));
 
     let one_hour = AlertSimulation::REST;
-    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(one_hour));
+    let time = time.unwrap_or_else(|| longest_for_clause(&alerts).saturating_add(one_hour));
     let firing = firing_alerts(&rules, &alerts, &simulation, time).await?;
     if let Some(alert) = firing.first() {
         return Err(AlertMistake::for_false_alarm(alert, None).into());
@@ -166,7 +166,7 @@ fn require_each_metric_is_read(
 }
 
 /// Returns the longest `for` of the alerts, or zero if none has one.
-fn longest_for(alerts: &[AlertInputs<'_>]) -> Duration {
+fn longest_for_clause(alerts: &[AlertInputs<'_>]) -> Duration {
     alerts
         .iter()
         .filter_map(|inputs| inputs.alert.pending())

@@ -26,7 +26,7 @@ use serde_json::Value;
 
 /// The deployment that conditions are evaluated against.
 pub(super) struct DeploymentTraits<'a> {
-    pub(super) set: &'a ManifestSet,
+    pub(super) manifests: &'a ManifestSet,
     pub(super) roles: &'a Roles,
     pub(super) redis: &'a RedisUnderTest,
     pub(super) observed: RunTraits,
@@ -142,7 +142,7 @@ impl DeploymentTraits<'_> {
             "a budget of minAvailable" => role
                 .budgets
                 .iter()
-                .filter_map(|key| self.set.get(key))
+                .filter_map(|key| self.manifests.get(key))
                 .any(|budget| budget.at("/spec/minAvailable").is_some()),
             "a policy" => !role.policies.is_empty(),
             "a password" => role.password.is_some(),
@@ -166,7 +166,7 @@ impl DeploymentTraits<'_> {
 
     /// Returns the value at a JSON pointer in the workload of Redis.
     fn workload_field(&self, pointer: &str) -> Option<&Value> {
-        self.set.get(&self.redis.workload)?.at(pointer)
+        self.manifests.get(&self.redis.workload)?.at(pointer)
     }
 
     /// Whether the Redis container or its pod spec has this field, given as a JSON pointer.

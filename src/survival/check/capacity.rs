@@ -53,7 +53,7 @@ impl EventObservation {
 
     /// Whether Redis ended while its volume was full.
     pub(crate) fn ended_on_full_volume(&self) -> bool {
-        self.filled(FilledResource::Volume)
+        self.event_fills(FilledResource::Volume)
             && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
     }
 
@@ -91,7 +91,7 @@ impl EventVerdict {
         self.check_memory(observation, capacity);
         self.check_volume(observation, capacity);
         self.check_final_save(observation, capacity);
-        if observation.filled(FilledResource::DataSet) {
+        if observation.event_fills(FilledResource::DataSet) {
             self.check_readiness_while_loading(observation, capacity);
             self.check_loading_time(observation, capacity);
         }
@@ -131,7 +131,7 @@ impl EventVerdict {
             return;
         }
 
-        let filled_memory = observation.filled(FilledResource::Memory);
+        let filled_memory = observation.event_fills(FilledResource::Memory);
         // An event that fills the disk or the data set may end Redis through a full volume or a
         // failing probe, and other checks judge that. In `memory-full`, the only expected exit is
         // the out-of-memory kill, which is handled above.

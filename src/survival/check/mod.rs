@@ -109,7 +109,7 @@ impl EventVerdict {
     }
 
     /// Records the fate `NeverStarts` if the problem is that a Redis under test is not up.
-    fn mark_if_down(
+    fn record_fate_if_down(
         &mut self,
         observation: &EventObservation,
         view: &HealthView,
@@ -138,7 +138,7 @@ impl EventVerdict {
     fn check_startup(&mut self, observation: &EventObservation) {
         let before = &observation.before;
         for problem in &before.problems {
-            self.mark_if_down(observation, &before.view, problem);
+            self.record_fate_if_down(observation, &before.view, problem);
             let severity = startup_severity(observation, problem);
             self.report(SymptomKind::Unhealthy(problem.clone()), severity, problem.text.clone());
         }
@@ -279,7 +279,7 @@ impl EventVerdict {
         let severity = error_or_warning(!lost_bare_pod);
 
         for problem in problems {
-            self.mark_if_down(observation, &after.view, problem);
+            self.record_fate_if_down(observation, &after.view, problem);
             let text = format!("after {} s: {}", after.waited_ms / 1000, problem.text);
             self.report(SymptomKind::NotRecovered(problem.clone()), severity, text);
         }
@@ -301,7 +301,7 @@ impl EventVerdict {
                 None => Fate::NeverStarts,
                 Some(read_back) if read_back.lost > 0 => {
                     let guarantee = observation.data_guarantee(shard, event);
-                    self.report_loss(index, read_back, guarantee);
+                    self.report_earlier_loss(index, read_back, guarantee);
                     Fate::Loses
                 }
                 Some(_) if was_down_until_fault_was_undone => Fate::Waits,
@@ -316,7 +316,12 @@ impl EventVerdict {
     }
 
     /// Reports lost writes. The loss is an error if it breaks a guarantee.
-    fn report_loss(&mut self, shard_index: usize, read_back: &ReadBack, guarantee: Option<String>) {
+    fn report_earlier_loss(
+        &mut self,
+        shard_index: usize,
+        read_back: &ReadBack,
+        guarantee: Option<String>,
+    ) {
         let severity = error_or_warning(guarantee.is_some());
         let text = match guarantee {
             Some(guarantee) => format!("{guarantee}, and yet: {}", read_back.summary),

@@ -255,7 +255,7 @@ impl EventVerdict {
                 // If writes from before the event are gone too, both losses have the same cause.
                 // That cause is reported with the earlier writes, and not again here.
                 let allowed_by = if read_back.lost == 0 {
-                    self.judge_loss(observation, event, shard_index, &loss)
+                    self.report_in_flight_loss(observation, event, shard_index, &loss)
                 } else {
                     None
                 };
@@ -279,7 +279,7 @@ impl EventVerdict {
 
     /// Reports a loss as an error if the settings do not allow it, and as a warning if it is
     /// avoidable. Returns the reason why the loss is allowed, if it is.
-    fn judge_loss(
+    fn report_in_flight_loss(
         &mut self,
         observation: &EventObservation,
         event: Event,

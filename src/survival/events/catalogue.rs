@@ -90,7 +90,7 @@ pub(super) const NODE_DRAINED: EventSpec = EventSpec {
     name: "node-drained",
     help: "The node is cordoned and its pods are evicted, as for an upgrade.",
     compose_name: None,
-    traits: EventTraits { hits_node: true, ..EventTraits::NONE },
+    traits: EventTraits { needs_spare_nodes: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
@@ -101,7 +101,11 @@ pub(super) const NODE_REBOOTED: EventSpec = EventSpec {
     name: "node-rebooted",
     help: "The node stops without warning and is back before its pods are evicted.",
     compose_name: Some("host reboot"),
-    traits: EventTraits { alias: Some("host-rebooted"), hits_node: true, ..EventTraits::NONE },
+    traits: EventTraits {
+        alias: Some("host-rebooted"),
+        needs_spare_nodes: true,
+        ..EventTraits::NONE
+    },
     needs: EventNeeds::Any,
     destroys: Destroys::Memory,
     graceful: false,
@@ -113,7 +117,7 @@ pub(super) const NODE_LOST: EventSpec = EventSpec {
     help: "The node stops and does not return; its pods are moved as soon as they no longer \
            tolerate that.",
     compose_name: None,
-    traits: EventTraits { hits_node: true, ..EventTraits::NONE },
+    traits: EventTraits { needs_spare_nodes: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: false,

@@ -94,7 +94,7 @@ pub(crate) struct EventTraits {
     /// Whether the test needs spare nodes, because the event drains, reboots or loses the node that
     /// Redis runs on. This is narrower than [`EventSpec::disrupts_nodes`]: `power-cut` stops nodes
     /// too, but needs no spare one.
-    pub(crate) hits_node: bool,
+    pub(crate) needs_spare_nodes: bool,
     /// Returns the settings that decide the event's result. This matters for an event that runs
     /// only on request. The `gate` command, which compares two versions of the manifests, runs such
     /// an event unasked if these settings differ between the versions.
@@ -110,7 +110,7 @@ impl EventTraits {
         master_fault: None,
         replacement: None,
         fills: None,
-        hits_node: false,
+        needs_spare_nodes: false,
         deciding_settings: |_, _| Value::Null,
     };
 }
@@ -163,7 +163,7 @@ pub(crate) enum EventNeeds {
 
 impl EventNeeds {
     /// Whether the event applies only to a deployment with more than one pod.
-    pub(crate) fn has_several_pods(self) -> bool {
+    pub(crate) fn requires_several_pods(self) -> bool {
         matches!(self, Self::SeveralPods | Self::Replicas)
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     let container = run.deployment.container(&master);
     let volume = run.target().volume(&container, &persistence.directory).await?;
-    let limits = run.read_limits().await?;
+    let limits = run.record_memory_limits().await?;
     run.begin_fault(std::slice::from_ref(&master), "has a full volume");
 
     let disk = MasterDisk { run, master, persistence, volume };
@@ -50,7 +50,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         disk.measure_peak_usage(data_bytes, claim_bytes).await?;
     }
 
-    let when_full = disk.keep_full().await?;
+    let when_full = disk.test_full_volume().await?;
     run.update_capacity(|capacity| capacity.when_full = Some(when_full));
 
     disk.give_space_back().await
@@ -93,7 +93,7 @@ impl MasterDisk<'_> {
             Ok(Poll::Pending(message, Duration::ZERO))
         });
         let fits = tokio::select! {
-            fits = self.data_set_fits(sample_bytes) => fits?,
+            fits = self.try_fill_and_save(sample_bytes) => fits?,
             // `watched(drop, ..)` hides this wait from the progress display.
             failure = wait::watched(drop, usage_polling) => return failure,
         };
@@ -107,7 +107,7 @@ impl MasterDisk<'_> {
 
     /// Fills Redis with `bytes` of data and makes it save. Returns whether the volume has room for
     /// the data, and for each file that replaces an older one.
-    async fn data_set_fits(&self, bytes: u64) -> Result<bool> {
+    async fn try_fill_and_save(&self, bytes: u64) -> Result<bool> {
         match self.run.fill(&self.master, bytes).await? {
             FillOutcome::Done | FillOutcome::Evicting => {}
             // `MISCONF` is the error of a Redis that cannot write its files. Another error, such as
@@ -117,7 +117,7 @@ impl MasterDisk<'_> {
             }
             // Redis has exited or replied `MISCONF`, so the data does not fit.
             outcome => {
-                self.run.update_capacity(|capacity| capacity.reply = outcome.reply());
+                self.run.update_capacity(|capacity| capacity.reply = outcome.refusal_reply());
                 return Ok(false);
             }
         }
@@ -142,7 +142,7 @@ impl MasterDisk<'_> {
 
     /// Takes all free space away until Redis has noticed, and returns how Redis reacts. If the
     /// liveness probe then fails, the volume stays full until the kubelet restarts Redis.
-    async fn keep_full(&self) -> Result<WhenFull> {
+    async fn test_full_volume(&self) -> Result<WhenFull> {
         let run = self.run;
         self.take_free_space()?;
 

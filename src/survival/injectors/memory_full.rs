@@ -20,7 +20,7 @@ const OVERFILL_MARGIN_BYTES: u64 = 16 << 20;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
-    let limits = run.read_limits().await?;
+    let limits = run.record_memory_limits().await?;
     let lowest_limit =
         [limits.maxmemory_bytes, limits.memory_limit_bytes].into_iter().flatten().min();
     let Some(full_bytes) = lowest_limit else {
@@ -78,7 +78,7 @@ async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> 
 
     run.update_capacity(|capacity| {
         capacity.when_full = Some(when_full);
-        capacity.reply = outcome.reply();
+        capacity.reply = outcome.refusal_reply();
     });
     Ok(when_full)
 }

@@ -39,7 +39,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         return Ok(());
     }
 
-    let limits = run.read_limits().await?;
+    let limits = run.record_memory_limits().await?;
     let Some(full_bytes) = run.data_size(&limits) else {
         run.skip_event(
             "it has neither maxmemory nor a memory limit: name the size of your data with \
@@ -126,7 +126,7 @@ async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result 
         before: &view_before,
         total_keys: run.filled_keys(),
         loaded_keys: 0,
-        progress: run.progress(),
+        progress: run.new_wait_progress(),
     };
     run.watch(async |view| loading.poll(view).await).await
 }

@@ -44,10 +44,10 @@ pub(super) struct Credentials {
     password_candidates: Vec<PasswordCandidate>,
     /// The names that are known to be users, because an ACL rule or a login without a password has
     /// them.
-    acl_users: Vec<String>,
+    known_users: Vec<String>,
     /// The names that may be users: the values of variables and Secret keys such as
     /// `REDIS_USERNAME`.
-    other_users: Vec<String>,
+    guessed_users: Vec<String>,
     /// The key prefixes that ACL rules allow.
     prefixes: Vec<String>,
 }
@@ -62,7 +62,7 @@ impl Credentials {
                     .push(credential(user.unwrap_or(DEFAULT_USER), &password.into()));
             }
             // This user will be tried with every password candidate.
-            (Some(user), None) => self.acl_users.push(user.to_owned()),
+            (Some(user), None) => self.known_users.push(user.to_owned()),
             // The client will also try to work without logging in.
             (None, None) => {
                 self.complete_logins.push(Credential { username: None, password: None });
@@ -128,7 +128,7 @@ impl Credentials {
 
         let upper_name = name.to_ascii_uppercase();
         if upper_name.ends_with("USER") || upper_name.ends_with("USERNAME") {
-            self.other_users.push(trimmed.to_owned());
+            self.guessed_users.push(trimmed.to_owned());
         }
         if is_secret || names_secret_of_kind(name, &[SecretKind::Password, SecretKind::Auth]) {
             // Whether a final newline is part of the password depends on how the start script reads
@@ -143,11 +143,12 @@ impl Credentials {
 
     /// Returns the logins to try, the most likely first.
     pub(super) fn logins(&self) -> Vec<Credential> {
-        let named_users = self.acl_users.iter().chain(&self.other_users).map(String::as_str);
+        let named_users = self.known_users.iter().chain(&self.guessed_users).map(String::as_str);
         let users = distinct(iter::once(DEFAULT_USER).chain(named_users), MAX_LOGINS);
 
         let written_together = self.complete_logins.iter().cloned();
-        let matched_by_name = self.acl_users.iter().flat_map(|user| self.logins_named_after(user));
+        let matched_by_name =
+            self.known_users.iter().flat_map(|user| self.logins_named_after(user));
         let all_combinations =
             self.password_candidates.iter().flat_map(|candidate| candidate.with_each_user(&users));
         let with_name_as_user =

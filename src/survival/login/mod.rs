@@ -355,7 +355,7 @@ impl ServerAccess {
         } else {
             find_transport(client, &material, host, port.number).await?
         };
-        self.best_login(client, &endpoint, &material.credentials).await
+        self.find_best_login(client, &endpoint, &material.credentials).await
     }
 
     /// Returns the port for clients. An entry point or a script may choose another port than the
@@ -387,7 +387,7 @@ impl ServerAccess {
     }
 
     /// Returns the first login with all permissions, or else the one with the most.
-    async fn best_login(
+    async fn find_best_login(
         &self,
         client: &Client,
         endpoint: &Endpoint,

@@ -124,7 +124,7 @@ impl SurvivalRun {
         let shard_count = self.shards.borrow().len();
         for index in 0..shard_count {
             note_latest_write(&mut self.shards.borrow_mut()[index].writer, view.at_ms);
-            let Some(endpoint) = self.new_client_endpoint(index, view)? else { continue };
+            let Some(endpoint) = self.changed_client_endpoint(index, view)? else { continue };
 
             let workload = self.next_client_workload(index);
             let writing = self.deployment.client.write(&endpoint, workload).await?;
@@ -135,7 +135,7 @@ impl SurvivalRun {
 
     /// Returns the address to which the shard's route leads in this view, if the shard's client has
     /// another one. Returns `None` if the client should keep its address.
-    fn new_client_endpoint(
+    fn changed_client_endpoint(
         &self,
         shard_index: usize,
         view: &HealthView,
@@ -168,7 +168,7 @@ impl SurvivalRun {
     /// acknowledged by its shard's master.
     pub(super) fn client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
         let route = self.route.borrow().as_ref()?.to_client_route();
-        let masters = self.masters(view);
+        let masters = self.refresh_masters(view);
 
         for (shard, master) in self.shards.borrow().iter().zip(masters) {
             if let Some(error) = write_error(shard, master.as_ref(), since_ms) {
@@ -194,7 +194,7 @@ impl SurvivalRun {
     /// Converts a time on the clients' clock to milliseconds since the run began.
     pub(crate) fn at_ms(&self, unix_ns: u64) -> u64 {
         let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(unix_ns);
-        let since_start = time.duration_since(self.began).unwrap_or_default();
+        let since_start = time.duration_since(self.clock_origin).unwrap_or_default();
         u64::try_from(since_start.as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -309,7 +309,7 @@ impl SurvivalRun {
     async fn first_failure(&self, setups: &[&Object]) -> Result<Option<FailedSetup>> {
         for setup in setups {
             if let Some(attempts) = SetupAttempts::fetch(self.target(), setup).await? {
-                return Ok(Some(attempts.failure(self.target(), setup).await));
+                return Ok(Some(attempts.read_failure(self.target(), setup).await));
             }
         }
         Ok(None)

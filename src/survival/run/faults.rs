@@ -110,7 +110,7 @@ impl SurvivalRun {
             members.iter().map(|member| self.deployment.container(member)).collect();
         // A killed Compose container may stay down. So first ask the target to start it again after
         // its exit, as `docker compose up` would.
-        self.order_restarts(members).await?;
+        self.request_compose_restarts(members).await?;
 
         let kills = containers
             .iter()
@@ -297,7 +297,7 @@ impl SurvivalRun {
             .filter(|member| fault.pods.contains(&member.pod))
             .map(|member| &member.uid)
             .collect();
-        let mut progress = self.progress();
+        let mut progress = self.new_wait_progress();
 
         self.watch(async |view| {
             progress.record(view);

@@ -53,7 +53,7 @@ pub(in crate::survival) enum FillOutcome {
 
 impl FillOutcome {
     /// Returns the error with which Redis refused a write, if it did.
-    pub(in crate::survival) fn reply(&self) -> Option<String> {
+    pub(in crate::survival) fn refusal_reply(&self) -> Option<String> {
         if let Self::Refused(reply) = self { Some(reply.clone()) } else { None }
     }
 }

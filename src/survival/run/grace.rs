@@ -25,25 +25,25 @@ pub(super) struct PodSighting {
     pod: String,
     grace: Duration,
     /// The last poll at which the pod was not terminating.
-    serving_ms: u64,
+    last_serving_ms: u64,
     /// The first poll at which the pod was terminating.
-    terminating_ms: Option<u64>,
+    first_terminating_ms: Option<u64>,
     /// The last poll at which the pod existed.
     last_seen_ms: u64,
     /// The containers that were last seen to keep the pod from ending.
     blocking_containers: Vec<String>,
     /// The poll that saw those containers.
-    blocking_ms: u64,
+    blockers_seen_ms: u64,
 }
 
 impl PodSighting {
     fn update(&mut self, pod: &Value, is_terminating: bool, at_ms: u64) {
         self.last_seen_ms = at_ms;
         if !is_terminating {
-            self.serving_ms = at_ms;
+            self.last_serving_ms = at_ms;
             return;
         }
-        self.terminating_ms.get_or_insert(at_ms);
+        self.first_terminating_ms.get_or_insert(at_ms);
 
         // Only polls before the deadline count. At the deadline, `redis` and a sidecar may be
         // killed together, but their exits are reported one by one. A later poll would blame only
@@ -52,13 +52,13 @@ impl PodSighting {
         let containers = containers_that_delay_termination(pod);
         if is_before_deadline && !containers.is_empty() {
             self.blocking_containers = containers;
-            self.blocking_ms = at_ms;
+            self.blockers_seen_ms = at_ms;
         }
     }
 
     /// Returns how long the pod had been seen terminating at this time.
     fn terminating_for(&self, until_ms: u64) -> Duration {
-        let since_ms = self.terminating_ms.unwrap_or(until_ms);
+        let since_ms = self.first_terminating_ms.unwrap_or(until_ms);
         Duration::from_millis(until_ms.saturating_sub(since_ms))
     }
 
@@ -69,7 +69,7 @@ impl PodSighting {
     /// returns the pod name and container name of each container that ran until the end of the
     /// grace period. That list is empty if no container can be blamed.
     fn overdue_containers(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
-        let earliest_deletion_ms = self.serving_ms.max(fault_ms);
+        let earliest_deletion_ms = self.last_serving_ms.max(fault_ms);
         let longest_possible_termination =
             Duration::from_millis(gone_ms.saturating_sub(earliest_deletion_ms));
         if longest_possible_termination < self.grace {
@@ -90,7 +90,7 @@ impl PodSighting {
         // pod.
         let close_to_deadline =
             self.grace.saturating_sub(2 * MIN_GRACE).max(self.grace / 2).max(MIN_GRACE / 2);
-        if self.terminating_for(self.blocking_ms) < close_to_deadline {
+        if self.terminating_for(self.blockers_seen_ms) < close_to_deadline {
             return Some(Vec::new());
         }
         Some(self.blocking_containers.into_iter().map(|name| (self.pod.clone(), name)).collect())
@@ -118,7 +118,7 @@ impl SurvivalRun {
             let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| PodSighting {
                 pod: member.pod.clone(),
                 grace: grace_period(&pod.json),
-                serving_ms: view.at_ms,
+                last_serving_ms: view.at_ms,
                 ..PodSighting::default()
             });
             sighting.update(&pod.json, member.terminating, view.at_ms);

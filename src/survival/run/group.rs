@@ -88,7 +88,7 @@ pub(crate) fn why_event_cannot_happen(
 ) -> Option<String> {
     let is_single =
         redis.server.replicas.is_some_and(|pods| pods <= 1) && peers(roles, redis).len() == 1;
-    if is_single && event.spec().needs.has_several_pods() {
+    if is_single && event.spec().needs.requires_several_pods() {
         return Some(format!("{} is a single Redis", redis.server.id.workload));
     }
     None
@@ -235,7 +235,7 @@ impl SurvivalRun {
     /// Updates `self.expected`, the shape of the healthy deployment: how many pods each workload
     /// asks for, and which workloads follow a replica. The count comes from the live object,
     /// because an earlier step may have scaled it.
-    pub(super) async fn expect_pods(&mut self) -> Result {
+    pub(super) async fn update_expected_pods(&mut self) -> Result {
         self.expected.chained_replicas = self.plan.roles.chained_replicas();
         self.expected.pods.clear();
 
@@ -254,7 +254,7 @@ impl SurvivalRun {
     pub(super) fn containers_without_image(&self) -> Vec<(String, String, String)> {
         let mut containers = Vec::new();
         for (server, is_sentinel) in peers(&self.plan.roles, &self.plan.redis) {
-            if is_sentinel || self.replicates(server) {
+            if is_sentinel || self.is_configured_as_replica(server) {
                 containers.push(server.id.clone());
             }
         }
@@ -270,7 +270,7 @@ impl SurvivalRun {
     }
 
     /// Whether the manifests configure this server as a replica.
-    pub(super) fn replicates(&self, server: &roles::Server) -> bool {
+    pub(super) fn is_configured_as_replica(&self, server: &roles::Server) -> bool {
         self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
     }
 
@@ -298,7 +298,7 @@ impl SurvivalRun {
     /// If the Redis under test has become a replica in its Cluster, tests another workload of that
     /// Cluster instead, one that runs a master. That workload becomes the first of the servers,
     /// which is the one that events hit.
-    pub(super) fn prefer_master(&mut self) {
+    pub(super) fn switch_to_cluster_master(&mut self) {
         let view = self.view();
         let servers = &mut self.deployment.servers;
         if view.topology() != RedisTopology::Cluster || runs_master(&servers[0], &view) {
@@ -365,7 +365,7 @@ impl SurvivalRun {
     /// Whether the server is a Sentinel or replica that has no master at all: it depends on no
     /// candidate, names no Redis of the manifests, and has no working link to a master elsewhere.
     fn is_broken_follower(&self, server: &DeployedServer, view: &HealthView) -> bool {
-        let is_follower = server.is_sentinel || self.replicates(&server.role);
+        let is_follower = server.is_sentinel || self.is_configured_as_replica(&server.role);
         if !is_follower {
             return false;
         }
@@ -482,7 +482,8 @@ fn monitors(server: &DeployedServer, other: &DeployedServer, view: &HealthView) 
 
 /// Whether the host name or address leads to the server, or to one of its pods.
 fn is_host_of(host: &str, server: &DeployedServer, view: &HealthView) -> bool {
-    server.role.is_reached_by(host) || members_of(server, view).any(|member| member.is_at(host))
+    server.role.is_reached_by(host)
+        || members_of(server, view).any(|member| member.has_own_address(host))
 }
 
 #[cfg(test)]

@@ -94,7 +94,7 @@ impl SurvivalRun {
     /// Starts the event's measurements with the memory limits of the first master, and returns
     /// them. Fails on a cluster whose nodes are not on this machine, because the run may not fill
     /// those.
-    pub(in crate::survival) async fn read_limits(&self) -> Result<Capacity> {
+    pub(in crate::survival) async fn record_memory_limits(&self) -> Result<Capacity> {
         // `room` measures the free memory and disk space. It is called only because it fails on
         // such a cluster.
         self.target().room().await?;

@@ -277,7 +277,7 @@ impl SurvivalRun {
     async fn terminate(&self, victims: &[Member]) -> Result {
         // A stopped Compose container may stay down. So first ask the target to start it again
         // after its exit, as `docker compose up` would.
-        self.order_restarts(victims).await?;
+        self.request_compose_restarts(victims).await?;
 
         for victim in victims {
             let grace = fault::grace_period(&self.deployment.pod(victim).json);

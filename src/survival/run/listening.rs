@@ -74,7 +74,7 @@ impl ListeningWorkload {
 
         Self {
             workload: [object.kind(), object.namespace(), object.name()].map(str::to_owned),
-            restart: object.restart(),
+            restart: object.restart_policy(),
             startup_ms: probe_failure_ms(workload, "startupProbe", 0),
             // After a failed liveness probe, the container still gets its grace period.
             liveness_ms: probe_failure_ms(workload, "livenessProbe", grace_s),
@@ -128,7 +128,7 @@ impl ListeningWorkload {
     fn unfinished_samples(&mut self, phase: SamplingPhase) -> Option<&mut Vec<ListeningSample>> {
         match phase {
             SamplingPhase::BeforeFault => Some(&mut self.before),
-            SamplingPhase::AfterFault if self.final_result().is_none() => Some(&mut self.after),
+            SamplingPhase::AfterFault if self.result_if_final().is_none() => Some(&mut self.after),
             SamplingPhase::AfterFault => None,
         }
     }
@@ -272,7 +272,7 @@ impl SurvivalRun {
                 .iter()
                 .filter(|listener| listener.obstacle.is_none() && !listener.has_settled())
                 .map(|listener| (listener.start_deadline(), listener));
-            Ok(self.awaiting_last_listener("to listen", began_ms, deadlines))
+            Ok(self.pending_until_last_deadline("to listen", began_ms, deadlines))
         })
         .await;
         result?;
@@ -309,10 +309,10 @@ impl SurvivalRun {
                 .await?;
             let undecided = listening.workloads.iter().filter(|listener| {
                 listening.result_if_untestable(listener).is_none()
-                    && listener.final_result().is_none()
+                    && listener.result_if_final().is_none()
             });
             let deadlines = undecided.map(|listener| (deadline_of(listener), listener));
-            Ok(self.awaiting_last_listener("to listen again", began_ms, deadlines))
+            Ok(self.pending_until_last_deadline("to listen again", began_ms, deadlines))
         })
         .await;
         result?;
@@ -324,7 +324,7 @@ impl SurvivalRun {
     /// Decides whether a polling loop goes on. `deadlines` has an entry for each workload that is
     /// still awaited, counted from `began_ms`. Returns `Poll::Ready` if there is none, or if all
     /// have passed.
-    fn awaiting_last_listener<'l>(
+    fn pending_until_last_deadline<'l>(
         &self,
         goal: &str,
         began_ms: u64,

@@ -151,7 +151,7 @@ pub(crate) struct SurvivalRun {
     pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
     /// The time that `LiveDeployment::now_ms` counts from.
-    pub(crate) began: SystemTime,
+    pub(crate) clock_origin: SystemTime,
     /// The shape that the deployment has when it is healthy.
     expected: HealthExpectations,
     shards: RefCell<Vec<LiveShard>>,
@@ -166,9 +166,9 @@ pub(crate) struct SurvivalRun {
     pub(crate) tracker: RefCell<tracker::RunTracker>,
     /// The recording of the servers' roles that the client pod makes in the background. It is made
     /// only for a deployment with Sentinels.
-    observing: RefCell<Option<Observing>>,
+    role_recording: RefCell<Option<Observing>>,
     /// The recorded roles, once that recording has been stopped.
-    observed: RefCell<Option<traffic::Observation>>,
+    recorded_roles: RefCell<Option<traffic::Observation>>,
     /// The result of the last poll.
     latest_view: RefCell<HealthView>,
     /// Numbers the writers, so that each has keys of its own.
@@ -200,15 +200,15 @@ impl SurvivalRun {
             plan,
             next_plan: RefCell::default(),
             successor: RefCell::default(),
-            began: SystemTime::now(),
+            clock_origin: SystemTime::now(),
             expected: HealthExpectations::default(),
             shards: RefCell::default(),
             route: RefCell::default(),
             scenario_data: Cell::default(),
             lasting_faults: RefCell::default(),
             tracker: RefCell::default(),
-            observing: RefCell::default(),
-            observed: RefCell::default(),
+            role_recording: RefCell::default(),
+            recorded_roles: RefCell::default(),
             latest_view: RefCell::default(),
             started_writers: Cell::default(),
             filled_batches: Cell::default(),
@@ -231,7 +231,7 @@ impl SurvivalRun {
         let deployment = LiveDeployment::new(target, client, group::servers(&plan));
         let mut run = Self::new(plan, deployment);
         let mut progress = WaitProgress::at_start(&run.timeouts).with_time_limit(limit);
-        run.expect_pods().await?;
+        run.update_expected_pods().await?;
 
         // The `limit` applies only to this first wait, for the pods to become ready.
         if limit.is_some() {
@@ -264,8 +264,8 @@ impl SurvivalRun {
         // servers, so the expected pods are read again.
         run.drop_unrelated()?;
         run.observation.get_mut().outside_cluster = run.nodes_outside_cluster();
-        run.prefer_master();
-        run.expect_pods().await?;
+        run.switch_to_cluster_master();
+        run.update_expected_pods().await?;
         run.expected.has_unready_replicas_by_design = run.view().has_only_master_ready();
 
         // Save the time that the Sentinels would need to discover the replicas.
@@ -279,7 +279,7 @@ impl SurvivalRun {
         // Wait until no problem of any kind is left. This is the state before the event.
         let before = run.settle(&mut progress, NO_STEADY_TIME, |_any_problem| true).await?;
         run.expected.masters = Some(before.view.masters().count());
-        run.find_shards(&before.view).await?;
+        run.add_shards(&before.view).await?;
 
         run.observation.get_mut().open_logins =
             Box::pin(open_logins::find(&run, &before.view)).await?;
@@ -436,7 +436,7 @@ impl SurvivalRun {
             )));
         }
 
-        let stall = self.stall();
+        let stall = self.evidence_of_stall();
         let mut observation = self.observation.borrow_mut();
         observation.logs = logs;
         observation.warnings = warnings;
@@ -446,7 +446,7 @@ impl SurvivalRun {
 
     /// Waits for recovery between two steps of a scenario. Returns the first error that says the
     /// deployment did not recover or did not fail over.
-    pub(crate) async fn recovery_error(&self) -> Result<Option<Symptom>> {
+    pub(crate) async fn await_recovery_and_find_error(&self) -> Result<Option<Symptom>> {
         self.await_healthy_again(self.timeouts.failure_detection_ms).await?;
 
         let symptoms = check(&self.observation.borrow()).symptoms;
@@ -459,7 +459,7 @@ impl SurvivalRun {
     /// Returns evidence that this machine stalled during the run, or `None` if there is none. A
     /// Sentinel in TILT mode is such evidence, because it enters that mode when its timer has been
     /// held up.
-    pub(crate) fn stall(&self) -> Option<String> {
+    pub(crate) fn evidence_of_stall(&self) -> Option<String> {
         if let Some(stall) = self.heartbeat.describe_stall() {
             return Some(stall);
         }
@@ -486,7 +486,7 @@ impl SurvivalRun {
             return Ok(recovered);
         }
 
-        let mut progress = self.progress();
+        let mut progress = self.new_wait_progress();
         let steady_ms = steady_ms.min(self.steady_ms());
         let after =
             self.settle(&mut progress, steady_ms, |problem| self.is_new_problem(problem)).await?;
@@ -542,7 +542,7 @@ impl SurvivalRun {
     }
 
     /// Starts to track the progress after a fault.
-    pub(super) fn progress(&self) -> WaitProgress {
+    pub(super) fn new_wait_progress(&self) -> WaitProgress {
         WaitProgress::after_fault(&self.latest_view.borrow(), self.deployment.now_ms())
     }
 
@@ -590,7 +590,7 @@ impl SurvivalRun {
             }
 
             // Keep waiting while a problem may still go away.
-            self.find_refused_logins(progress, view).await;
+            self.record_refused_logins(progress, view).await;
             if let Some((awaited, until_ms)) = progress.next_wait(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
                 return Ok(self.keep_waiting(awaited, until_ms));

@@ -99,7 +99,7 @@ impl SurvivalRun {
     /// master. So this waits while there is such a Service. If it still selects no pod at the
     /// timeout, it is returned, so that the test's clients fail as real clients would. That
     /// excludes a Service whose name says that it is for reading, such as `redis-replicas`.
-    pub(super) async fn master_service(
+    pub(super) async fn await_master_service(
         &self,
         services: Vec<ServicePort>,
     ) -> Result<Option<ServicePort>> {

@@ -147,8 +147,10 @@ impl SurvivalRun {
             return StartPhase::Sentinels;
         }
 
-        let has_only_replicas = in_workload.iter().all(|server| self.replicates(&server.role));
-        let master_exists = redis_servers.clone().any(|server| !self.replicates(&server.role));
+        let has_only_replicas =
+            in_workload.iter().all(|server| self.is_configured_as_replica(&server.role));
+        let master_exists =
+            redis_servers.clone().any(|server| !self.is_configured_as_replica(&server.role));
         if has_only_replicas && master_exists { StartPhase::Replicas } else { StartPhase::Masters }
     }
 

@@ -152,7 +152,11 @@ impl SurvivalRun {
     /// A sidecar or Job may still give the replica its password. So the logs are read only after
     /// [`REPLICA_PASSWORD_DELAY_MS`] in which no pod has made progress and no role has changed, and
     /// at most once in that time.
-    pub(super) async fn find_refused_logins(&self, progress: &mut WaitProgress, view: &HealthView) {
+    pub(super) async fn record_refused_logins(
+        &self,
+        progress: &mut WaitProgress,
+        view: &HealthView,
+    ) {
         let quiet_since_ms =
             progress.last_milestone_ms.max(progress.last_role_change_ms).max(progress.logs_read_ms);
         if view.at_ms < quiet_since_ms + REPLICA_PASSWORD_DELAY_MS {

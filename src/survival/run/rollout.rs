@@ -30,7 +30,7 @@ impl SurvivalRun {
         old_members: &[Member],
         is_in_rollout: impl Fn(&Member) -> bool,
     ) -> Result<Option<StuckRollout>> {
-        let mut progress = self.progress();
+        let mut progress = self.new_wait_progress();
 
         self.watch(async |view| {
             progress.record(view);

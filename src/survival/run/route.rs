@@ -84,7 +84,8 @@ impl SurvivalRun {
         }
 
         if self.plan.operator_resource().is_some()
-            && let Some(service) = self.master_service(self.services_of_master().await?).await?
+            && let Some(service) =
+                self.await_master_service(self.services_of_master().await?).await?
         {
             return Ok(LiveRoute::Service(service));
         }
@@ -242,13 +243,15 @@ impl SurvivalRun {
         let for_writing: Vec<&Address> = addresses
             .iter()
             .filter(|address| !is_for_readers(&address.variable))
-            .filter(|address| address.service == service.key || !self.is_of_other_redis(address))
+            .filter(|address| {
+                address.service == service.key || !self.names_unrelated_server(address)
+            })
             .collect();
         !for_writing.is_empty() && for_writing.iter().all(|address| names_service(address, service))
     }
 
     /// Whether the address names a Service of a server outside this deployment.
-    fn is_of_other_redis(&self, address: &Address) -> bool {
+    fn names_unrelated_server(&self, address: &Address) -> bool {
         let servers = &self.deployment.servers;
         self.plan
             .roles

@@ -134,7 +134,7 @@ impl SurvivalRun {
     /// Writes the sample keys to every master, and adds them to its acknowledged writes.
     pub(in crate::survival) async fn add_sample_keys(&self) -> Result {
         let view = self.view();
-        for (shard_index, master) in self.masters(&view).into_iter().enumerate() {
+        for (shard_index, master) in self.refresh_masters(&view).into_iter().enumerate() {
             let Some(master) = master else { continue };
             let endpoint = self.deployment.endpoint(&master)?;
             let written = self.write_samples(shard_index, &endpoint).await?;

@@ -59,7 +59,7 @@ impl SurvivalRun {
         if let Some(client) = client {
             self.deployment.client = client;
         }
-        self.expect_pods().await?;
+        self.update_expected_pods().await?;
 
         // The first poll of a server finds out which credentials it accepts. That is the only
         // purpose of this poll.
@@ -110,7 +110,7 @@ impl SurvivalRun {
         goal: WaitGoal,
         limit: Option<Duration>,
     ) -> Result<SettledState> {
-        let mut progress = self.progress().with_time_limit(limit);
+        let mut progress = self.new_wait_progress().with_time_limit(limit);
         // Return as soon as the problems are gone, without waiting for the roles to stay the same.
         let steady_ms = 0;
         self.settle(&mut progress, steady_ms, |problem| self.blocks_goal(goal, problem)).await
@@ -308,7 +308,7 @@ impl SurvivalRun {
     /// Returns a problem if a shard has no writable master, or if a client's latest write since
     /// `since_ms` was not acknowledged.
     fn master_or_client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
-        if self.all_masters_serve(&self.masters(view)) {
+        if self.all_masters_serve(&self.refresh_masters(view)) {
             return self.client_problem(view, since_ms);
         }
         let text = format!("no master has taken over: {view}");
@@ -373,7 +373,8 @@ impl SurvivalRun {
     /// This happens at most once per run, and only for a deployment with Sentinels.
     pub(super) async fn start_recording_roles(&self, view: &HealthView) -> Result {
         // The recording may be running, or may have been stopped already.
-        let was_started = self.observing.borrow().is_some() || self.observed.borrow().is_some();
+        let was_started =
+            self.role_recording.borrow().is_some() || self.recorded_roles.borrow().is_some();
         if view.topology() != RedisTopology::Sentinel || was_started {
             return Ok(());
         }
@@ -394,17 +395,17 @@ impl SurvivalRun {
         }
 
         let observing = self.deployment.client.observe(servers).await?;
-        self.observing.replace(Some(observing));
+        self.role_recording.replace(Some(observing));
         Ok(())
     }
 
     /// Stops recording roles, and returns the roles since the first fault. Returns `None` if they
     /// were not recorded.
     pub(crate) async fn stop_recording_roles(&self) -> Result<Option<traffic::Observation>> {
-        if let Some(observing) = self.observing.take() {
-            self.observed.replace(Some(observing.stop().await?));
+        if let Some(observing) = self.role_recording.take() {
+            self.recorded_roles.replace(Some(observing.stop().await?));
         }
-        Ok(self.observed.borrow().clone())
+        Ok(self.recorded_roles.borrow().clone())
     }
 }
 

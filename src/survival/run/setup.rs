@@ -25,7 +25,7 @@ fn mentions_cluster_creation(text: &str) -> bool {
 }
 
 /// Whether a script or variable of this object forms a cluster.
-fn forms_cluster(object: &Object) -> bool {
+fn has_cluster_creation_text(object: &Object) -> bool {
     let mut texts = Vec::new();
     json::every_text(&object.json, &mut texts);
     mentions_cluster_creation(&texts.join(" "))
@@ -47,7 +47,7 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
         let object = workload.object;
         let is_setup = match object.kind() {
             // In a Job, any mention of forming a cluster is enough.
-            "Job" if forms_cluster(object) => true,
+            "Job" if has_cluster_creation_text(object) => true,
             "CronJob" => false,
             // A workload that runs Redis or Sentinel is no set-up workload.
             _ if roles.servers().any(|server| server.id.workload == object.key()) => false,
@@ -61,7 +61,7 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
 
     // A ConfigMap may hold the script that forms the cluster, and a Job may call it in a way that
     // the script parser cannot follow. Then every Job counts, because any may be the caller.
-    if setups.is_empty() && set.of_kind("ConfigMap").any(forms_cluster) {
+    if setups.is_empty() && set.of_kind("ConfigMap").any(has_cluster_creation_text) {
         setups.extend(set.of_kind("Job"));
     }
     setups
@@ -76,7 +76,7 @@ pub(super) fn pod_start_may_form_cluster(set: &ManifestSet) -> bool {
     set.objects
         .iter()
         .filter(|object| Workload::of(object).is_some() || has_used_script(object, &workloads_json))
-        .any(forms_cluster)
+        .any(has_cluster_creation_text)
 }
 
 /// Whether the object holds a shell script whose file name appears in the workloads.
@@ -219,15 +219,15 @@ impl SetupAttempts {
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
         // An attempt that has not ended yet is treated as if it will fail.
         let exit_code = self.exit_code.unwrap_or(1);
-        if !setup.restart().restarts_after(exit_code) {
+        if !setup.restart_policy().restarts_after(exit_code) {
             return false;
         }
-        let failure = self.failure(target, setup).await;
+        let failure = self.read_failure(target, setup).await;
         failure.log.last_error().is_none_or(|error| error.contains("Could not connect"))
     }
 
     /// Reads the log of the last attempt, and returns it with the exit code.
-    pub(super) async fn failure(&self, target: &dyn Target, setup: &Object) -> FailedSetup {
+    pub(super) async fn read_failure(&self, target: &dyn Target, setup: &Object) -> FailedSetup {
         let log = match &self.log {
             Some(log) => logs::read(target, &log.container, log.is_previous).await,
             None => ContainerLog::default(),

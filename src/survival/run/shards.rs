@@ -106,7 +106,7 @@ pub(super) struct LiveShard {
 impl SurvivalRun {
     /// Adds a shard for each ready and writable master, and takes the run's timeouts from the
     /// masters' settings.
-    pub(super) async fn find_shards(&mut self, view: &HealthView) -> Result {
+    pub(super) async fn add_shards(&mut self, view: &HealthView) -> Result {
         let mut masters: Vec<_> = view
             .masters()
             .filter(|(member, redis)| member.ready && redis.refuses.is_none())
@@ -117,7 +117,7 @@ impl SurvivalRun {
 
         for (master, redis) in masters {
             let live_shard = self.new_live_shard(view, master, redis)?;
-            let record = self.describe_shard(master).await?;
+            let record = self.read_shard_settings(master).await?;
 
             // The run has one set of timeouts, so the last shard's settings are the ones that stay.
             let is_in_cluster = live_shard.slot.is_some();
@@ -212,7 +212,7 @@ impl SurvivalRun {
     }
 
     /// Reads the settings, the persistence and the version of a master.
-    async fn describe_shard(&self, master: &Member) -> Result<ShardRecord> {
+    async fn read_shard_settings(&self, master: &Member) -> Result<ShardRecord> {
         let endpoint = self.deployment.endpoint(master)?;
         let config = self.read_redacted_config(master, &endpoint).await?;
 
@@ -291,7 +291,7 @@ impl SurvivalRun {
         &self,
         member: &Member,
     ) -> Result<Option<String>> {
-        let persistence = self.describe_shard(member).await?.persistence;
+        let persistence = self.read_shard_settings(member).await?.persistence;
         if persistence.volume.is_none() {
             return Ok(None);
         }
@@ -320,7 +320,7 @@ impl SurvivalRun {
 
     /// Returns the current master of each shard, or `None` for a shard without one. Also stores
     /// each master that it finds in its shard, as the last known one.
-    pub(super) fn masters(&self, view: &HealthView) -> Vec<Option<Member>> {
+    pub(super) fn refresh_masters(&self, view: &HealthView) -> Vec<Option<Member>> {
         let mut shards = self.shards.borrow_mut();
         let observation = self.observation.borrow();
         // A pod that existed before the event, or that is another shard's master, cannot be the
@@ -388,7 +388,7 @@ impl SurvivalRun {
         count: u64,
         like_applications: bool,
     ) -> Result {
-        let masters = self.masters(&self.poll().await?);
+        let masters = self.refresh_masters(&self.poll().await?);
         for (shard_index, master) in masters.into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[shard_index].master.clone());
             let endpoint = self.deployment.endpoint(&master)?;
@@ -556,7 +556,7 @@ impl SurvivalRun {
 
     /// Reads a shard back from this master and records the result. Returns the comparisons of the
     /// writes before the event and of the writes during it.
-    async fn read_shard(
+    async fn read_back_shard(
         &self,
         shard_index: usize,
         master: &Member,
@@ -597,7 +597,7 @@ impl SurvivalRun {
 
         let mut total_before = Comparison::default();
         let mut total_during = Comparison::default();
-        for (shard_index, master) in self.masters(&self.view()).into_iter().enumerate() {
+        for (shard_index, master) in self.refresh_masters(&self.view()).into_iter().enumerate() {
             let writes_during = self.shards.borrow()[shard_index].writes_during.clone();
             // Drop any earlier result, so that a shard which cannot be read now has none.
             self.observation.borrow_mut().shards[shard_index].read_back = None;
@@ -606,7 +606,7 @@ impl SurvivalRun {
             if let Some(master) = master
                 && !is_cluster_down(&master)
             {
-                match self.read_shard(shard_index, &master, &writes_during).await {
+                match self.read_back_shard(shard_index, &master, &writes_during).await {
                     Ok((before_event, during_event)) => {
                         total_during.add(&during_event);
                         total_before.add(&before_event);

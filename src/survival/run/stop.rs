@@ -48,7 +48,7 @@ impl SurvivalRun {
     /// chosen.
     pub(super) async fn stop(&self, victims: &[Member], first_victim: &Member) -> Result {
         let was_stopped_as_compose =
-            self.stop_compose_containers(victims, "is stopped", StopMode::Kill).await?;
+            self.stop_if_compose(victims, "is stopped", StopMode::Kill).await?;
         if was_stopped_as_compose {
             return Ok(());
         }
@@ -81,7 +81,7 @@ impl SurvivalRun {
     pub(in crate::survival) async fn crash(&self, victim: &Member) -> Result {
         let victims = slice::from_ref(victim);
         let was_stopped_as_compose =
-            self.stop_compose_containers(victims, "crashes", StopMode::Kill).await?;
+            self.stop_if_compose(victims, "crashes", StopMode::Kill).await?;
         if was_stopped_as_compose {
             return Ok(());
         }
@@ -96,7 +96,7 @@ impl SurvivalRun {
     /// Ends Compose containers and keeps them stopped. `fault_description` names the fault in
     /// reports, such as `is stopped`. Returns `false` and does nothing for other pods, and on a
     /// Kubernetes cluster.
-    async fn stop_compose_containers(
+    async fn stop_if_compose(
         &self,
         victims: &[Member],
         fault_description: &str,
@@ -145,7 +145,7 @@ impl SurvivalRun {
         if !self.can_fail_over() || !victims.iter().all(|victim| self.stays_stopped(victim, mode)) {
             return Ok(false);
         }
-        self.stop_compose_containers(victims, fault_description, mode).await
+        self.stop_if_compose(victims, fault_description, mode).await
     }
 
     /// Whether the member is a Compose container that its restart policy would not start again.
@@ -161,7 +161,7 @@ impl SurvivalRun {
 
     /// Tells the target to start the Compose containers among the members again once they exit.
     /// This models the `docker compose up` that follows an event that ends a container.
-    pub(super) async fn order_restarts(&self, members: &[Member]) -> Result {
+    pub(super) async fn request_compose_restarts(&self, members: &[Member]) -> Result {
         for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
             fault::restart_after_next_exit(self.target(), &self.deployment.container(member))
                 .await?;

@@ -265,7 +265,7 @@ pub(super) fn record_poll(
     let is_healthy = meets(WaitGoal::Recovered) && !run.has_lasting_fault();
     record_effect(run, view, polled_at, is_healthy);
 
-    let masters = run.masters(view);
+    let masters = run.refresh_masters(view);
     let is_reachable =
         masters.iter().all(|master| master.as_ref().is_some_and(|master| master.ready));
     let is_writable = run.all_masters_serve(&masters);

@@ -76,14 +76,16 @@ impl SurvivalRun {
         // there, so that they are not blamed on the upgrade.
         let old_problems = previous.observation.borrow().before.problems.clone();
         self.observation.get_mut().before.problems = old_problems;
-        if !is_rolled_out || self.masters(&after_rollout.view).iter().any(Option::is_none) {
+        if !is_rolled_out || self.refresh_masters(&after_rollout.view).iter().any(Option::is_none) {
             return Ok(after_rollout);
         }
 
         let route = self.choose_route(&after_rollout.view).await?;
         self.route.replace(Some(route));
-        self.settle(&mut self.progress(), self.steady_ms(), |problem| self.is_new_problem(problem))
-            .await
+        self.settle(&mut self.new_wait_progress(), self.steady_ms(), |problem| {
+            self.is_new_problem(problem)
+        })
+        .await
     }
 
     /// Returns the open logins of this run, without those that the `previous` run had too.
@@ -179,7 +181,7 @@ impl SurvivalRun {
     /// run that the rollback has created, so its `before` is the state after the rollback.
     async fn read_after_rollback(&self) -> Result<Rollback> {
         let settled = self.observation.borrow().before.clone();
-        let masters = self.masters(&settled.view);
+        let masters = self.refresh_masters(&settled.view);
         if let Some(problem) = settled.problems.first() {
             return Ok(Rollback { lost: 0, failure: Some(problem.text.clone()) });
         }
@@ -212,7 +214,7 @@ impl SurvivalRun {
             .poll_during(Box::pin(new_run.await_pod_replacement(self, &old_members, update)))
             .await?;
         new_run.expected.masters = Some(settled.view.masters().count());
-        new_run.find_shards(&settled.view).await?;
+        new_run.add_shards(&settled.view).await?;
 
         // Hand the shards over. Without a route, this run no longer redirects their clients.
         self.route.take();
@@ -221,7 +223,7 @@ impl SurvivalRun {
         // Each shard still names its old master, and this call stores the new one. It must come
         // before the observation's `before` is set below: a pod that is listed there is never taken
         // for the replacement of an old master.
-        new_run.masters(&settled.view);
+        new_run.refresh_masters(&settled.view);
 
         new_run.started_writers.set(self.started_writers.get());
         new_run.scenario_data.set(self.scenario_data.get());
@@ -247,7 +249,7 @@ impl SurvivalRun {
         let outdated = old_members.iter().map(|member| member.uid.clone()).collect();
         let deployment = self.deployment.successor(group::servers(&plan), outdated);
         let mut new_run = Self {
-            began: self.began,
+            clock_origin: self.clock_origin,
             heartbeat: self.heartbeat.clone(),
             ..Self::new(plan, deployment)
         };
@@ -282,7 +284,7 @@ impl SurvivalRun {
         old_members: &[Member],
         update: &ManifestUpdate,
     ) -> Result<SettledState> {
-        self.expect_pods().await?;
+        self.update_expected_pods().await?;
         let began_ms = self.deployment.now_ms();
         if let Some(failed) = self.roll_out_by_hand(previous, old_members, update).await? {
             return Ok(failed);
@@ -347,8 +349,9 @@ impl SurvivalRun {
             self.delete(slice::from_ref(member), graceful_deletion).await?;
             let is_new_pod_problem =
                 |problem: &HealthProblem| self.is_problem_of_new_pod(previous, problem);
-            let settled =
-                self.settle(&mut self.progress(), NO_STEADY_WINDOW_MS, is_new_pod_problem).await?;
+            let settled = self
+                .settle(&mut self.new_wait_progress(), NO_STEADY_WINDOW_MS, is_new_pod_problem)
+                .await?;
             if !settled.problems.is_empty() {
                 return Ok(Some(settled));
             }
@@ -369,7 +372,7 @@ impl SurvivalRun {
         // Now that the pods are up, learn what healthy means for them: which servers belong to this
         // Redis, how many pods there are, and whether replicas are meant to stay unready.
         self.drop_unrelated()?;
-        self.expect_pods().await?;
+        self.update_expected_pods().await?;
         self.expected.has_unready_replicas_by_design = self.view().has_only_master_ready();
         self.settle(&mut progress, NO_STEADY_WINDOW_MS, |problem| previous.is_new_problem(problem))
             .await

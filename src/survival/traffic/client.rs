@@ -315,7 +315,7 @@ impl Client {
         });
 
         let records = self.link.request(description, agent_op).await?;
-        match records.single_within(LOAD_TIMEOUT).await? {
+        match records.only_record_within(LOAD_TIMEOUT).await? {
             RecordBody::Tally(tally) => Ok(tally),
             other => Err(unexpected_record("a load", &other)),
         }
@@ -339,7 +339,7 @@ impl Client {
         };
 
         let records = self.link.request(format!("filling {endpoint}"), Op::Fill(fill)).await?;
-        match records.single_within(LOAD_TIMEOUT).await? {
+        match records.only_record_within(LOAD_TIMEOUT).await? {
             RecordBody::Tally(tally) => Ok(tally),
             other => Err(unexpected_record("a fill", &other)),
         }
@@ -436,7 +436,7 @@ impl Client {
         let agent_op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
         let records = self.link.request(description, agent_op).await?;
 
-        match records.single_within(limits.total_timeout() + TIMEOUT_MARGIN).await {
+        match records.only_record_within(limits.total_timeout() + TIMEOUT_MARGIN).await {
             Ok(RecordBody::Http { status, headers, body }) => {
                 Ok(Ok(HttpAnswer { status, headers, body: body.0 }))
             }

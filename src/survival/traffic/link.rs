@@ -189,7 +189,7 @@ impl Records {
     }
 
     /// Returns the record of a request that has exactly one, once its `done` record has followed.
-    pub(super) async fn single_within(
+    pub(super) async fn only_record_within(
         mut self,
         limit: Duration,
     ) -> Result<RecordBody, TrafficError> {

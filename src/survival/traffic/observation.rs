@@ -18,7 +18,7 @@ use std::{fmt, time::Duration};
 /// How often each server is asked for its role.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A server that is silent for less than this was only busy, not down.
-const MAX_HICCUP: Duration = Duration::from_secs(1);
+const MAX_BUSY_SILENCE: Duration = Duration::from_secs(1);
 /// The extra time that a busy machine may need to stop observing.
 const STOP_GRACE: Duration = Duration::from_secs(15);
 
@@ -46,9 +46,9 @@ impl Span {
     }
 
     /// Whether the server was silent so briefly that it was only busy.
-    fn is_hiccup(&self) -> bool {
+    fn is_brief_silence(&self) -> bool {
         let length = Duration::from_nanos(self.until_unix_ns.saturating_sub(self.from_unix_ns));
-        self.standing == ServerState::Silent && length < MAX_HICCUP
+        self.standing == ServerState::Silent && length < MAX_BUSY_SILENCE
     }
 }
 
@@ -233,7 +233,8 @@ impl Observation {
     /// A short silence does not end a period. If a server is writable, misses one poll and is
     /// writable again, the two writable spans become one period.
     fn writable_periods(&self) -> Vec<WritablePeriod<'_>> {
-        let mut spans: Vec<&Span> = self.spans.iter().filter(|span| !span.is_hiccup()).collect();
+        let mut spans: Vec<&Span> =
+            self.spans.iter().filter(|span| !span.is_brief_silence()).collect();
         spans.sort_by_key(|span| (&span.server, span.from_unix_ns));
 
         let mut periods: Vec<WritablePeriod<'_>> = Vec::new();

@@ -61,7 +61,7 @@ const API: ExampleApi = ExampleApi {
     guarantees: &["BUS-5", "BUS-12"],
     program: "dispatcher",
     requests: "POST /jobs, GET /jobs, GET /jobs/ID",
-    probes: &["/healthz", "/readyz", "/jobs"],
+    probe_paths: &["/healthz", "/readyz", "/jobs"],
 };
 
 /// The amount of work in a job. Each step adds one entry to the job's stream.
@@ -234,7 +234,7 @@ async fn find_dispatcher(world: &mut World) -> StepResult<Dispatcher> {
     Ok(Dispatcher {
         workload: container.workload.clone(),
         url: format!("http://{}.{}:{port}/jobs", service.name, service.namespace),
-        client: world.client().await?,
+        client: world.get_or_start_client().await?,
     })
 }
 
@@ -311,7 +311,7 @@ async fn the_dispatcher_is_ready(world: &mut World) -> StepResult {
         None
     };
     // No pod has to meet a further condition.
-    let ready_pods = world.stage.ready_pods(workload, |_pod| Ok(true)).await;
+    let ready_pods = world.stage.await_ready_pods(workload, |_pod| Ok(true)).await;
     ready_pods.map_err(|failure| failure.skipped_if_explained_by(assumption))?;
 
     // A ready pod is not reachable at once: its Service learns of it a moment later.

@@ -65,7 +65,7 @@ pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, Doc
 }
 
 /// Fails if Docker does not answer.
-pub(crate) fn check() -> Result<(), DockerError> {
+pub(crate) fn require_daemon() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 

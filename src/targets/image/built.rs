@@ -20,7 +20,7 @@ pub(super) fn missing_image_message(image: &BuiltImage) -> String {
     if is_without_registries() {
         return format!(
             "Docker is not asked for the image {}; unset {WITHOUT_REGISTRY_VARIABLE} and {}",
-            image.name(),
+            image.docker_name(),
             image.remedy()
         );
     }
@@ -28,7 +28,7 @@ pub(super) fn missing_image_message(image: &BuiltImage) -> String {
 }
 
 pub(super) fn not_in_docker_message(image: &BuiltImage) -> String {
-    format!("Docker has no image {}; {}", image.name(), image.remedy())
+    format!("Docker has no image {}; {}", image.docker_name(), image.remedy())
 }
 
 impl Programs {

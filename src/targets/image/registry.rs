@@ -201,7 +201,7 @@ impl ImagePuller {
             }
         }
 
-        let lookup = self.look_up_in_docker(image)?;
+        let lookup = self.copy_from_docker(image)?;
         let docker_note = match &lookup {
             // Docker had the image, and it is now in the cache.
             DockerLookup::Copied => return self.use_image_from_docker(image),
@@ -234,7 +234,7 @@ impl ImagePuller {
     /// Gets an image that `docker compose build` has left in Docker. No registry is asked, because
     /// it may have an unrelated image with the same name.
     fn take_compose_build(&self, image: &BuiltImage) -> PullResult {
-        match self.pull(&image.name(), Pull::Never) {
+        match self.pull(&image.docker_name(), Pull::Never) {
             // Neither Docker nor the cache has the image. `unasked` is cleared, because it would
             // allow a stand-in to run, as after an outage of a registry.
             Err(failure) if failure.unasked => Err(PullFailure {
@@ -247,17 +247,17 @@ impl ImagePuller {
     }
 
     /// Asks Docker for the image. If Docker has it, it is copied into the cache.
-    fn look_up_in_docker(&self, image: &str) -> Result<DockerLookup, PullFailure> {
+    fn copy_from_docker(&self, image: &str) -> Result<DockerLookup, PullFailure> {
         let Some(docker) = &self.docker else { return Ok(DockerLookup::Absent) };
         self.store
-            .look_up(docker, image)
+            .import_from_docker(docker, image)
             .map_err(|error| PullFailure { is_docker_error: true, ..pull_failure(error) })
     }
 
     /// Opens an image that was just copied from Docker into the cache.
     fn use_image_from_docker(&self, image: &str) -> PullResult {
         // Open the image first: shrinking the cache does not remove an image that is in use.
-        let copied = self.cached(image).map_err(pull_failure)?;
+        let copied = self.open_cached(image).map_err(pull_failure)?;
         self.shrink_cache();
         runnable_image(copied, String::new())
     }
@@ -271,7 +271,7 @@ impl ImagePuller {
     ) -> Result<image_store::Image, PullFailure> {
         // A cached image does not wait for other pulls.
         if policy == Pull::IfNotPresent
-            && let Ok(cached) = self.cached(image)
+            && let Ok(cached) = self.open_cached(image)
         {
             return Ok(cached);
         }
@@ -358,7 +358,7 @@ impl ImagePuller {
     }
 
     /// Opens an image in the cache, without asking a registry.
-    fn cached(&self, image: &str) -> Result<image_store::Image, ImageError> {
+    fn open_cached(&self, image: &str) -> Result<image_store::Image, ImageError> {
         self.store.image(image, Pull::Never, &self.registries, &|_| ())
     }
 }

@@ -185,7 +185,7 @@ fn rename_applets(program: &mut [u8], applet_names: &[&str], tools: &[&str]) -> 
 }
 
 /// Whether the tool is in one of this machine's system folders.
-pub(crate) fn is_on_machine(tool: &str) -> bool {
+pub(crate) fn is_installed_on_host(tool: &str) -> bool {
     ["/usr/bin", "/bin", "/usr/sbin", "/sbin"]
         .iter()
         .any(|folder| Path::new(folder).join(tool).is_file())

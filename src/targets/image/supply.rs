@@ -50,14 +50,14 @@ impl ImageSupplier {
 
     /// Whether the config file forbids asking the image's own registry, by setting a mirror or
     /// offline mode. Docker does not know these settings, so it must not pull such an image.
-    pub(crate) fn is_redirected(&self, image: &str) -> bool {
+    pub(crate) fn is_own_registry_forbidden(&self, image: &str) -> bool {
         self.registries.offline
             || self.registries.mirrors.contains_key(&ImageRef::parse(image).registry)
     }
 
     /// Reports to the listener that Docker is pulling an image, until the returned guard is
     /// dropped.
-    pub(crate) fn announce<'a>(&'a self, image: &'a str) -> PullProgressGuard<'a> {
+    pub(crate) fn report_pull<'a>(&'a self, image: &'a str) -> PullProgressGuard<'a> {
         (self.listener)(image, Some(Progress { stage: Stage::Download, done: 0, total: 0 }));
         PullProgressGuard { listener: &self.listener, image }
     }
@@ -68,11 +68,11 @@ impl ImageSupplier {
         if let Ok(cached) = self.download(image, Pull::Never).await {
             return Ok(FoundImage::in_cache(cached));
         }
-        if self.is_redirected(image) {
+        if self.is_own_registry_forbidden(image) {
             return self.download(image, Pull::IfNotPresent).await.map(FoundImage::in_cache);
         }
 
-        let progress_guard = self.announce(image);
+        let progress_guard = self.report_pull(image);
         let Err(docker_error) = run_docker(&["pull", "--quiet", "--", image]).await else {
             return Ok(FoundImage::InDocker);
         };
@@ -194,7 +194,7 @@ impl ImageSupplier {
     /// Returns an error message if the image has a digest and its registry may not be asked. An
     /// archive cannot carry a name with a digest, so only that registry can provide the image.
     pub(in crate::targets) fn digest_error(&self, image: &str) -> Option<String> {
-        if !has_digest(image) || !self.is_redirected(image) {
+        if !has_digest(image) || !self.is_own_registry_forbidden(image) {
             return None;
         }
 
@@ -217,7 +217,7 @@ impl ImageSupplier {
 
         // An image that is loaded from an archive would lose its digest, so Docker must pull it.
         if has_digest(image) {
-            let _progress_guard = self.announce(image);
+            let _progress_guard = self.report_pull(image);
             let pulled = run_docker(&["pull", "--quiet", "--", image]).await;
             return pulled.map_err(|error| format!("{error:#}"));
         }

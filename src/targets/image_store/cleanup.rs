@@ -178,7 +178,7 @@ impl Store {
         let mut digests = BTreeSet::new();
         for CacheEntry { record, .. } in entries {
             digests.insert(record.manifest.clone());
-            if let Ok(manifest) = self.manifest(&record.manifest) {
+            if let Ok(manifest) = self.read_manifest(&record.manifest) {
                 digests.insert(manifest.config.digest);
                 digests.extend(manifest.layers.into_iter().map(|layer| layer.digest));
             }
@@ -188,7 +188,7 @@ impl Store {
 
     /// Returns the size of an image's layers, and of those `trees` that were unpacked from it.
     fn image_bytes(&self, record: &ImageRecord, trees: &[UnpackedImage]) -> u64 {
-        let layer_bytes: u64 = match self.manifest(&record.manifest) {
+        let layer_bytes: u64 = match self.read_manifest(&record.manifest) {
             Ok(manifest) => manifest.layers.iter().map(|layer| layer.size).sum(),
             Err(_) => 0,
         };

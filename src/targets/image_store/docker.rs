@@ -215,7 +215,7 @@ impl Store {
     /// # Errors
     /// [`ImageError`] when Docker answers with an error or hangs, or its image cannot be used.
     pub fn take_from(&self, docker: &Docker, reference: &str) -> Result<Option<bool>, ImageError> {
-        Ok(match self.look_up(docker, reference)? {
+        Ok(match self.import_from_docker(docker, reference)? {
             DockerLookup::Copied => Some(true),
             DockerLookup::Absent | DockerLookup::WrongPlatform(_) => Some(false),
             DockerLookup::Unreachable(_) => None,
@@ -224,7 +224,7 @@ impl Store {
 
     /// Copies an image from Docker into the cache, like [`Store::take_from`]. If Docker's image is
     /// not used, the result also says why.
-    pub(crate) fn look_up(
+    pub(crate) fn import_from_docker(
         &self,
         docker: &Docker,
         reference: &str,

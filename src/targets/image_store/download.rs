@@ -28,7 +28,7 @@ impl<'a> Download<'a> {
 
     /// Requests the bytes that are still missing.
     fn connect(&self) -> Result<BodyReader<'static>, ImageError> {
-        let response = self.registry.blob(&self.blob.digest, self.received)?;
+        let response = self.registry.request_blob(&self.blob.digest, self.received)?;
         let mut body = response.body.into_reader();
 
         // A registry that ignores the range sends the blob from its start.

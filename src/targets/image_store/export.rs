@@ -33,8 +33,8 @@ impl Store {
         // If the first attempt finds damaged layers, it removes them, and the second pulls them
         // again.
         for _ in 0..2 {
-            let record = self.resolve(&reference, policy, registries, progress)?.record;
-            let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
+            let record = self.find_or_pull(&reference, policy, registries, progress)?.record;
+            let manifest = self.read_manifest(&record.manifest).map_err(cache_error)?;
             let are_layers_intact =
                 self.blobs().verify_or_remove(&manifest.layers).map_err(cache_error)?;
             if are_layers_intact {

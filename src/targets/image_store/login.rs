@@ -332,7 +332,7 @@ mod tests {
                 fake.host
             );
             fake.respond_with(wants("Bearer t1", challenge));
-            registry(&fake, credential).manifest("1").unwrap();
+            registry(&fake, credential).fetch_manifest("1").unwrap();
             let asked = fake.take_requests();
             let lines: Vec<_> =
                 asked.iter().map(|request| request.line.split('?').next().unwrap()).collect();
@@ -354,7 +354,7 @@ mod tests {
                 .or_else(|| wanted(request))
         });
         registry(&fake, Some(DockerCredential::IdentityToken("long-lived".into())))
-            .manifest("1")
+            .fetch_manifest("1")
             .unwrap();
     }
 
@@ -371,7 +371,12 @@ mod tests {
             wanted(request).or_else(|| Some((307, vec![("Location", place.clone())], Vec::new())))
         });
         assert_eq!(
-            registry(&fake, password()).blob(&blob, 0).unwrap().body.read_to_string().unwrap(),
+            registry(&fake, password())
+                .request_blob(&blob, 0)
+                .unwrap()
+                .body
+                .read_to_string()
+                .unwrap(),
             "content"
         );
         let sent: Vec<_> = fake
@@ -388,7 +393,7 @@ mod tests {
         let fake = FakeRegistry::start();
         fake.respond_with(wants("another", "Basic realm=\"x\"".into()));
         let message =
-            |credential| registry(&fake, credential).manifest("1").unwrap_err().to_string();
+            |credential| registry(&fake, credential).fetch_manifest("1").unwrap_err().to_string();
         let (host, rest) = (&fake.host, "or check the image's name");
         let hint = format!("run `docker login {host}` or `podman login {host}`, {rest}");
         assert_eq!(

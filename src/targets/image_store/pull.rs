@@ -45,9 +45,9 @@ pub enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PulledDigests {
     /// The digest of the index or manifest that the registry sent for the reference.
-    pub(super) digest: Digest,
+    pub(super) top_level: Digest,
     /// The digest of the manifest for this machine.
-    pub(super) manifest: Digest,
+    pub(super) host_manifest: Digest,
 }
 
 /// Pulls the parts of an image that the cache lacks. `previous` is the result of an earlier pull;
@@ -67,13 +67,13 @@ pub(super) fn pull(
         |error| if is_tag { registry.with_similar_tags(error, &digest_or_tag) } else { error };
 
     if let Some(previous) = previous
-        && registry.digest(&digest_or_tag).map_err(suggest_tags)? == previous.digest
+        && registry.fetch_digest(&digest_or_tag).map_err(suggest_tags)? == previous.top_level
     {
         return Ok(previous.clone());
     }
 
     // The registry sends either an index, or the manifest itself if there is only one platform.
-    let top_level = registry.manifest(&digest_or_tag).map_err(suggest_tags)?;
+    let top_level = registry.fetch_manifest(&digest_or_tag).map_err(suggest_tags)?;
     let top_level_digest = top_level.digest.clone();
     let selected = follow_indexes(&registry, reference, top_level)?;
     let ManifestOrIndex::Image(manifest) = parse_document(reference, &selected)? else {
@@ -85,7 +85,7 @@ pub(super) fn pull(
         .map_err(|cause| ImageError::from_cache_io(reference, blobs.cache, cause))?;
 
     download_blobs(blobs, &registry, reference, &manifest, progress)?;
-    Ok(PulledDigests { digest: top_level_digest, manifest: selected.digest })
+    Ok(PulledDigests { top_level: top_level_digest, host_manifest: selected.digest })
 }
 
 /// Follows indexes to the manifest for this machine. The result is still an index if they are
@@ -99,7 +99,7 @@ fn follow_indexes(
         let ManifestOrIndex::Index(images) = parse_document(reference, &current)? else { break };
         let chosen = choose_image(&images, &Platform::host())
             .map_err(|available| wrong_platform(reference, available))?;
-        current = registry.manifest(&chosen.digest.to_string())?;
+        current = registry.fetch_manifest(&chosen.digest.to_string())?;
     }
     Ok(current)
 }
@@ -245,7 +245,7 @@ mod tests {
         assert_eq!(
             pull(&Blobs { cache: cache.path() }, &Registries::default(), &reference, None, &|_| ())
                 .unwrap(),
-            PulledDigests { digest: outer, manifest: image }
+            PulledDigests { top_level: outer, host_manifest: image }
         );
     }
 }

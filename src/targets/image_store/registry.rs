@@ -68,7 +68,7 @@ impl Registry {
 
     /// Returns the digest that `digest_or_tag` points to now. It sends a `HEAD` request, which
     /// Docker Hub does not count as a pull.
-    pub(super) fn digest(&self, digest_or_tag: &str) -> Result<Digest, ImageError> {
+    pub(super) fn fetch_digest(&self, digest_or_tag: &str) -> Result<Digest, ImageError> {
         let path = format!("manifests/{digest_or_tag}");
         let response =
             retry_if_interrupted(|| self.request(Method::Head, &path, ACCEPTED_MEDIA_TYPES))?;
@@ -77,14 +77,17 @@ impl Registry {
         match digest_header.and_then(|value| Digest::parse(value.to_str().ok()?)) {
             Some(digest) => Ok(digest),
             // Not all registries send the header.
-            None => Ok(self.manifest(digest_or_tag)?.digest),
+            None => Ok(self.fetch_manifest(digest_or_tag)?.digest),
         }
     }
 
     /// Fetches a manifest or an index. If `digest_or_tag` is a digest, the content must have that
     /// digest.
-    pub(super) fn manifest(&self, digest_or_tag: &str) -> Result<FetchedManifest, ImageError> {
-        let bytes = retry_if_interrupted(|| self.read_manifest(digest_or_tag))?;
+    pub(super) fn fetch_manifest(
+        &self,
+        digest_or_tag: &str,
+    ) -> Result<FetchedManifest, ImageError> {
+        let bytes = retry_if_interrupted(|| self.download_manifest_once(digest_or_tag))?;
         let digest = Digest::from_content(&bytes);
         if Digest::parse(digest_or_tag).is_some_and(|wanted| wanted != digest) {
             return Err(self
@@ -94,7 +97,7 @@ impl Registry {
         Ok(FetchedManifest { digest, bytes })
     }
 
-    fn read_manifest(&self, digest_or_tag: &str) -> Result<Vec<u8>, ImageError> {
+    fn download_manifest_once(&self, digest_or_tag: &str) -> Result<Vec<u8>, ImageError> {
         let mut response =
             self.request(Method::Get, &format!("manifests/{digest_or_tag}"), ACCEPTED_MEDIA_TYPES)?;
         let bytes = response.body_mut().with_config().limit(MAX_MANIFEST_BYTES).read_to_vec();
@@ -102,7 +105,11 @@ impl Registry {
     }
 
     /// Requests a blob from `offset` on. The registry may send the whole blob instead.
-    pub(super) fn blob(&self, digest: &Digest, offset: u64) -> Result<BlobResponse, ImageError> {
+    pub(super) fn request_blob(
+        &self,
+        digest: &Digest,
+        offset: u64,
+    ) -> Result<BlobResponse, ImageError> {
         let method = if offset == 0 { Method::Get } else { Method::GetFrom(offset) };
         let response = self.request(method, &format!("blobs/{digest}"), "*/*")?;
         let body_offset = if response.status() == StatusCode::PARTIAL_CONTENT { offset } else { 0 };
@@ -234,7 +241,7 @@ mod tests {
 
     fn message(registry: &Registry) -> String {
         registry
-            .manifest("7.1")
+            .fetch_manifest("7.1")
             .map_err(|error| registry.with_similar_tags(error, "7.1"))
             .unwrap_err()
             .to_string()
@@ -303,7 +310,7 @@ mod tests {
                 .swap(false, std::sync::atomic::Ordering::Relaxed)
                 .then(|| (status, vec![("Retry-After", seconds.into())], Vec::new()))
         });
-        assert_eq!(registry(&fake.host).manifest("7.1").is_ok(), succeeds);
+        assert_eq!(registry(&fake.host).fetch_manifest("7.1").is_ok(), succeeds);
         assert_eq!(fake.take_request_lines().len(), 1 + usize::from(succeeds));
     }
 
@@ -336,7 +343,7 @@ mod tests {
             }
             _ => None,
         });
-        registry(&fake.host).manifest("7.1").unwrap();
+        registry(&fake.host).fetch_manifest("7.1").unwrap();
     }
 
     #[test]
@@ -371,7 +378,7 @@ mod tests {
         let (fake, digest) = (FakeRegistry::start(), Digest::from_content(b"one"));
         fake.serve(&format!("/v2/x/manifests/{digest}"), b"two");
         assert!(matches!(
-            registry(&fake.host).manifest(&digest.to_string()),
+            registry(&fake.host).fetch_manifest(&digest.to_string()),
             Err(ImageError::Damaged { .. })
         ));
     }

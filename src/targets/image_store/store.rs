@@ -73,7 +73,7 @@ pub struct Image {
     /// remove the cache.
     pub(crate) directories: Directories,
     /// Keeps other processes from removing the image.
-    _used: Arc<lock::Lock>,
+    _in_use_lock: Arc<lock::Lock>,
 }
 
 impl Image {
@@ -157,8 +157,8 @@ impl Store {
         // If the first attempt finds damaged layers, it removes them, and the second pulls them
         // again.
         for _ in 0..2 {
-            let resolved = self.resolve(&reference, policy, registries, progress)?;
-            if let Some(image) = self.unpack(&reference, resolved, progress)? {
+            let resolved = self.find_or_pull(&reference, policy, registries, progress)?;
+            if let Some(image) = self.unpack_unless_damaged(&reference, resolved, progress)? {
                 return Ok(image);
             }
         }
@@ -167,7 +167,7 @@ impl Store {
 
     /// Finds an image in the cache, or pulls it, as `policy` says. The caller must hold the lock of
     /// the cache.
-    pub(super) fn resolve(
+    pub(super) fn find_or_pull(
         &self,
         reference: &CheckedImageRef,
         policy: Pull,
@@ -209,8 +209,8 @@ impl Store {
         progress: &dyn Fn(Progress),
     ) -> Result<ResolvedImage, ImageError> {
         let previous = cached.as_ref().map(|record| PulledDigests {
-            digest: record.digest.clone(),
-            manifest: record.manifest.clone(),
+            top_level: record.digest.clone(),
+            host_manifest: record.manifest.clone(),
         });
         let pulled = match pull(&self.blobs(), registries, reference, previous.as_ref(), progress) {
             Ok(pulled) => pulled,
@@ -219,8 +219,8 @@ impl Store {
 
         let record = ImageRecord {
             reference: reference.to_string(),
-            digest: pulled.digest,
-            manifest: pulled.manifest,
+            digest: pulled.top_level,
+            manifest: pulled.host_manifest,
             is_saved: false,
         };
         self.write_record(record_file, &record)
@@ -232,7 +232,7 @@ impl Store {
     ///
     /// Returns `None` if a layer in the cache was damaged. That layer has then been removed, so
     /// that the next attempt pulls it again.
-    fn unpack(
+    fn unpack_unless_damaged(
         &self,
         reference: &CheckedImageRef,
         resolved: ResolvedImage,
@@ -240,7 +240,7 @@ impl Store {
     ) -> Result<Option<Image>, ImageError> {
         let ResolvedImage { record, unchecked_reason: unchecked } = resolved;
         let cache_error = |cause| ImageError::from_cache_io(reference, &self.directory, cause);
-        let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
+        let manifest = self.read_manifest(&record.manifest).map_err(cache_error)?;
         let config_blob =
             fs::read(self.blobs().path(&manifest.config.digest)).map_err(cache_error)?;
         let (config, _platform) =
@@ -270,7 +270,7 @@ impl Store {
             owners: metadata.owners,
             unchecked,
             directories: metadata.directories,
-            _used: Arc::new(in_use_lock),
+            _in_use_lock: Arc::new(in_use_lock),
         }))
     }
 
@@ -321,7 +321,7 @@ impl Store {
     /// Reads a record. `None` if it is missing or unreadable, or the cache lacks one of its blobs.
     pub(super) fn read_record(&self, file: &Path) -> Option<ImageRecord> {
         let record: ImageRecord = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
-        let manifest = self.manifest(&record.manifest).ok()?;
+        let manifest = self.read_manifest(&record.manifest).ok()?;
 
         // The digests of the layers are checked later, when the layers are read.
         let blobs = self.blobs();
@@ -340,7 +340,7 @@ impl Store {
     }
 
     /// Reads a manifest from the cache.
-    pub(super) fn manifest(&self, digest: &Digest) -> io::Result<Manifest> {
+    pub(super) fn read_manifest(&self, digest: &Digest) -> io::Result<Manifest> {
         let bytes = fs::read(self.blobs().path(digest))?;
         match ManifestOrIndex::parse(&bytes) {
             Ok(ManifestOrIndex::Image(manifest)) => Ok(manifest),

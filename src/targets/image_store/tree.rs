@@ -136,7 +136,7 @@ impl TreeWriter {
         let folder = if path.as_os_str().is_empty() {
             self.root.try_clone()?
         } else {
-            let location = self.claim(path)?;
+            let location = self.prepare_entry(path)?;
             self.open_or_replace_with_folder(&location)?
         };
 
@@ -155,7 +155,7 @@ impl TreeWriter {
         attributes: Attributes,
         content: &mut dyn Read,
     ) -> io::Result<u64> {
-        let location = self.claim_and_clear(path)?;
+        let location = self.prepare_and_clear_entry(path)?;
         let flags =
             OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let initial_mode = Mode::S_IRUSR | Mode::S_IWUSR;
@@ -176,7 +176,7 @@ impl TreeWriter {
         target: &Path,
         attributes: Attributes,
     ) -> io::Result<()> {
-        let EntryLocation { folder, name, .. } = self.claim_and_clear(path)?;
+        let EntryLocation { folder, name, .. } = self.prepare_and_clear_entry(path)?;
         symlinkat(target, &folder, name.as_os_str())?;
 
         self.set_owner(&folder, &name, attributes, AtFlags::AT_SYMLINK_NOFOLLOW)?;
@@ -189,7 +189,7 @@ impl TreeWriter {
     pub(super) fn add_hard_link(&mut self, path: &Path, target: &Path) -> io::Result<()> {
         let (target_parent, target_name) = split_path(target).ok_or(Errno::EISDIR)?;
         let target_folder = self.open_folder(target_parent)?;
-        let EntryLocation { folder, folder_inode, name } = self.claim(path)?;
+        let EntryLocation { folder, folder_inode, name } = self.prepare_entry(path)?;
 
         // If an archive links `bin/sh` to `bin/sh`, removing the old entry would remove the target.
         let links_to_itself =
@@ -250,23 +250,27 @@ impl TreeWriter {
 
     /// Creates the folders that lead to `path`, marks it as an entry of the current layer, and
     /// returns where to write it.
-    fn claim(&mut self, path: &Path) -> io::Result<EntryLocation> {
+    fn prepare_entry(&mut self, path: &Path) -> io::Result<EntryLocation> {
         let (parent, name) = split_path(path).ok_or(Errno::EISDIR)?;
         let folder = self.open_or_create_folders(parent, /* steps */ 0)?;
-        self.claim_in(folder, name)
+        self.mark_in_current_layer(folder, name)
     }
 
     /// Marks a name in an open folder as an entry of the current layer, so that the layer's own
     /// whiteouts do not remove it.
-    fn claim_in(&mut self, folder: OwnedFd, name: &OsStr) -> io::Result<EntryLocation> {
+    fn mark_in_current_layer(
+        &mut self,
+        folder: OwnedFd,
+        name: &OsStr,
+    ) -> io::Result<EntryLocation> {
         let folder_inode = fstat(&folder)?.st_ino;
         self.in_current_layer.insert((folder_inode, name.to_owned()));
         Ok(EntryLocation { folder, folder_inode, name: name.to_owned() })
     }
 
-    /// Like [`Self::claim`], but also removes any existing entry at `path`.
-    fn claim_and_clear(&mut self, path: &Path) -> io::Result<EntryLocation> {
-        let location = self.claim(path)?;
+    /// Like [`Self::prepare_entry`], but also removes any existing entry at `path`.
+    fn prepare_and_clear_entry(&mut self, path: &Path) -> io::Result<EntryLocation> {
+        let location = self.prepare_entry(path)?;
         remove_entry(&location.folder, &location.name)?;
         Ok(location)
     }
@@ -292,7 +296,7 @@ impl TreeWriter {
             return self.open_or_create_folders(&parent.join(PathBuf::from(target)), steps + 1);
         }
 
-        let location = self.claim_in(parent_folder, name)?;
+        let location = self.mark_in_current_layer(parent_folder, name)?;
         let folder = self.create_folder(&location)?;
         self.set_owner_of_open_file(&folder, IMPLIED_FOLDER)?;
         Ok(folder)

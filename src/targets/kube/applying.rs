@@ -49,7 +49,7 @@ impl ClusterScenario {
         // Both checks may start helper pods. They come before the objects are applied, because the
         // manifests' own policies would get in the way of those pods.
         let (unenforced, images_checked) =
-            join(self.find_unenforced(objects), self.check_images(objects, &mut applied)).await;
+            join(self.probe_enforcement(objects), self.prepare_images(objects, &mut applied)).await;
         images_checked?;
         super::compose::check_services(objects, &mut applied)?;
         for assumption in unenforced {
@@ -114,7 +114,7 @@ impl ClusterScenario {
 
         let events = self.watches.list(self.cluster.kind("Event")?, namespace).await?;
         let uids = events.iter().map(|event| json::text(event, "/metadata/uid").to_owned());
-        self.state().events_before.extend(uids);
+        self.state().earlier_event_uids.extend(uids);
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl ClusterScenario {
         if !is_used {
             return Ok(());
         }
-        let is_created_already = self.namespace("default").is_some();
+        let is_created_already = self.namespace_on_cluster("default").is_some();
         if is_created_already {
             return Ok(());
         }
@@ -152,7 +152,7 @@ impl ClusterScenario {
     /// Returns an assumption for each object that the API server accepts but that the cluster may
     /// not enforce, such as a NetworkPolicy on a cluster whose network plugin ignores it. The
     /// cluster is tested once per run for each such kind.
-    async fn find_unenforced(&self, objects: &[Object]) -> Vec<Assumption> {
+    async fn probe_enforcement(&self, objects: &[Object]) -> Vec<Assumption> {
         let checks = objects.iter().map(|object| self.assumption_if_unenforced(object));
         join_all(checks).await.into_iter().flatten().collect()
     }
@@ -164,14 +164,14 @@ impl ClusterScenario {
             _ => return None,
         };
         let reason = enforcement_remark(enforcement)?;
-        Some(ignored_object(object, reason))
+        Some(ignored_object_assumption(object, reason))
     }
 
     /// Makes the containers' images available on the cluster, as far as possible.
     ///
     /// Records which containers cannot run because the cluster lacks their image, and which run a
     /// fixture: one of our example programs, in place of the image.
-    async fn check_images(
+    async fn prepare_images(
         &self,
         objects: &[Object],
         applied: &mut Applied,
@@ -186,7 +186,7 @@ impl ClusterScenario {
         for container in &containers {
             let image = json::text(container.json, "/image");
             let policy = json::text(container.json, "/imagePullPolicy");
-            checks.push(self.cluster.image_availability(image, policy));
+            checks.push(self.cluster.ensure_image(image, policy));
         }
         let availabilities = try_join_all(checks).await?;
 
@@ -334,7 +334,7 @@ impl ClusterScenario {
         }
 
         let reason = format!("this cluster does not know {version}, so that it is left out");
-        applied.add_reported_assumption(ignored_object(object, reason));
+        applied.add_reported_assumption(ignored_object_assumption(object, reason));
         Ok(())
     }
 
@@ -359,7 +359,7 @@ impl ClusterScenario {
                 applied.assumed.extend(programs.replace_commands(object, &mut manifest));
             }
             name_built_images(&mut manifest, &workload, programs);
-            disable_missing_images(&mut manifest, &workload, missing_images);
+            disable_containers_without_image(&mut manifest, &workload, missing_images);
         }
         applied.remove_missing_exporters(object, &mut manifest);
 
@@ -384,7 +384,7 @@ impl ClusterScenario {
         if is_from_file {
             let reason =
                 format!("it is not made, nor its labels: the run has namespace {existing_name}");
-            applied.add_reported_assumption(ignored_object(namespace, reason));
+            applied.add_reported_assumption(ignored_object_assumption(namespace, reason));
         }
     }
 
@@ -403,7 +403,8 @@ impl ClusterScenario {
         let mut user_count = user_count.lock().await;
         self.check_ours_or_new(object, kind, "", name).await?;
 
-        let is_new_user = self.state().objects.insert((object.kind().to_owned(), name.to_owned()));
+        let is_new_user =
+            self.state().cluster_scoped_objects.insert((object.kind().to_owned(), name.to_owned()));
         if is_new_user {
             *user_count += 1;
         }
@@ -508,7 +509,7 @@ fn unsupported_in_namespace(field: String, namespace: &str) -> Unsupported {
 }
 
 /// Returns the assumption that records an object as having no effect on this cluster.
-fn ignored_object(object: &Object, reason: impl std::fmt::Display) -> Assumption {
+fn ignored_object_assumption(object: &Object, reason: impl std::fmt::Display) -> Assumption {
     Assumption::harmless(
         assumption::AssumptionKind::Ignored,
         object.report_name(),
@@ -523,7 +524,7 @@ fn name_built_images(manifest: &mut Value, workload: &Workload<'_>, programs: &P
         if let Some(built) = built_image(json::text(container.json, "/image"), programs)
             && let Some(container) = manifest.pointer_mut(&container.pointer)
         {
-            container["image"] = built.name().into();
+            container["image"] = built.docker_name().into();
         }
     }
 }
@@ -542,7 +543,7 @@ fn use_imported_images(manifest: &mut Value, workload: &Workload<'_>) {
 }
 
 /// Keeps the cluster from trying to start containers whose image it lacks.
-fn disable_missing_images(
+fn disable_containers_without_image(
     manifest: &mut Value,
     workload: &Workload<'_>,
     missing_images: &BTreeSet<String>,

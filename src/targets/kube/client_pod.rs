@@ -37,7 +37,7 @@ impl ClusterScenario {
             name: container.pod.clone(),
         };
         let namespace_on_cluster = self
-            .namespace(namespace)
+            .namespace_on_cluster(namespace)
             .ok_or_else(|| TargetError::Missing(format!("namespace {namespace}")))?;
 
         if self.get(&key).await?.is_none() {
@@ -126,8 +126,8 @@ impl ClusterScenario {
 
         // A client survives the loss of any node but its own, so it runs on the node that is
         // reserved for clients if there is one.
-        pod["spec"]["tolerations"] = tolerations(self.cluster.has_observer);
-        if self.cluster.has_observer {
+        pod["spec"]["tolerations"] = tolerations(self.cluster.has_observer_node);
+        if self.cluster.has_observer_node {
             pod["spec"]["nodeSelector"] = json!({ OBSERVER_LABEL: "true" });
         }
         pod

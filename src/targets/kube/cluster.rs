@@ -45,7 +45,7 @@ use tokio::sync::{OnceCell, RwLock};
 pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long the requests that delete a run's objects of one kind may take.
-const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
+const DELETE_REQUESTS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of scenarios that use a cluster-scoped object. A scenario holds the lock while it
 /// claims or deletes the object.
@@ -149,21 +149,21 @@ pub struct Cluster {
     /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
     pub(super) run_id: String,
     /// Whether the cluster has an observer node, which is a node that is reserved for client pods.
-    pub(super) has_observer: bool,
+    pub(super) has_observer_node: bool,
     /// The programs of this machine from which stand-ins are built.
     pub(super) programs: Programs,
     /// The images that were checked, by name and pull policy.
-    pub(super) images: Mutex<BTreeMap<(String, String), ImageCheck>>,
+    pub(super) image_checks: Mutex<BTreeMap<(String, String), ImageCheck>>,
     /// The well-known public images, such as `redis:7`, that were replaced by programs of this
     /// machine.
-    pub(super) stand_ins: Mutex<Vec<String>>,
+    pub(super) replaced_image_names: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
     /// The results of the probe pod, once it has run.
     pub(super) probe_results: OnceCell<ProbeResults>,
     /// Whether the cluster enforces NetworkPolicies.
-    pub(super) policies: OnceCell<EnforcementCheck>,
+    pub(super) network_policy_check: OnceCell<EnforcementCheck>,
     /// Whether the cluster enforces PodDisruptionBudgets.
-    pub(super) budgets: OnceCell<EnforcementCheck>,
+    pub(super) disruption_budget_check: OnceCell<EnforcementCheck>,
     /// Scenarios that share the cluster hold this for reading. A scenario that needs the cluster to
     /// itself holds it for writing.
     pub(super) sharing_lock: Arc<RwLock<()>>,
@@ -218,14 +218,14 @@ pub async fn reach(
         client,
         kinds: Arc::new(kinds),
         run_id: run_id.to_owned(),
-        has_observer,
+        has_observer_node: has_observer,
         programs,
-        images: Mutex::default(),
-        stand_ins: Mutex::default(),
+        image_checks: Mutex::default(),
+        replaced_image_names: Mutex::default(),
         journal,
         probe_results: OnceCell::new(),
-        policies: OnceCell::new(),
-        budgets: OnceCell::new(),
+        network_policy_check: OnceCell::new(),
+        disruption_budget_check: OnceCell::new(),
         sharing_lock: Arc::default(),
         next_scenario_number: AtomicUsize::new(1),
         user_counts: Mutex::default(),
@@ -265,7 +265,7 @@ impl Cluster {
         }
 
         let image = &self.info.client_image;
-        if let Err(reason) = self.image_availability(image, "IfNotPresent").await? {
+        if let Err(reason) = self.ensure_image(image, "IfNotPresent").await? {
             anyhow::bail!(
                 "the cluster cannot have the client image {image}: {reason}; `redis-conformance \
                  image` makes it, --client-image names another"
@@ -451,7 +451,7 @@ pub(super) async fn delete_run_objects(kinds: &ServedKinds, run_id: &str) -> any
     for kind in kinds.cluster_scoped() {
         let deletion = delete_selected(kinds, kind, &selector);
         let condition = "what a run left on the cluster to be deleted";
-        let deleted = match at_most(SWEEP_TIMEOUT, condition, deletion).await {
+        let deleted = match at_most(DELETE_REQUESTS_TIMEOUT, condition, deletion).await {
             Some(Ok(())) => Ok(()),
             // The run has no objects of a kind that the user may not list, or that no longer
             // exists.
@@ -459,7 +459,7 @@ pub(super) async fn delete_run_objects(kinds: &ServedKinds, run_id: &str) -> any
             Some(Err(error)) => Err(anyhow::Error::from(error)),
             None => Err(anyhow::anyhow!(
                 "the API server did not answer within {} s",
-                SWEEP_TIMEOUT.as_secs()
+                DELETE_REQUESTS_TIMEOUT.as_secs()
             )),
         };
 

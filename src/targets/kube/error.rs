@@ -80,12 +80,12 @@ pub(super) fn classify_request_error(
         }
         kube::Error::Api(status) if violates_cluster_policy(&status) => cluster_failure(
             format!("applying {key} ({place}), which this cluster's own rules forbid"),
-            anyhow::anyhow!(names.incoming_message(&status.message)),
+            anyhow::anyhow!(names.to_manifest_message(&status.message)),
         ),
         kube::Error::Api(status) if is_object_at_fault(&status) => TargetError::Refused {
             key: key.clone(),
             place: place.clone(),
-            reason: names.incoming_message(&status.message),
+            reason: names.to_manifest_message(&status.message),
         },
         error => cluster_failure(format!("telling the API server of {key}"), error),
     }
@@ -116,7 +116,7 @@ pub(super) fn classify_eviction_error(
     move |error| match error {
         kube::Error::Api(status) if status.is_not_found() => TargetError::Missing(pod.to_string()),
         kube::Error::Api(status) if is_blocked_by_budget(&status) => {
-            let reason = names.incoming_message(&message_with_causes(&status));
+            let reason = names.to_manifest_message(&message_with_causes(&status));
             // `Kept` means that the eviction was blocked, so the pod stays.
             TargetError::Kept { pod: pod.clone(), reason }
         }

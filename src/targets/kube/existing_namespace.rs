@@ -236,7 +236,7 @@ impl<'a> ExistingNamespace<'a> {
         let mut first_failure = Ok(());
         for kind in self.kinds.namespaced() {
             if DeletionPhase::for_kind(kind) == phase {
-                let deleted = self.delete_each(kind, selector, terminating).await;
+                let deleted = self.delete_objects_of_kind(kind, selector, terminating).await;
                 let error_context = || format!("deleting each {}", kind.resource.kind);
                 first_failure = first_failure.and(deleted.with_context(error_context));
             }
@@ -251,7 +251,7 @@ impl<'a> ExistingNamespace<'a> {
 
     /// Requests the deletion of the objects of one kind that match `selector`, except the lock, and
     /// adds them to `terminating`.
-    async fn delete_each(
+    async fn delete_objects_of_kind(
         &self,
         kind: &'a ServedKind,
         selector: &str,

@@ -37,7 +37,7 @@ impl Cluster {
     /// the image into the nodes, or lets a probe pod pull it. The answer is cached for the run.
     ///
     /// An empty `pull_policy` means that the container sets none.
-    pub(super) async fn image_availability(
+    pub(super) async fn ensure_image(
         &self,
         image: &str,
         pull_policy: &str,
@@ -46,13 +46,13 @@ impl Cluster {
         // out of the cache's key, so that each image is imported once.
         let pull_policy = if self.info.nodes.is_some() { "" } else { pull_policy };
         let cached = {
-            let mut checks = self.images.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut checks = self.image_checks.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(checks.entry((image.to_owned(), pull_policy.to_owned())).or_default())
         };
-        cached.get_or_try_init(|| self.find_image(image, pull_policy)).await.cloned()
+        cached.get_or_try_init(|| self.import_or_probe_image(image, pull_policy)).await.cloned()
     }
 
-    async fn find_image(
+    async fn import_or_probe_image(
         &self,
         image: &str,
         pull_policy: &str,
@@ -63,7 +63,7 @@ impl Cluster {
 
         let pulled = match built_image(image, &self.programs) {
             Some(built) => {
-                let pulled = self.probe_image(&built.name(), pull_policy).await?;
+                let pulled = self.probe_image(&built.docker_name(), pull_policy).await?;
                 pulled.map_err(|reason| format!("{reason}; {}", built.remedy()))
             }
             None => self.probe_image(image, pull_policy).await?,
@@ -119,7 +119,7 @@ impl Cluster {
 
         if let Err(reason) = self.import_image(image, stand_in).await? {
             let Some(fallback) = self.fallback_stand_in(image) else { return Ok(Err(reason)) };
-            self.remember_stand_in(image);
+            self.record_as_replaced(image);
             let imported = self.import_image(image, Some(fallback)).await?;
             return Ok(without_fixture(imported));
         }
@@ -129,7 +129,7 @@ impl Cluster {
         if Programs::is_published(image)
             && self.source.has_stand_in(image).await.map_err(|error| import_error(image, error))?
         {
-            self.remember_stand_in(image);
+            self.record_as_replaced(image);
         }
         Ok(Ok(fixture))
     }
@@ -162,8 +162,11 @@ impl Cluster {
         self.programs.image(image).ok()
     }
 
-    fn remember_stand_in(&self, image: &str) {
-        self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
+    fn record_as_replaced(&self, image: &str) {
+        self.replaced_image_names
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(image.to_owned());
     }
 
     /// Records whether the nodes have the image itself or a stand-in. On an existing cluster that
@@ -189,7 +192,7 @@ impl Cluster {
 
     /// Returns the published images that were replaced by programs of this machine.
     pub(crate) fn replaced_images(&self) -> Vec<String> {
-        self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.replaced_image_names.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Starts a pod to see whether a node can get the image. The inner error says why it cannot.
@@ -286,7 +289,7 @@ pub(super) fn unreachable_image(pod: &Value) -> Option<Unsupported> {
         return None;
     }
 
-    let status = ContainerStatus::all(pod).find(ContainerStatus::lacks_registry)?;
+    let status = ContainerStatus::all(pod).find(ContainerStatus::is_registry_unavailable)?;
     let image = container_spec(pod, status.name)?["image"].as_str()?;
     let reason = format!("the cluster cannot reach its registry: {}", status.state);
     Some(Unsupported { capability: Capability::Program(image.into()), reason })

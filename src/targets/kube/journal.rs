@@ -196,7 +196,7 @@ impl Journal {
     }
 
     /// Whether no repair is pending.
-    pub(super) fn is_settled(&self) -> anyhow::Result<bool> {
+    pub(super) fn has_no_pending_repairs(&self) -> anyhow::Result<bool> {
         Ok(read_pending_repairs(&self.path)?.is_empty())
     }
 }
@@ -227,11 +227,11 @@ impl AbandonedJournal {
 ///
 /// # Errors
 /// The folder or a file in it cannot be opened.
-pub(super) async fn abandoned_journals() -> anyhow::Result<Vec<AbandonedJournal>> {
-    abandoned_in(&journal_folder()?).await
+pub(super) async fn lock_abandoned_journals() -> anyhow::Result<Vec<AbandonedJournal>> {
+    lock_abandoned_journals_in(&journal_folder()?).await
 }
 
-async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<AbandonedJournal>> {
+async fn lock_abandoned_journals_in(folder: &Path) -> anyhow::Result<Vec<AbandonedJournal>> {
     let mut abandoned = Vec::new();
     for path in journal_paths(folder)? {
         let file = match File::options().read(true).append(true).open(&path) {
@@ -372,14 +372,14 @@ mod tests {
         journal.owes(start("c")).expect("written");
         journal.healed(first).expect("written");
         assert!(
-            abandoned_in(folder.path()).await.expect("readable").is_empty(),
+            lock_abandoned_journals_in(folder.path()).await.expect("readable").is_empty(),
             "whoever holds it lives"
         );
         drop(journal);
         // Whatever another test starts has our descriptors for the moment between its fork and its
         // exec.
         let seen = || async {
-            let left = abandoned_in(folder.path()).await?;
+            let left = lock_abandoned_journals_in(folder.path()).await?;
             Ok::<_, anyhow::Error>(if left.is_empty() {
                 Look::NotYet("nothing".into())
             } else {
@@ -395,7 +395,7 @@ mod tests {
         for left in left {
             left.remove().expect("removed");
         }
-        assert!(abandoned_in(folder.path()).await.expect("readable").is_empty());
+        assert!(lock_abandoned_journals_in(folder.path()).await.expect("readable").is_empty());
     }
 
     #[tokio::test]
@@ -407,7 +407,7 @@ mod tests {
         )
         .expect("written");
         fs::write(folder.path().join("s.jsonl"), "something else\n").expect("written");
-        let left = abandoned_in(folder.path()).await.expect("readable");
+        let left = lock_abandoned_journals_in(folder.path()).await.expect("readable");
         assert_eq!(left[0].repairs.as_ref().expect("readable"), &[start("a")]);
         assert!(left[1].repairs.as_ref().expect_err("foreign").to_string().contains("s.jsonl"));
     }
@@ -449,12 +449,14 @@ mod tests {
         let mut command =
             Command::new("tail").args(["-f", "/dev/null"]).stdin(file).spawn().expect("starts");
         assert!(
-            timeout(Duration::from_millis(300), abandoned_in(folder.path())).await.is_err(),
+            timeout(Duration::from_millis(300), lock_abandoned_journals_in(folder.path()))
+                .await
+                .is_err(),
             "its command is at work"
         );
         command.kill().expect("killed");
         command.wait().expect("ended");
-        let left = abandoned_in(folder.path()).await.expect("readable");
+        let left = lock_abandoned_journals_in(folder.path()).await.expect("readable");
         assert_eq!(left[0].repairs.as_ref().expect("readable"), &[start("a")]);
     }
 }

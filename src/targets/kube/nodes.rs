@@ -36,7 +36,7 @@ struct ProcessStat {
     pid: u32,
     state: char,
     /// The start time, in clock ticks since boot.
-    started: u64,
+    start_ticks: u64,
 }
 
 impl Nodes {
@@ -45,7 +45,7 @@ impl Nodes {
     }
 
     /// Sends a signal to the main process of a container.
-    pub(super) async fn signal(
+    pub(super) async fn signal_main_process(
         &self,
         node: &str,
         container_id: &str,
@@ -216,7 +216,7 @@ fn parse_address_and_name(line: &str) -> (Option<Ipv4Addr>, String) {
 
 /// Returns the main process of a container, which is its oldest.
 fn main_process(processes: &[ProcessStat]) -> Option<&ProcessStat> {
-    processes.iter().min_by_key(|process| (process.started, process.pid))
+    processes.iter().min_by_key(|process| (process.start_ticks, process.pid))
 }
 
 /// Parses `PID (NAME) STATE …`. The name may contain anything, including spaces and parentheses.
@@ -230,7 +230,7 @@ fn parse_stat(line: &str) -> Option<ProcessStat> {
     Some(ProcessStat {
         pid: pid.parse().ok()?,
         state: fields.first()?.chars().next()?,
-        started: fields.get(START_TIME_INDEX)?.parse().ok()?,
+        start_ticks: fields.get(START_TIME_INDEX)?.parse().ok()?,
     })
 }
 
@@ -241,7 +241,10 @@ mod tests {
     #[test]
     fn a_process_is_read_whatever_its_name() {
         let line = "812 (a (b) c) T 790 812 812 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 5 0 98765 1 2 3";
-        assert_eq!(parse_stat(line), Some(ProcessStat { pid: 812, state: 'T', started: 98765 }));
+        assert_eq!(
+            parse_stat(line),
+            Some(ProcessStat { pid: 812, state: 'T', start_ticks: 98765 })
+        );
         assert_eq!(parse_stat("812 (cut"), None);
     }
 

@@ -121,13 +121,13 @@ impl Cluster {
             let image = json::text(container.json, "/image");
             let default_pull_policy = "";
             // This check also loads the image into the nodes.
-            let availability = self.image_availability(image, default_pull_policy).await?;
+            let availability = self.ensure_image(image, default_pull_policy).await?;
             availability
                 .map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
 
             let pull_policy_pointer = format!("{}/imagePullPolicy", container.pointer);
             pointer::set(manifest, &pull_policy_pointer, json!("IfNotPresent"));
-            if self.has_observer {
+            if self.has_observer_node {
                 // The observer node may also run the control plane, which reserves most of a core.
                 // With its original CPU request, the operator might not fit there.
                 let cpu_request_pointer = format!("{}/resources/requests/cpu", container.pointer);
@@ -146,9 +146,13 @@ impl Cluster {
         pointer::set(manifest, &label, json!("true"));
 
         let node_selector =
-            if self.has_observer { json!({ OBSERVER_LABEL: "true" }) } else { Value::Null };
+            if self.has_observer_node { json!({ OBSERVER_LABEL: "true" }) } else { Value::Null };
         pointer::set(manifest, &format!("{pod_spec}/affinity"), Value::Null);
-        pointer::set(manifest, &format!("{pod_spec}/tolerations"), tolerations(self.has_observer));
+        pointer::set(
+            manifest,
+            &format!("{pod_spec}/tolerations"),
+            tolerations(self.has_observer_node),
+        );
         pointer::set(manifest, &format!("{pod_spec}/nodeSelector"), node_selector);
     }
 

@@ -50,7 +50,7 @@ impl ClusterScenario {
     /// Returns the API for pods in the container's namespace.
     fn pod_api(&self, container: &ContainerRef) -> Result<Api<Pod>, TargetError> {
         let namespace = self
-            .namespace(&container.namespace)
+            .namespace_on_cluster(&container.namespace)
             .ok_or_else(|| TargetError::Missing(container.to_string()))?;
         Ok(Api::namespaced(self.cluster.client.clone(), &namespace))
     }

@@ -49,7 +49,7 @@ pub struct Repaired {
 /// The journals cannot be listed, or one of them cannot be removed.
 pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
     let mut all_outcomes = Vec::new();
-    for abandoned in journal::abandoned_journals().await? {
+    for abandoned in journal::lock_abandoned_journals().await? {
         let entries = match &abandoned.repairs {
             Ok(entries) => entries,
             Err(error) => {

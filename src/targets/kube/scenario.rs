@@ -67,10 +67,10 @@ pub(super) struct ClusterScenarioState {
     /// The scenario's namespaces, by their names in the manifests.
     pub(super) namespaces: BTreeSet<String>,
     /// The scenario's cluster-scoped objects, by kind and name on the cluster.
-    pub(super) objects: BTreeSet<(String, String)>,
+    pub(super) cluster_scoped_objects: BTreeSet<(String, String)>,
     /// The UIDs of the events that the namespace of `--namespace` had before this scenario. They
     /// are about earlier objects of the same names.
-    pub(super) events_before: BTreeSet<String>,
+    pub(super) earlier_event_uids: BTreeSet<String>,
     /// The changes to the cluster that must be undone, oldest first, each with its id in the run's
     /// journal.
     pub(super) pending_repairs: Vec<(Debt, RepairAction)>,
@@ -141,7 +141,7 @@ impl ClusterScenario {
 
     /// Returns the name that a namespace of the manifests has on the cluster, or `None` if the
     /// scenario does not have that namespace.
-    pub(super) fn namespace(&self, name: &str) -> Option<String> {
+    pub(super) fn namespace_on_cluster(&self, name: &str) -> Option<String> {
         self.state().namespaces.contains(name).then(|| self.names.namespace(name))
     }
 
@@ -150,11 +150,11 @@ impl ClusterScenario {
     fn locate(&self, key: &ObjectKey) -> Option<ObjectLocation<'_>> {
         let kind = self.cluster.kinds.named(&key.kind)?;
         if key.kind == "Namespace" {
-            let name = self.namespace(&key.name)?;
+            let name = self.namespace_on_cluster(&key.name)?;
             return Some(ObjectLocation { kind, namespace: String::new(), name });
         }
         if kind.namespaced {
-            let namespace = self.namespace(&key.namespace)?;
+            let namespace = self.namespace_on_cluster(&key.namespace)?;
             return Some(ObjectLocation { kind, namespace, name: key.name.clone() });
         }
 
@@ -180,7 +180,7 @@ impl ClusterScenario {
         namespace: &str,
     ) -> Result<Vec<Value>, TargetError> {
         let objects = self.watches.list(kind, namespace).await?;
-        let old_events = &self.state().events_before;
+        let old_events = &self.state().earlier_event_uids;
         let current = objects
             .iter()
             .filter(|object| !old_events.contains(json::text(object, "/metadata/uid")));
@@ -230,7 +230,7 @@ impl ClusterScenario {
         if kind.namespaced || key.kind == "Namespace" {
             return false;
         }
-        !self.state().objects.contains(&(key.kind.clone(), cluster_name.to_owned()))
+        !self.state().cluster_scoped_objects.contains(&(key.kind.clone(), cluster_name.to_owned()))
     }
 
     /// Kills the frozen containers of a deleted pod at once. Its kubelet would take several seconds
@@ -243,7 +243,7 @@ impl ClusterScenario {
             self.state().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
 
         let kills = frozen.iter().map(|(_, container)| async move {
-            self.nodes()?.signal(&container.node, &container.id, Kill::Kill).await
+            self.nodes()?.signal_main_process(&container.node, &container.id, Kill::Kill).await
         });
         for error in join_all(kills).await.into_iter().filter_map(Result::err) {
             // A kill can fail, for example if the node is off. The pod is deleted all the same, so
@@ -321,7 +321,7 @@ impl Target for ClusterScenario {
             }
             Capability::Program(image) => {
                 let default_pull_policy = "";
-                self.cluster.image_availability(image, default_pull_policy).await?.map(|_| ())
+                self.cluster.ensure_image(image, default_pull_policy).await?.map(|_| ())
             }
             Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
@@ -383,7 +383,7 @@ impl Target for ClusterScenario {
         }
 
         let namespaces: Vec<String> = match namespace {
-            Some(namespace) => self.namespace(namespace).into_iter().collect(),
+            Some(namespace) => self.namespace_on_cluster(namespace).into_iter().collect(),
             None => self.state().namespaces.iter().map(|name| self.names.namespace(name)).collect(),
         };
         let mut objects = Vec::new();
@@ -433,8 +433,9 @@ impl Target for ClusterScenario {
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
-        let namespace =
-            self.namespace(&pod.namespace).ok_or_else(|| TargetError::Missing(pod.to_string()))?;
+        let namespace = self
+            .namespace_on_cluster(&pod.namespace)
+            .ok_or_else(|| TargetError::Missing(pod.to_string()))?;
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &namespace);
         let kind = self.cluster.kind("Pod")?;
         self.ensure_may_change(kind, pod, &namespace).await?;
@@ -524,7 +525,7 @@ impl Target for ClusterScenario {
         let ContainerOnNode { node, id } = self.container_on_node(container).await?;
         // Start recording before the kill: the kubelet may discard an exited container's log.
         self.record_log(container).await?;
-        self.nodes()?.signal(&node, &id, signal).await
+        self.nodes()?.signal_main_process(&node, &id, signal).await
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
@@ -600,7 +601,7 @@ impl Target for ClusterScenario {
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         self.capability(Capability::Shell).await?;
         let namespace = self
-            .namespace(&container.namespace)
+            .namespace_on_cluster(&container.namespace)
             .ok_or_else(|| TargetError::Missing(container.to_string()))?;
 
         let Access { kubeconfig, context } = &self.cluster.info.access;
@@ -620,7 +621,7 @@ impl Target for ClusterScenario {
             tracing::debug!("the volumes go with their claims: {error:#}");
         }
         let namespaces = take(&mut self.state().namespaces);
-        let objects = take(&mut self.state().objects);
+        let objects = take(&mut self.state().cluster_scoped_objects);
 
         // Every stage runs even if an earlier one fails. The first error is returned.
         let mut result = self.undo_all_faults().await;

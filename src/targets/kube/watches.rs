@@ -138,7 +138,8 @@ impl Watches {
         name: &str,
         uid: &Value,
     ) -> Result<(), TargetError> {
-        self.wait_for_write(kind, namespace, |cache| cache.instance(name, uid).is_none()).await
+        self.wait_for_write(kind, namespace, |cache| cache.object_with_uid(name, uid).is_none())
+            .await
     }
 
     /// Waits until the object with this `uid` is terminating, or has been deleted or replaced.
@@ -150,7 +151,7 @@ impl Watches {
         uid: &Value,
     ) -> Result<(), TargetError> {
         self.wait_for_write(kind, namespace, |cache| {
-            cache.instance(name, uid).is_none_or(is_terminating)
+            cache.object_with_uid(name, uid).is_none_or(is_terminating)
         })
         .await
     }
@@ -262,7 +263,7 @@ async fn watch_forever(
 
 impl WatchCache {
     /// Returns the object with this name, unless it has another `uid`.
-    fn instance(&self, name: &str, uid: &Value) -> Option<&Value> {
+    fn object_with_uid(&self, name: &str, uid: &Value) -> Option<&Value> {
         let object: &Value = self.objects.get(name)?.as_ref();
         (object["metadata"]["uid"] == *uid).then_some(object)
     }
@@ -299,7 +300,7 @@ impl WatchCache {
 
         let name = object.metadata.name.clone().unwrap_or_default();
         let mut object_json = kind.object_json(object);
-        if let Some(previous) = self.instance(&name, &object_json["metadata"]["uid"]) {
+        if let Some(previous) = self.object_with_uid(&name, &object_json["metadata"]["uid"]) {
             keep_last_exits(previous, &mut object_json);
         }
         self.objects.insert(name, Arc::new(object_json));

@@ -4,7 +4,7 @@
 //! The namespace belongs to a child process, the keeper. The process that the user has started
 //! writes the maps, from outside the namespace.
 
-use crate::base::host::{ThisHost, id_ranges, pods::users_remedy};
+use crate::base::host::{ThisHost, id_ranges, pods::uid_range_remedy};
 use nix::unistd::{Gid, Pid, Uid};
 use std::{fmt::Write, fs, io, process::Command};
 
@@ -62,7 +62,7 @@ fn map_subordinate_ids(pid: Pid) -> Result<(), String> {
 
         if !output.status.success() {
             let stderr = String::from_utf8_lossy(&output.stderr);
-            let remedy = users_remedy(&ThisHost::default());
+            let remedy = uid_range_remedy(&ThisHost::default());
             return Err(format!("{tool} failed ({}); {remedy}", stderr.trim()));
         }
     }

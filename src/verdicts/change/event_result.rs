@@ -99,7 +99,7 @@ impl ComparedEvent {
     }
 
     /// Whether a replica took over and clients followed it.
-    pub(super) fn fails_over(&self) -> bool {
+    pub(super) fn shows_working_failover(&self) -> bool {
         self.event.traits().master_fault == Some(MasterFault::Down)
             && self.result == Found::Fate(survival::Fate::Keeps)
             && self.error_ids.is_empty()
@@ -349,7 +349,7 @@ fn summarize(
     let reason = reason_from_run.or(doubt.map(|doubt| doubt.to_string()));
     let causes = collect_causes(redis, result, &findings);
 
-    let is_optional = event.spec().needs.has_several_pods()
+    let is_optional = event.spec().needs.requires_several_pods()
         || event.is_opt_in()
         || event.spec().needs == EventNeeds::Restore;
     let any_tried = redis.results.values().any(|other| other.fate != survival::Fate::NotTried);

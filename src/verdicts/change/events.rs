@@ -85,7 +85,8 @@ impl Changes {
 
             // The event does not apply to the change. If it showed a working failover in the base,
             // that result stays unmatched, and counts as worse below.
-            let base_failed_over = unmatched_old.get(&new.key).is_some_and(|old| old.fails_over());
+            let base_failed_over =
+                unmatched_old.get(&new.key).is_some_and(|old| old.shows_working_failover());
             if !base_failed_over {
                 unmatched_old.remove(&new.key);
                 self.remarks.push(format!(
@@ -135,7 +136,7 @@ impl Changes {
     fn add_missing_event(&mut self, system: &str, old: &ComparedEvent, names: &RedisNames) {
         let EventKey { redis, event, .. } = &old.key;
         let no_longer_applies = old.is_optional && names.after.contains(redis);
-        if no_longer_applies && !old.fails_over() {
+        if no_longer_applies && !old.shows_working_failover() {
             self.remarks
                 .push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
             return;

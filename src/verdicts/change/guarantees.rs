@@ -100,7 +100,7 @@ impl Changes {
         }
         self.changes.push(change);
 
-        let new_caveats = runs.new_qualifiers(id);
+        let new_caveats = runs.new_caveats(id);
         if !new_caveats.is_empty() {
             self.note_untested(format!(
                 "{id} in {system} proved less after the change: {}",
@@ -211,7 +211,7 @@ impl<'v> GuaranteeRuns<'v> {
 
     /// Returns the caveats that passing scenarios have only after the change, such as
     /// `nothing restarted`.
-    fn new_qualifiers(&self, id: &str) -> BTreeSet<String> {
+    fn new_caveats(&self, id: &str) -> BTreeSet<String> {
         let mut summaries = BTreeSet::new();
         for new in scenarios_of_guarantee(self.after, id) {
             // If a scenario had to run twice, its caveats are due to the machine, not the change.

@@ -5,9 +5,9 @@
 //! Then it keeps those that are passwords, for the redactor to hide.
 
 use super::{
-    expression,
+    constant_regex,
     names::{CREDENTIALS, Confidence, confidence, usual_words},
-    syntax::{PossiblePassword, candidates},
+    syntax::{PossiblePassword, find_candidates},
     value::{defaults, is_literal, looks_generated},
     webhooks,
 };
@@ -23,14 +23,14 @@ use std::{
 /// or the variable of `$(NAME)`, `${NAME}` and `$NAME`. It does not match the `$x` in `pa$x`, which
 /// is part of a password.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
-    expression(
+    constant_regex(
         r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})",
     )
 });
 /// Matches the lines of a log that are worth searching. Logs are long and read often, so the other
 /// lines are skipped.
 static HINT: LazyLock<Regex> = LazyLock::new(|| {
-    expression(&format!(
+    constant_regex(&format!(
         r"(?i-u){}|(?:api|access)[-_]?key|user |@| -a |[0-9]{{3}}:[0-9]+:",
         usual_words(CREDENTIALS).join("|")
     ))
@@ -108,7 +108,7 @@ impl PasswordSearch {
     fn search_entries(&mut self, entries: &Value, data_field: DataField) {
         let Some(entries) = entries.as_object() else { return };
         for (key, entry) in entries {
-            let Some(text) = scalar(entry) else { continue };
+            let Some(text) = scalar_text(entry) else { continue };
             let bytes = if data_field == DataField::SecretText {
                 text.into_bytes()
             } else {
@@ -129,10 +129,10 @@ impl PasswordSearch {
 
     /// Searches a list as if it were a command line.
     fn search_arguments<'v>(&mut self, items: impl Iterator<Item = &'v Value>) {
-        let words: Vec<String> = items.filter_map(scalar).collect();
+        let words: Vec<String> = items.filter_map(scalar_text).collect();
         if words.len() > 1 {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            self.candidates.extend(candidates(&words));
+            self.candidates.extend(find_candidates(&words));
         }
     }
 
@@ -163,7 +163,7 @@ impl PasswordSearch {
         // The text may itself be a script or a config file. Without any of these characters it has
         // no syntax that could mark a password.
         if text.contains([' ', '\t', '=', ':', '>', '$', '/', '(']) {
-            self.candidates.extend(candidates(&[text]));
+            self.candidates.extend(find_candidates(&[text]));
         }
     }
 
@@ -240,7 +240,7 @@ pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
     let mut seen = HashSet::new();
     text.lines()
         .filter(move |&line| HINT.is_match(line) && seen.insert(without_time_stamp(line)))
-        .flat_map(|line| candidates(&[line]))
+        .flat_map(|line| find_candidates(&[line]))
         .filter(|candidate| candidate.confidence > Confidence::None)
         .map(|candidate| candidate.value)
         .filter(|value| looks_generated(value) && is_literal(value))
@@ -249,7 +249,7 @@ pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
 /// Removes the process id, role and time from the start of a line of the Redis log.
 fn without_time_stamp(line: &str) -> &str {
     static STAMP: LazyLock<Regex> =
-        LazyLock::new(|| expression("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
+        LazyLock::new(|| constant_regex("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
     let start = STAMP.find(line).map_or(0, |stamp| stamp.end());
     &line[start..]
 }
@@ -260,7 +260,7 @@ fn field_or_null<'v>(fields: &'v Map<String, Value>, name: &str) -> &'v Value {
 }
 
 /// Returns a string or a number as text.
-fn scalar(value: &Value) -> Option<String> {
+fn scalar_text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),

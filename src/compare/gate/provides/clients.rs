@@ -120,7 +120,7 @@ fn is_for_cache(connection: &AppConnection) -> bool {
 /// Returns a warning for each client that stays, and whose settings no longer lead to any Redis of
 /// these files. No run has a connection to test for such a client.
 fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
-    let new_workloads = redis.pair.new.state.rendered.set.workloads();
+    let new_workloads = redis.pair.new.state.rendered.manifests.workloads();
     let remaining_workloads: BTreeSet<String> =
         new_workloads.map(|workload| workload.object.report_name()).collect();
 
@@ -197,14 +197,14 @@ fn clients_without_inline_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLos
         connections.flat_map(|connection| &connection.clients).collect();
 
     let mut still_connected = BTreeSet::new();
-    for client in main_clients(new) {
+    for client in non_init_clients(new) {
         if client.addresses.iter().any(|address| has_service(&new_routes, &address.service)) {
             still_connected.insert(&client.id.workload);
         }
     }
 
     let mut losses = Vec::new();
-    for client in main_clients(old) {
+    for client in non_init_clients(old) {
         let workload = &client.id.workload;
         if still_connected.contains(workload)
             || has_stranded_command(redis, workload, &closed_routes)
@@ -243,7 +243,7 @@ fn has_stranded_command(
 }
 
 /// Returns the containers that use Redis, except init containers, which often only wait for it.
-fn main_clients<'v>(view: &'v DeploymentView<'_>) -> impl Iterator<Item = &'v Client> {
+fn non_init_clients<'v>(view: &'v DeploymentView<'_>) -> impl Iterator<Item = &'v Client> {
     view.roles.clients.iter().filter(|client| !client.id.pointer.contains("/initContainers/"))
 }
 

@@ -37,7 +37,7 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         if !may_lose_data {
             for claim in &dropped_claims {
                 let text = describe_dropped_claim(pair, old, claim);
-                losses.push(needs_migration(new.unwrap_or(old), text));
+                losses.push(loss_needing_migration(new.unwrap_or(old), text));
             }
         }
         if let Some(new) = new {
@@ -48,7 +48,7 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
 }
 
 fn describe_dropped_claim(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str) -> String {
-    let text = match deletion_of(pair, redis, claim) {
+    let text = match why_claim_data_is_deleted(pair, redis, claim) {
         Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
         None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
     };
@@ -56,7 +56,7 @@ fn describe_dropped_claim(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str)
 }
 
 /// Returns a loss at this Redis that asks the user to migrate the data.
-fn needs_migration(redis: &Redis, text: String) -> PredictedLoss {
+fn loss_needing_migration(redis: &Redis, text: String) -> PredictedLoss {
     let id = &redis.server.id;
     PredictedLoss::new(
         VOLUME_REPLACED,
@@ -72,12 +72,12 @@ fn needs_migration(redis: &Redis, text: String) -> PredictedLoss {
 ///
 /// The value is the reason for the deletion. It is `None` if Redis stops mounting a claim that the
 /// deployment tool leaves in the cluster. A workload whose claims stay in use has no entry.
-pub(super) fn deletions(pair: &DeploymentPair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
+pub(super) fn predict_deletions(pair: &DeploymentPair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
     let mut deletions = BTreeMap::new();
     for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
         let key = &redis.server.id.workload;
         let deletion =
-            redis.claim_deletion(pair.old.index.manifests, |holder| removal_of(pair, holder));
+            redis.claim_deletion(pair.old.index.manifests, |holder| removal_by_tool(pair, holder));
         if deletion.is_some() {
             deletions.insert(key.clone(), deletion);
             continue;
@@ -99,7 +99,7 @@ pub(super) fn record_deletions(
     mut deletions: BTreeMap<ObjectKey, Option<String>>,
 ) {
     let Some(state) = &mut set.states[Side::Base] else { return };
-    for object in &mut state.running.objects {
+    for object in &mut state.objects_before_upgrade.objects {
         if let Some(deletion) = deletions.remove(&object.key()) {
             object.record_claim_deletion(deletion);
         }
@@ -108,16 +108,22 @@ pub(super) fn record_deletions(
 
 /// Returns why the change deletes this claim of the base, or else another object that takes the
 /// data with it, such as the namespace. Returns `None` if the data stays.
-fn deletion_of(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str) -> Option<String> {
+fn why_claim_data_is_deleted(
+    pair: &DeploymentPair<'_>,
+    redis: &Redis,
+    claim: &str,
+) -> Option<String> {
     if pair.old.is_of_compose(redis) {
         return None;
     }
 
     let (_kind_and_namespace, name) = claim.rsplit_once('/')?;
     let key = claim_key(&redis.server.id.workload.namespace, name);
-    match removal_of(pair, &key) {
+    match removal_by_tool(pair, &key) {
         Some(removal) => Some(removal.describe(&key)),
-        None => redis.claim_deletion(pair.old.index.manifests, |holder| removal_of(pair, holder)),
+        None => {
+            redis.claim_deletion(pair.old.index.manifests, |holder| removal_by_tool(pair, holder))
+        }
     }
 }
 
@@ -130,7 +136,7 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
 }
 
 /// Returns why the change deletes an object of the base, or `None` if it stays.
-fn removal_of(pair: &DeploymentPair<'_>, key: &ObjectKey) -> Option<ObjectRemoval> {
+fn removal_by_tool(pair: &DeploymentPair<'_>, key: &ObjectKey) -> Option<ObjectRemoval> {
     let old = pair.old.applied.find(key)?;
     pair.old.applied.removal(&pair.new.applied, old, pair.new.applied.find(key))
 }
@@ -182,7 +188,7 @@ fn losses_by_tools(
             let text = format!(
                 "{release} moves to another cluster, and the data of {old_key} stays behind."
             );
-            losses.push(needs_migration(new, text));
+            losses.push(loss_needing_migration(new, text));
         }
     }
     losses

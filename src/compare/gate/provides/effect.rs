@@ -50,7 +50,7 @@ fn not_restarted(
 
     // A chart may render another pod template for an upgrade than for an installation, for example
     // with the release's revision in it. The running pods get the one of the upgrade.
-    let upgraded = pair.new.state.upgraded.as_ref().and_then(|set| set.get(key));
+    let upgraded = pair.new.state.objects_after_upgrade.as_ref().and_then(|set| set.get(key));
     let applied = upgraded.unwrap_or(new.object);
     let pod_template_changes = old.object.at(old.template) != applied.at(new.template);
     if pod_template_changes {
@@ -62,11 +62,11 @@ fn not_restarted(
         return None;
     }
 
-    let before = read_at_start(&pair.old, old, server_id);
-    let after = read_at_start(&pair.new, new, server_id);
+    let before = startup_values(&pair.old, old, server_id);
+    let after = startup_values(&pair.new, new, server_id);
     // `missing` lists the ConfigMaps, Secrets and other needed objects that no file defines. If a
     // Secret leaves the files, its entries become unknown and must not count as removed.
-    let lacks_same_objects = pair.old.state.missing == pair.new.state.missing;
+    let lacks_same_objects = pair.old.state.missing_objects == pair.new.state.missing_objects;
     let name = first_difference(&before, &after, lacks_same_objects)?;
 
     let place = after.get(name).map_or(&server_id.place, |value| &value.place);
@@ -125,7 +125,7 @@ struct StartupValue {
 
 /// Returns the known variables and mounted files of a server and its init containers, by name or
 /// path. Comments and the scripts of probes are left out.
-fn read_at_start(
+fn startup_values(
     view: &DeploymentView<'_>,
     workload: Workload<'_>,
     server_id: &ContainerId,

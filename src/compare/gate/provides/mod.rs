@@ -38,7 +38,7 @@ pub(super) fn compare(sets: &mut [ComparedSet], sides: &mut [ComparedSide<'_>; 2
         let pair = DeploymentPair::new(old, new, JudgedUses::for_set(set, &configs).caches, &added);
 
         let losses = distinct_losses(&pair);
-        let deletions = data::deletions(&pair);
+        let deletions = data::predict_deletions(&pair);
         set.losses = losses;
         data::record_deletions(set, deletions);
     }

@@ -41,7 +41,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let key = policy.key();
     let fewer_or_other = if before.covers(&after) { "fewer" } else { "other" };
 
-    if let Some(plugin_policy) = pod.plugin_policy(&view.index, Direction::Ingress) {
+    if let Some(plugin_policy) = pod.first_plugin_policy(&view.index, Direction::Ingress) {
         // The plugin policy may admit the clients that the NetworkPolicies shut out. No run can
         // show that, not even for the clients in the repository.
         let text = format!(

@@ -59,7 +59,7 @@ impl<'v> ReferenceResolver<'v> {
     /// Returns the manifest whose removal deletes this object. That is the object itself, or the
     /// custom resource from which an operator makes it. Returns `None` if no file has either, or if
     /// the operator keeps the Secret when its resource is deleted.
-    fn provider(&self, key: &ObjectKey) -> Option<&'v Object> {
+    fn owning_manifest(&self, key: &ObjectKey) -> Option<&'v Object> {
         if let Some(object) = self.view.index.get(key) {
             return Some(object);
         }
@@ -186,7 +186,12 @@ fn broken_references<'v>(
 ) -> Vec<PredictedLoss> {
     let relevance = RedisRelevance::new(old, new);
     // Check the servers and their clients, which a state lists as `running`.
-    let running = pair.old.state.running.workloads().chain(pair.new.state.running.workloads());
+    let running = pair
+        .old
+        .state
+        .objects_before_upgrade
+        .workloads()
+        .chain(pair.new.state.objects_before_upgrade.workloads());
     let mut workloads: BTreeSet<ObjectKey> =
         running.map(|workload| workload.object.key()).collect();
     workloads.extend(new.servers.iter().copied().cloned());
@@ -352,7 +357,7 @@ fn removed_object(
     old: &ReferenceResolver<'_>,
     key: &ObjectKey,
 ) -> Option<MissingReference> {
-    let provider = old.provider(key)?;
+    let provider = old.owning_manifest(key)?;
     let removal = pair.old.applied.removal(&pair.new.applied, provider, None)?;
     let fix = if key.kind == "Secret" {
         "Keep it, or add an ExternalSecret or SealedSecret for it. If something else creates it, \
@@ -432,17 +437,17 @@ fn unstated_namespaces(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         let is_newly_assumed =
             object.is_needed_in_server_namespace() && assumed_before != Some(namespace);
         let was_stated = pair.old.index.get(&key).is_some_and(|old| !old.has_inferred_namespace());
-        let matters_for_redis =
-            object.is_needed_in_server_namespace() || pair.new.state.running.get(&key).is_some();
+        let matters_for_redis = object.is_needed_in_server_namespace()
+            || pair.new.state.objects_before_upgrade.get(&key).is_some();
         let loses_stated_namespace = was_stated && matters_for_redis;
         if is_newly_assumed || loses_stated_namespace {
-            losses.push(unstated_namespace(object));
+            losses.push(loss_of_unstated_namespace(object));
         }
     }
     losses
 }
 
-fn unstated_namespace(object: &Object) -> PredictedLoss {
+fn loss_of_unstated_namespace(object: &Object) -> PredictedLoss {
     let namespace = object.namespace();
     let text = format!(
         "{} {} states no namespace after the change. It is in {namespace} only if it is applied \

@@ -123,7 +123,7 @@ impl ComparedRedis<'_> {
 
             if has_route(routes_to_any_redis, route) {
                 losses.extend(self.redirected_route(route));
-            } else if let Some(loss) = self.broken_route(route) {
+            } else if let Some(loss) = self.misconfigured_route(route) {
                 losses.push(loss);
             } else {
                 losses.push(self.removed_route(route, keeps_a_route));
@@ -141,7 +141,7 @@ impl ComparedRedis<'_> {
     /// Returns a loss if the Service of a closed route still exists and looks misconfigured: it
     /// selects no pod, or it still has the port, which no longer leads to Redis. Returns `None` if
     /// the Service or its port is simply removed.
-    fn broken_route(&self, route: &ServicePort) -> Option<PredictedLoss> {
+    fn misconfigured_route(&self, route: &ServicePort) -> Option<PredictedLoss> {
         let ServicePort { key, port, .. } = route;
         let service = self.pair.new.index.get(key)?;
         if selects_nothing(&self.pair.new, service) {

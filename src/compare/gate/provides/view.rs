@@ -31,7 +31,7 @@ pub(super) struct DeploymentView<'s> {
 
 impl<'s> DeploymentView<'s> {
     pub(super) fn new(side: &mut ComparedSide<'_>, state: &'s DeploymentState) -> Self {
-        let index = ObjectIndex::new(&state.rendered.set);
+        let index = ObjectIndex::new(&state.rendered.manifests);
         let roles = Roles::from_index(&index);
         Self {
             state,

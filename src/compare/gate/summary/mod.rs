@@ -83,13 +83,16 @@ fn redactor_for(sides: &[ComparedSide<'_>; 2], sets: &[&ComparedSet]) -> Redacto
 
         let mut chart_options = side.listing_options.charts.as_ref().clone();
         for state in sets.iter().flat_map(|set| &set.states[side.version.side]) {
-            let objects =
-                if state.has_guarantees { state.rendered.set.as_ref() } else { &state.running };
-            objects.register_secrets_under(&redactor, side.version.root());
+            let objects = if state.has_guarantees {
+                state.rendered.manifests.as_ref()
+            } else {
+                &state.objects_before_upgrade
+            };
+            objects.register_secrets_under(&redactor, side.version.working_folder_as_root());
             state.rendered.subject.register_secrets(&redactor);
-            chart_options.values.extend(state.values.clone());
+            chart_options.values.extend(state.values_file.clone());
         }
-        chart_options.register_secrets(&redactor, side.version.root());
+        chart_options.register_secrets(&redactor, side.version.working_folder_as_root());
     }
     redactor
 }
@@ -142,11 +145,11 @@ fn edit_for_each_redis(state: &DeploymentState, outcome: &str) -> Vec<ObjectEdit
 fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> ManifestSet {
     // Guarantees may read any object.
     if state.has_guarantees {
-        return state.rendered.set.as_ref().clone();
+        return state.rendered.manifests.as_ref().clone();
     }
 
     let mut set = state.needed_objects.clone();
-    let index = ObjectIndex::new(&state.rendered.set);
+    let index = ObjectIndex::new(&state.rendered.manifests);
     let needed_only_by_other = other
         .needed_objects
         .objects
@@ -160,7 +163,8 @@ fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> Manif
 /// Whether the content of a file differs between the versions. `file` is relative to the root of
 /// the repository.
 fn is_changed(sides: &[ComparedSide<'_>; 2], file: &Path) -> bool {
-    let [old, new] = sides.each_ref().map(|side| fs::read(side.version.top.join(file)).ok());
+    let [old, new] =
+        sides.each_ref().map(|side| fs::read(side.version.repository_top.join(file)).ok());
     old != new
 }
 
@@ -182,7 +186,7 @@ fn edited_file(
     sides
         .iter()
         .zip(&edit.places)
-        .filter_map(|(side, place)| side.version.in_repository(&place.as_ref()?.file))
+        .filter_map(|(side, place)| side.version.path_in_repository(&place.as_ref()?.file))
         .rfind(|file| changed_files.contains(&file))
 }
 
@@ -209,12 +213,12 @@ fn add_edit(
     // The manifests of a system are also compared as plain deployments. A line lists only sets of
     // one kind, so that it does not name the same manifests twice.
     if line.is_of_system == set.has_guarantees() {
-        push_if_absent(&mut line.deployments, name_with_switches(set));
+        push_if_absent(&mut line.deployments, name_with_set_arguments(set));
     }
 }
 
 /// Returns the name of a set, followed by the `--set` arguments if it is a variant of a chart.
-fn name_with_switches(set: &ComparedSet) -> String {
+fn name_with_set_arguments(set: &ComparedSet) -> String {
     let mut name = set.name.clone();
     for argument in set.states[Side::Change].iter().flat_map(|state| &state.set_arguments) {
         name = format!("{name} --set={argument}");

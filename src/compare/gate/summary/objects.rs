@@ -98,7 +98,7 @@ pub(super) fn edits(
         let Some(object) = objects[Side::Change].or(objects[Side::Base]) else { continue };
         let Some(subject) = subject_of(object, is_compose_project) else { continue };
 
-        for field in written_fields(objects, hides_checksums) {
+        for field in fields_edited_by_author(objects, hides_checksums) {
             let rank = EditRank {
                 is_of_metadata: field.pointers[Side::Change].contains("/metadata/"),
                 is_outside_redis: !redis_workloads.contains(&key.to_string()),
@@ -215,7 +215,10 @@ fn subject_of(object: &Object, is_compose_project: bool) -> Option<String> {
 ///
 /// Charts put a checksum of a ConfigMap or Secret into an annotation, so an edit of that object
 /// changes the annotation too. `hides_checksums` leaves such a changed value out.
-fn written_fields(objects: [Option<&Object>; 2], hides_checksums: bool) -> Vec<FieldEdit<'_>> {
+fn fields_edited_by_author(
+    objects: [Option<&Object>; 2],
+    hides_checksums: bool,
+) -> Vec<FieldEdit<'_>> {
     let mut fields = match objects {
         [Some(old), Some(new)] => FieldEdit::differing(&old.json, &new.json),
         // A Namespace may be declared in a folder that is rendered in only one version. So it is

@@ -23,7 +23,7 @@ use syntax::{SyntaxNode, SyntaxTree, indentation, line_start};
 /// [`Edit::Replace`] always searches this many lines, because a value may follow its name on a
 /// later line, as `- "100mb"` follows `- --maxmemory`. Further lines are searched only while they
 /// are indented more than the first one.
-const SEARCHED_LINES: usize = 4;
+const MIN_SEARCHED_LINES: usize = 4;
 
 /// A byte range of the old text, and the text that replaces it.
 type Splice = (Range<usize>, String);
@@ -266,7 +266,7 @@ fn plan_replace(
     let first_indent = indentation(&text[start..]);
     let mut search_end = start;
     for (index, line) in text[start..].split_inclusive('\n').enumerate() {
-        if index >= SEARCHED_LINES && indentation(line) <= first_indent {
+        if index >= MIN_SEARCHED_LINES && indentation(line) <= first_indent {
             break;
         }
         search_end += line.len();

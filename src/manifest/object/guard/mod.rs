@@ -113,7 +113,7 @@ impl Guard {
             return Err(GuardError::Cycle);
         }
 
-        let is_repeat = !self.is_first_visit(target);
+        let is_repeat = !self.mark_first_visit(target);
         let repeat_count = usize::from(is_repeat);
         self.spend(Cost::Repeats, repeat_count)?;
         self.descend(target_hash)
@@ -140,7 +140,7 @@ impl Guard {
 
     /// Records that the target was visited, and returns whether this is the first time. A reader
     /// that needs each target only once can skip the later visits.
-    pub(crate) fn is_first_visit(&self, target: impl Hash) -> bool {
+    pub(crate) fn mark_first_visit(&self, target: impl Hash) -> bool {
         let mut visited = self.budget.visited.lock().unwrap_or_else(PoisonError::into_inner);
         visited.insert(self.budget.hasher.hash_one(target))
     }

@@ -78,7 +78,7 @@ fn check_volumes<'o>(report: &mut RefusalCollector<'o>, volumes_at: &str) -> BTr
 
 fn check_volume_source(report: &mut RefusalCollector<'_>, at: &str, volume: &Value) {
     // A volume without a source is valid: it becomes an emptyDir.
-    let mut sources = report.set_fields(at);
+    let mut sources = report.non_null_keys(at);
     sources.retain(|field| *field != "name");
     if let Some(second) = sources.get(1) {
         report.forbidden(&format!("{at}/{second}"), "may not specify more than 1 volume type");

@@ -68,7 +68,7 @@ fn check_network_policy(report: &mut RefusalCollector<'_>) {
 }
 
 fn check_peer(report: &mut RefusalCollector<'_>, at: &str) {
-    let fields = report.set_fields(at);
+    let fields = report.non_null_keys(at);
     let has_ip_block = fields.contains(&"ipBlock");
     if fields.is_empty() {
         report.required(at, "must specify a peer");

@@ -62,7 +62,7 @@ impl<'o> RefusalCollector<'o> {
     }
 
     /// Returns the keys of a map whose values are not null.
-    pub(super) fn set_fields(&self, at: &str) -> Vec<&'o str> {
+    pub(super) fn non_null_keys(&self, at: &str) -> Vec<&'o str> {
         let Some(fields) = self.at(at).and_then(Value::as_object) else { return Vec::new() };
         fields.iter().filter(|(_, value)| !value.is_null()).map(|(key, _)| key.as_str()).collect()
     }

@@ -87,12 +87,14 @@ pub(in crate::manifest) fn read_as(
     text: &str,
     file: &Arc<PathBuf>,
 ) -> Result<ParsedYaml, YamlError> {
-    let as_written = compose(dialect, text, file);
+    let as_written = parse_with_workarounds(dialect, text, file);
     if !text.contains(NO_BREAK_SPACE) {
         return as_written;
     }
 
-    let Ok((with_spaces, _)) = compose(dialect, &text.replace(NO_BREAK_SPACE, " "), file) else {
+    let Ok((with_spaces, _)) =
+        parse_with_workarounds(dialect, &text.replace(NO_BREAK_SPACE, " "), file)
+    else {
         return as_written;
     };
     if let Ok((documents, _)) = &as_written
@@ -139,7 +141,11 @@ fn has_no_break_in_syntax(line: &str) -> bool {
 }
 
 /// Reads the text, and works around what kubectl accepts but our parser does not.
-fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<ParsedYaml, YamlError> {
+fn parse_with_workarounds(
+    dialect: Dialect,
+    text: &str,
+    file: &Arc<PathBuf>,
+) -> Result<ParsedYaml, YamlError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
 
     // Tabs are white space in JSON but may not indent YAML. Replacing them changes no value,
@@ -151,9 +157,9 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<ParsedYa
     // kubectl accepts a quoted value whose later lines are indented too little, and our parser does
     // not. After an error, such values are replaced with spaces and the text is parsed again.
     let no_blanked_values = BTreeMap::new();
-    compose_documents(dialect, &text, &no_blanked_values, file).or_else(|error| {
+    parse_documents(dialect, &text, &no_blanked_values, file).or_else(|error| {
         let blanked = BlankedText::new(&text).ok_or(error)?;
-        compose_documents(dialect, &blanked.text, &blanked.values, file)
+        parse_documents(dialect, &blanked.text, &blanked.values, file)
     })
 }
 
@@ -161,7 +167,7 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<ParsedYa
 ///
 /// `blanked_values` has the quoted values that [`BlankedText`] replaced with spaces, by the offset
 /// of their opening quote. They are put back here.
-fn compose_documents(
+fn parse_documents(
     dialect: Dialect,
     text: &str,
     blanked_values: &BTreeMap<usize, String>,
@@ -170,7 +176,7 @@ fn compose_documents(
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
 
-    let mut builder = Composer::new(dialect, text, file);
+    let mut builder = YamlTreeBuilder::new(dialect, text, file);
     let expansion_guard = Guard::default();
     let mut documents = Vec::new();
     let mut document_start = YamlMark::default();
@@ -241,7 +247,7 @@ enum CollectionContent<'t> {
 }
 
 /// Builds the tree of a document from the parser's events.
-struct Composer<'t> {
+struct YamlTreeBuilder<'t> {
     dialect: Dialect,
     file: &'t Arc<PathBuf>,
     text: &'t str,
@@ -257,7 +263,7 @@ struct Composer<'t> {
     root: Option<Rc<YamlNode<'t>>>,
 }
 
-impl<'t> Composer<'t> {
+impl<'t> YamlTreeBuilder<'t> {
     fn new(dialect: Dialect, text: &'t str, file: &'t Arc<PathBuf>) -> Self {
         Self {
             dialect,
@@ -336,8 +342,11 @@ impl<'t> Composer<'t> {
         span: &Span,
     ) -> Result<(), YamlError> {
         let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
-        let mark =
-            if is_block { self.block_header(span) } else { YamlMark::from_marker(&span.start) };
+        let mark = if is_block {
+            self.block_header_mark(span)
+        } else {
+            YamlMark::from_marker(&span.start)
+        };
 
         if !self.expects_key() {
             let kind = self.resolve_scalar(text, style, tag, mark)?;
@@ -375,7 +384,7 @@ impl<'t> Composer<'t> {
     ///
     /// The parser's event points at the first line of the string instead. The `|` or `>` is at the
     /// end of the nearest line above it that is not blank.
-    fn block_header(&self, span: &Span) -> YamlMark {
+    fn block_header_mark(&self, span: &Span) -> YamlMark {
         let content_mark = YamlMark::from_marker(&span.start);
         let before =
             span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
@@ -487,7 +496,7 @@ impl<'t> Composer<'t> {
 
     /// Adds a value to the innermost open collection, or makes it the root if none is open.
     fn attach(&mut self, node: Rc<YamlNode<'t>>, mark: YamlMark) -> Result<(), YamlError> {
-        self.spend_values(1, mark)?;
+        self.charge_values_to_guard(1, mark)?;
         match self.stack.last_mut().map(|collection| &mut collection.content) {
             None => self.root = Some(node),
             Some(CollectionContent::List(items)) => items.push(node),
@@ -500,7 +509,7 @@ impl<'t> Composer<'t> {
         Ok(())
     }
 
-    fn spend_values(&self, count: usize, mark: YamlMark) -> Result<(), YamlError> {
+    fn charge_values_to_guard(&self, count: usize, mark: YamlMark) -> Result<(), YamlError> {
         self.guard.spend(Cost::Values, count).map_err(|error| limit_error(error, mark, self.file))
     }
 
@@ -569,7 +578,7 @@ impl<'t> Composer<'t> {
 
         // The first of several maps has precedence, so it is inserted last.
         for entries in maps.into_iter().rev() {
-            self.spend_values(entries.len(), key_mark)?;
+            self.charge_values_to_guard(entries.len(), key_mark)?;
             for (key, value) in entries {
                 merged.insert(key.clone(), value.clone());
             }

@@ -334,7 +334,7 @@ impl<'s> RedisDependencies<'s> {
                 // These limit everything that runs in their namespace.
                 "ResourceQuota" | "LimitRange" => is_in_pod_namespace,
                 "StorageClass" => is_default_class(object),
-                "RoleBinding" | "ClusterRoleBinding" => pods.have_account_in(object),
+                "RoleBinding" | "ClusterRoleBinding" => pods.have_account_bound_by(object),
                 // Keep an object that a workload was probably meant to name, so that the wrong name
                 // can be reported.
                 "Secret" | "ConfigMap" | "PersistentVolumeClaim" => {
@@ -450,7 +450,7 @@ impl<'s> NeededPods<'s> {
     }
 
     /// Whether the ServiceAccount of any of the pods is a subject of the role binding.
-    fn have_account_in(&self, binding: &'s Object) -> bool {
+    fn have_account_bound_by(&self, binding: &'s Object) -> bool {
         binding.items_at("/subjects").any(|(_, subject)| {
             self.accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))
         })

@@ -37,7 +37,7 @@ pub(crate) struct Script {
     /// The commands of the start that launch Redis or Sentinel.
     launches: Vec<ServerLaunch>,
     /// The mounted files that are not scripts.
-    files: Vec<MountedFile>,
+    non_script_files: Vec<MountedFile>,
 }
 
 impl Script {
@@ -144,7 +144,7 @@ impl Script {
             pre_stop,
             possible_at_start,
             launches,
-            files: other_files,
+            non_script_files: other_files,
         }
     }
 
@@ -172,7 +172,7 @@ impl Script {
     }
 
     fn lines_of_files(&self) -> impl Iterator<Item = &str> {
-        self.files
+        self.non_script_files
             .iter()
             .flat_map(|file| file.content.lines())
             .filter(|line| !line.trim_start().starts_with('#'))

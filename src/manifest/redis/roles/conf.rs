@@ -203,11 +203,11 @@ impl Config {
     }
 
     /// Appends a setting that does not come from a line of a file.
-    pub(super) fn put(&mut self, name: &str, value: &str, place: &Place) {
-        self.add(name, &[value.to_owned()], place.clone());
+    pub(super) fn append_value(&mut self, name: &str, value: &str, place: &Place) {
+        self.append_line(name, &[value.to_owned()], place.clone());
     }
 
-    fn add(&mut self, name: &str, values: &[String], place: Place) {
+    fn append_line(&mut self, name: &str, values: &[String], place: Place) {
         self.line_count += 1;
         let is_unresolved = values.iter().any(|value| has_unresolved_part(value));
         let values = values.iter().map(|value| without_marks(value)).collect();
@@ -260,7 +260,7 @@ impl Config {
             if !is_argument {
                 mark_placeholders(&name, &mut values);
             }
-            self.add(&name, &values, place);
+            self.append_line(&name, &values, place);
         }
     }
 

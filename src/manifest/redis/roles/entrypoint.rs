@@ -29,7 +29,7 @@ impl<'v> ImageVariables<'v> {
         Self { environment, prefix: if is_valkey { "VALKEY_" } else { "REDIS_" } }
     }
 
-    fn find(&self, name: &str) -> Option<&'v Variable> {
+    fn variable(&self, name: &str) -> Option<&'v Variable> {
         self.environment
             .iter()
             .find(|variable| variable.name.strip_prefix(self.prefix) == Some(name))
@@ -40,19 +40,19 @@ impl<'v> ImageVariables<'v> {
     /// The value is marked as unresolved, which means that only the running container knows it, if
     /// it is not in the manifests or is read from a file. For example, `REDIS_PASSWORD_FILE` takes
     /// the place of `REDIS_PASSWORD`.
-    fn get(&self, name: &str) -> Option<ScriptWord> {
-        if let Some(file_variable) = self.find(&format!("{name}_FILE")) {
+    fn value_of(&self, name: &str) -> Option<ScriptWord> {
+        if let Some(file_variable) = self.variable(&format!("{name}_FILE")) {
             return Some((mark_unresolved(&file_variable.name), file_variable.place.clone()));
         }
 
-        let variable = self.find(name)?;
+        let variable = self.variable(name)?;
         let value = variable.value.clone().unwrap_or_else(|| mark_unresolved(&variable.name));
         if value.is_empty() { None } else { Some((value, variable.place.clone())) }
     }
 
     /// Splits the value of a variable into command-line arguments.
     fn flags(&self, name: &str) -> Vec<ScriptWord> {
-        let Some((flags, place)) = self.get(name) else { return Vec::new() };
+        let Some((flags, place)) = self.value_of(name) else { return Vec::new() };
         flags
             .split_whitespace()
             // A pair of quotes is an empty argument, as in `--save ""`.
@@ -63,7 +63,8 @@ impl<'v> ImageVariables<'v> {
 
     /// Returns the variable `MASTER_<name>`, or else `PRIMARY_<name>`.
     fn get_for_master(&self, name: &str) -> Option<ScriptWord> {
-        self.get(&format!("MASTER_{name}")).or_else(|| self.get(&format!("PRIMARY_{name}")))
+        self.value_of(&format!("MASTER_{name}"))
+            .or_else(|| self.value_of(&format!("PRIMARY_{name}")))
     }
 }
 
@@ -133,7 +134,8 @@ impl ImageEntryPoint<'_> {
             words.push(self.word(STACK_CONFIG));
         }
 
-        let data_directory = self.variables.get("DATA_DIR").unwrap_or_else(|| self.word("/data"));
+        let data_directory =
+            self.variables.value_of("DATA_DIR").unwrap_or_else(|| self.word("/data"));
         words.extend([self.word("--dir"), data_directory]);
         words.extend([self.word("--protected-mode"), self.word("no")]);
         words.extend(self.variables.flags("ARGS"));
@@ -219,15 +221,15 @@ pub(super) fn configure(
     let is_default_replaced = include_if_present(&default_path, disk, &place, config);
     if !is_default_replaced {
         // These are the settings in the image's own default file.
-        config.put("dir", &format!("/bitnami/{product}/data"), &place);
-        config.put("save", "", &place);
+        config.append_value("dir", &format!("/bitnami/{product}/data"), &place);
+        config.append_value("save", "", &place);
     }
 
     // Bitnami's scripts then edit that file. Each later setting overrides an earlier one.
-    config.put("appendonly", "yes", &place);
+    config.append_value("appendonly", "yes", &place);
     apply_bitnami_variables(&ImageVariables::new(container, environment), config);
     if image.base().ends_with("-cluster") {
-        config.put("cluster-enabled", "yes", &place);
+        config.append_value("cluster-enabled", "yes", &place);
     }
 
     include_if_present(&mounted_path("overrides"), disk, &place, config);
@@ -249,37 +251,37 @@ fn include_if_present(
 
 /// Adds the settings that Bitnami's scripts derive from variables.
 fn apply_bitnami_variables(variables: &ImageVariables<'_>, config: &mut Config) {
-    let replication_mode = variables.get("REPLICATION_MODE").map(|(mode, _)| mode);
+    let replication_mode = variables.value_of("REPLICATION_MODE").map(|(mode, _)| mode);
 
     // Bitnami's Sentinel image has its own variable for the port. A container with a replication
     // mode is a Redis, so that variable does not give its port.
-    let mut port = variables.get("PORT_NUMBER");
+    let mut port = variables.value_of("PORT_NUMBER");
     if port.is_none() && replication_mode.is_none() {
-        port = variables.get("SENTINEL_PORT_NUMBER");
+        port = variables.value_of("SENTINEL_PORT_NUMBER");
     }
     // Bitnami writes `save 900 1` as `900#1`.
     let save_points =
-        variables.get("RDB_POLICY").map(|(policy, place)| (policy.replace('#', " "), place));
+        variables.value_of("RDB_POLICY").map(|(policy, place)| (policy.replace('#', " "), place));
 
     let mut settings = vec![
         ("port", port),
-        ("appendonly", variables.get("AOF_ENABLED")),
+        ("appendonly", variables.value_of("AOF_ENABLED")),
         ("save", save_points),
-        ("requirepass", variables.get("PASSWORD")),
-        ("aclfile", variables.get("ACLFILE")),
+        ("requirepass", variables.value_of("PASSWORD")),
+        ("aclfile", variables.value_of("ACLFILE")),
     ];
     match replication_mode.as_deref() {
         Some("slave" | "replica") => {
             settings.push(("masterauth", variables.get_for_master("PASSWORD")));
             settings.push(("replicaof", variables.get_for_master("HOST")));
         }
-        Some(_) => settings.push(("masterauth", variables.get("PASSWORD"))),
+        Some(_) => settings.push(("masterauth", variables.value_of("PASSWORD"))),
         None => {}
     }
 
     for (name, value) in settings {
         if let Some((value, place)) = value {
-            config.put(name, &value, &place);
+            config.append_value(name, &value, &place);
         }
     }
 }

@@ -21,7 +21,7 @@ use serde_json::Value;
 use std::path::Path;
 
 /// Programs that create no file, unless their output is redirected.
-const PROGRAMS_THAT_MAKE_NO_FILE: &[&str] = &[
+const PROGRAMS_THAT_CREATE_NO_FILE: &[&str] = &[
     "[", "[[", "cat", "cd", "chgrp", "chmod", "chown", "echo", "exit", "export", "fi", "ls",
     "mkdir", "set", "sleep", "sysctl", "test",
 ];
@@ -214,7 +214,7 @@ fn why_unavailable(index: &ObjectIndex<'_>, server: &Container<'_>, path: &str) 
         let has_access = container
             .items("volumeMounts")
             .any(|(_, mount)| gives_access(index, server, path, &container, mount));
-        if has_access && may_make_files(index, &container) {
+        if has_access && container_may_create_file(index, &container) {
             return None;
         }
     }
@@ -257,13 +257,14 @@ fn gives_access(
 }
 
 /// Whether any command of the container may create a file. An unknown entry point may do anything.
-fn may_make_files(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
+fn container_may_create_file(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let has_unknown_entry_point =
         container.items("command").next().is_none() && !container.image().is_official();
-    has_unknown_entry_point || Script::all_commands(index, container).iter().any(may_make_file)
+    has_unknown_entry_point
+        || Script::all_commands(index, container).iter().any(command_may_create_file)
 }
 
-fn may_make_file(command: &ScriptCommand) -> bool {
+fn command_may_create_file(command: &ScriptCommand) -> bool {
     // Writing below `/sys/`, as to turn off transparent huge pages, only changes a kernel setting.
     let redirects_to_file = command.output.as_ref().is_some_and(|path| !path.starts_with("/sys/"));
     if redirects_to_file {
@@ -280,7 +281,7 @@ fn may_make_file(command: &ScriptCommand) -> bool {
     let is_redis_program = ["-server", "-sentinel", "-cli"]
         .iter()
         .any(|suffix| products::is_redis_with_suffix(program, suffix));
-    !is_redis_program && !PROGRAMS_THAT_MAKE_NO_FILE.contains(&program)
+    !is_redis_program && !PROGRAMS_THAT_CREATE_NO_FILE.contains(&program)
 }
 
 #[cfg(test)]

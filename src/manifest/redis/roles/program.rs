@@ -47,7 +47,7 @@ pub(super) struct ContainerStart {
     /// Whether the container runs Redis, Sentinel or another program.
     pub(super) program: StartedProgram,
     /// The command that most likely starts the server. `None` if no such command was found.
-    pub(super) server: Option<ServerLaunch>,
+    pub(super) likely_launch: Option<ServerLaunch>,
     /// The location of each command that may start a server.
     pub(super) launch_places: Vec<Place>,
     /// Why the server may be started differently from what `server` says.
@@ -215,7 +215,7 @@ pub(super) fn read_start(
         prepare_reader(service_links, container, environment, files, written, guard);
     // This reads the scripts, and fills `missing_scripts` and `launches`. A launch is a command
     // that starts a server.
-    script_reader.start(start_command.words);
+    script_reader.read_start_command(start_command.words);
     let incomplete_reason = why_incomplete(container, &script_reader.missing_scripts, guard);
 
     let launches = script_reader.launches;
@@ -245,7 +245,7 @@ pub(super) fn read_start(
     let is_configured_by_image = start_command.is_configured_by_image;
     ContainerStart {
         program,
-        server,
+        likely_launch: server,
         launch_places,
         uncertainty,
         may_be_replica,

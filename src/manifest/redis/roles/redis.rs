@@ -104,7 +104,7 @@ fn read_config(
         entrypoint::configure(container, &inspected.environment, disk, &mut config);
     }
 
-    let Some(launch) = &inspected.start.server else { return config };
+    let Some(launch) = &inspected.start.likely_launch else { return config };
     read_command_line(launch, disk, &mut config);
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
@@ -112,7 +112,7 @@ fn read_config(
     for (name, variable) in container.workload.object.unset_settings() {
         if let Some(setting) = config.setting(name) {
             let place = setting.place.clone();
-            config.put(name, &mark_unresolved(variable), &place);
+            config.append_value(name, &mark_unresolved(variable), &place);
         }
     }
 
@@ -198,7 +198,7 @@ impl WorkingDirectory {
         let initial =
             container.json.get("workingDir").and_then(Value::as_str).unwrap_or(image_default);
 
-        let launch = inspected.start.server.as_ref();
+        let launch = inspected.start.likely_launch.as_ref();
         match launch.and_then(|launch| launch.directory.as_ref()) {
             Some((folder, place)) => Self {
                 path: resolve_path(initial, folder),

@@ -60,7 +60,7 @@ pub(super) fn plain_and_tls_services(
         _ => (port, false),
     };
     if service_ports.is_empty() && pod_port != 0 && workload.object.is_of_compose() {
-        for service in set.selectors("Service", workload) {
+        for service in set.selecting_objects("Service", workload) {
             if selects_labels(service, workload.labels()) {
                 service_ports.push(unlisted_port(service, pod_port, uses_tls));
             }
@@ -100,7 +100,7 @@ impl Server {
         let (port, tls) = self.entrance();
 
         let mut pod_services = Vec::new();
-        for service in set.selectors("Service", &workload) {
+        for service in set.selecting_objects("Service", &workload) {
             let Some(labels) = selected_pod_labels(service, &workload) else { continue };
             let pod_name = labels[POD_NAME_LABEL].as_str().unwrap_or_default();
             for service_port in services_by_labels(set, &workload, &labels, port, tls.is_some()) {
@@ -122,7 +122,7 @@ fn services_by_labels(
     tls: bool,
 ) -> Vec<ServicePort> {
     let mut service_ports = Vec::new();
-    for service in set.selectors("Service", workload) {
+    for service in set.selecting_objects("Service", workload) {
         if !selects_labels(service, labels) {
             continue;
         }
@@ -166,7 +166,7 @@ pub(super) fn objects_selecting(
     pointer: &str,
 ) -> Vec<ObjectKey> {
     let empty_selector = Value::Object(Map::new());
-    set.selectors(kind, workload)
+    set.selecting_objects(kind, workload)
         .filter(|object| {
             let written_selector = object.at(pointer).filter(|selector| !selector.is_null());
             selector::matches(written_selector.unwrap_or(&empty_selector), workload.labels())

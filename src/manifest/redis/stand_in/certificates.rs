@@ -105,7 +105,7 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
     for (holder, entry, part) in missing_parts {
         let text = generated.entry(holder).or_default().entry(entry).or_default();
         match part {
-            PemPart::Certificate => text.push_str(&x509::chain(&host_names(&roles))),
+            PemPart::Certificate => text.push_str(&x509::issue_chain(&host_names(&roles))),
             PemPart::Key => text.push_str(x509::private_key()),
         }
     }
@@ -137,7 +137,7 @@ fn accepts_stand_in(index: &ObjectIndex<'_>, server: &Server) -> bool {
 
     let has_real_ca_file = config
         .value("tls-ca-cert-file")
-        .is_some_and(|path| !needs_stand_in(index, &container, path));
+        .is_some_and(|path| !is_mounted_from_missing_object(index, &container, path));
     if has_real_ca_file || config.value("tls-ca-cert-dir").is_some() {
         return false;
     }
@@ -156,12 +156,17 @@ fn needs_real_ca(
         && command.has_argument("--tls")
         && !command.has_argument("--insecure");
     let ca_file = command.arguments().iter().skip_while(|word| *word != "--cacert").nth(1);
-    let trusts_generated_ca = ca_file.is_some_and(|path| needs_stand_in(index, container, path));
+    let trusts_generated_ca =
+        ca_file.is_some_and(|path| is_mounted_from_missing_object(index, container, path));
     verifies && !trusts_generated_ca
 }
 
 /// Whether the file at this path is mounted from a Secret or ConfigMap that is not in the set.
-fn needs_stand_in(index: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
+fn is_mounted_from_missing_object(
+    index: &ObjectIndex<'_>,
+    container: &Container<'_>,
+    path: &str,
+) -> bool {
     container.source_of_file(path).is_some_and(|(holder, _)| index.get(&holder).is_none())
 }
 

@@ -27,7 +27,7 @@ struct RequestedObject {
     /// The kind of value that each entry must hold.
     entries: BTreeMap<String, EntryMeaning>,
     /// The PEM texts of the certificates and keys that were made for it, by entry.
-    generated: BTreeMap<String, String>,
+    pem_texts: BTreeMap<String, String>,
 }
 
 impl RequestedObject {
@@ -60,7 +60,7 @@ impl RequestedObject {
 
 /// Creates each Secret and ConfigMap that is referred to and is in no file. An object that is in a
 /// file is left alone, even if it lacks an entry.
-pub(super) fn complete(draft: &mut StandInDraft<'_>) {
+pub(super) fn create_secrets_and_config_maps(draft: &mut StandInDraft<'_>) {
     let references = all_references(&draft.set);
     report_misspelled_entries(draft, &references);
     let missing = missing_objects(draft, references);
@@ -73,8 +73,8 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     let mut address_by_namespace: BTreeMap<String, Option<StandInAddress>> = BTreeMap::new();
     for (key, mut requested) in missing {
         let Some(place) = requested.places.first().cloned() else { continue };
-        requested.generated = pem_texts_by_object.remove(&key).unwrap_or_default();
-        for entry in requested.generated.keys() {
+        requested.pem_texts = pem_texts_by_object.remove(&key).unwrap_or_default();
+        for entry in requested.pem_texts.keys() {
             requested.entries.insert(entry.clone(), EntryMeaning::File);
         }
 
@@ -84,7 +84,7 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
         if let Some(generator) = generator {
             requested.adjust_to_operator(generator);
         } else if let Some(intended) = generators.keys().find(|other| is_similar_key(other, &key)) {
-            draft.remark(typing_error_remark(&key.kind, &key.name, &intended.name, &place));
+            draft.add_remark(typing_error_remark(&key.kind, &key.name, &intended.name, &place));
             continue;
         } else if draft.report_typing_error(&key.kind, &key.namespace, &key.name, &place) {
             continue;
@@ -122,7 +122,7 @@ fn report_misspelled_entries(draft: &mut StandInDraft<'_>, references: &[Workloa
         let Some(intended) = similar_entry(object, entry) else { continue };
         if reported.insert((to, entry)) {
             let location = format_places([place]);
-            draft.remark(format!(
+            draft.add_remark(format!(
                 "{location} asks for {entry} of {} {}, which has none; it has {intended}: a \
                  typing error?",
                 to.kind, to.name
@@ -181,7 +181,7 @@ fn create_object(
     let mut data = Map::new();
     for (entry, meaning) in &requested.entries {
         let value = match (meaning, address) {
-            (EntryMeaning::File, _) => requested.generated.get(entry).cloned().unwrap_or_default(),
+            (EntryMeaning::File, _) => requested.pem_texts.get(entry).cloned().unwrap_or_default(),
             // An entry for an address gets a random word too if no Redis has a Service.
             (EntryMeaning::Word, _) | (_, None) => random_word(key, entry),
             (_, Some(address)) => address.value(*meaning, &key.namespace),
@@ -190,7 +190,7 @@ fn create_object(
         data.insert(entry.clone(), encode_entry(key, value));
     }
 
-    let values_note = if !requested.generated.is_empty() {
+    let values_note = if !requested.pem_texts.is_empty() {
         " with a generated certificate"
     } else if has_random_value {
         " with random values"
@@ -211,13 +211,15 @@ fn create_object(
             resource.name(),
             format_places([&resource_place])
         );
-        draft.remark(format!(
+        draft.add_remark(format!(
             "{key} is in no file ({location}), and nothing here carries out {generator_label}: \
              made for this run{values_note}"
         ));
         resource_place
     } else {
-        draft.remark(format!("{key} is in no file ({location}): made for this run{values_note}"));
+        draft.add_remark(format!(
+            "{key} is in no file ({location}): made for this run{values_note}"
+        ));
         requested.places.first().cloned().unwrap_or_default()
     };
 

@@ -42,7 +42,7 @@ struct RemovedField {
 }
 
 /// Removes the fields of another cluster, and lists them in one remark.
-pub(super) fn clean(draft: &mut StandInDraft<'_>) {
+pub(super) fn remove_exported_fields(draft: &mut StandInDraft<'_>) {
     let volumes: BTreeSet<String> =
         draft.names("PersistentVolume", "").map(ToOwned::to_owned).collect();
     // Only this program's own local cluster has the disk provisioner. Any other cluster may have
@@ -70,7 +70,7 @@ pub(super) fn clean(draft: &mut StandInDraft<'_>) {
     }
 
     if !removed.is_empty() {
-        draft.remark(describe_removed(&removed));
+        draft.add_remark(describe_removed(&removed));
     }
 }
 

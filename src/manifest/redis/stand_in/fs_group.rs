@@ -28,7 +28,7 @@ struct ContainerUser {
 
 /// Adds a remark for each Redis that does not start as root, keeps its data on a claim and has no
 /// `fsGroup`.
-pub(super) fn check(draft: &mut StandInDraft<'_>) {
+pub(super) fn remark_on_missing_fs_group(draft: &mut StandInDraft<'_>) {
     // Finding the roles is expensive, and few sets have such a container.
     let has_candidate = draft
         .set
@@ -41,7 +41,7 @@ pub(super) fn check(draft: &mut StandInDraft<'_>) {
 
     for redis in Roles::of(&draft.set).redis {
         if let Some(remark) = missing_fs_group_remark(draft, &redis) {
-            draft.remark(remark);
+            draft.add_remark(remark);
         }
     }
 }

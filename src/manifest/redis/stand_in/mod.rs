@@ -64,14 +64,14 @@ pub struct Completed {
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
     let mut draft = StandInDraft::new(set.clone(), surroundings);
     // This turns file shares into claims, so it must come before the storage classes are created.
-    volumes::replace(&mut draft);
-    exported::clean(&mut draft);
-    named::run_replication_controllers(&mut draft);
-    storage::complete(&mut draft);
-    nodes::complete(&mut draft);
-    configuration::complete(&mut draft);
-    named::complete(&mut draft);
-    fs_group::check(&mut draft);
+    volumes::replace_external_volumes(&mut draft);
+    exported::remove_exported_fields(&mut draft);
+    named::convert_replication_controllers(&mut draft);
+    storage::adapt_claims_and_classes(&mut draft);
+    nodes::relax_scheduling(&mut draft);
+    configuration::create_secrets_and_config_maps(&mut draft);
+    named::create_named_objects(&mut draft);
+    fs_group::remark_on_missing_fs_group(&mut draft);
 
     // Remove the custom resources, such as an ExternalSecret. They were needed only to know what
     // their operators would create. One stays if an object of the set belongs to it, because then
@@ -147,11 +147,11 @@ impl<'a> StandInDraft<'a> {
         let similar = self.names(kind, namespace).find(|other| typos::is_typo_of(name, other));
         let Some(intended) = similar.map(ToOwned::to_owned) else { return false };
 
-        self.remark(typing_error_remark(kind, name, &intended, place));
+        self.add_remark(typing_error_remark(kind, name, &intended, place));
         true
     }
 
-    fn remark(&mut self, remark: impl Into<String>) {
+    fn add_remark(&mut self, remark: impl Into<String>) {
         self.remarks.push(remark.into());
     }
 }

@@ -55,7 +55,7 @@ impl NamedObject {
 }
 
 /// Creates the objects that are named but are in no file, and removes each `runtimeClassName`.
-pub(super) fn complete(draft: &mut StandInDraft<'_>) {
+pub(super) fn create_named_objects(draft: &mut StandInDraft<'_>) {
     for named in named_objects(&draft.set) {
         if named.is_predefined() || draft.has(named.kind, &named.namespace, &named.name) {
             continue;
@@ -65,7 +65,7 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
         draft.add_object(named.minimal_manifest(), named.place);
         let created =
             draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
-        draft.remark(format!("{created} is in no file ({location}): made for this run"));
+        draft.add_remark(format!("{created} is in no file ({location}): made for this run"));
     }
 
     remove_runtime_classes(draft);
@@ -121,7 +121,7 @@ fn remove_runtime_classes(draft: &mut StandInDraft<'_>) {
     }
 
     for (name, places) in places_by_class {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its \
              place",
             format_places(&places)
@@ -131,7 +131,7 @@ fn remove_runtime_classes(draft: &mut StandInDraft<'_>) {
 
 /// Turns each ReplicationController into its successor, a ReplicaSet. They differ only in the form
 /// of the selector.
-pub(super) fn run_replication_controllers(draft: &mut StandInDraft<'_>) {
+pub(super) fn convert_replication_controllers(draft: &mut StandInDraft<'_>) {
     let mut remarks = Vec::new();
     for object in &mut draft.set.objects {
         if object.kind() != "ReplicationController" {

@@ -22,7 +22,7 @@ const REQUIRED_AFFINITY_FIELD: &str = "requiredDuringSchedulingIgnoredDuringExec
 const VOLUME_AFFINITY: &str = "/spec/nodeAffinity/required";
 
 /// Changes the conditions that would keep the set's pods and volumes off every node.
-pub(super) fn complete(draft: &mut StandInDraft<'_>) {
+pub(super) fn relax_scheduling(draft: &mut StandInDraft<'_>) {
     let all_nodes = draft.surroundings.nodes;
     if all_nodes.is_empty() {
         return;
@@ -49,19 +49,19 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     }
 
     for (name, SubstituteNode { node, places }) in &substitutes {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "No node of this cluster is called {name} ({}): {node} stands in for it",
             format_places(places)
         ));
     }
     for (label, places) in &relaxer.removed_labels {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "No node of this cluster has the label {label} ({}): left out of the condition",
             format_places(places)
         ));
     }
     for (key, places) in &relaxer.replaced_topology_keys {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "No node of this cluster has the label {key} ({}): each node counts as one {key}",
             format_places(places)
         ));

@@ -50,7 +50,7 @@ impl ClassDemand {
 
 /// Creates the claims and classes that are in no file, and gives the classes in the files a
 /// provisioner that the cluster has.
-pub(super) fn complete(draft: &mut StandInDraft<'_>) {
+pub(super) fn adapt_claims_and_classes(draft: &mut StandInDraft<'_>) {
     create_missing_claims(draft);
 
     let demands_by_class = adapt_claims(draft);
@@ -99,7 +99,7 @@ fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) 
     let description = set_provisioner(&mut class, storage, draft.surroundings);
     if is_named_by_user {
         let places = format_places(&demand.places);
-        draft.remark(format!("StorageClass {name} is in no file ({places}): {description}"));
+        draft.add_remark(format!("StorageClass {name} is in no file ({places}): {description}"));
     }
     draft.add_object(class, demand.places.first().cloned().unwrap_or_default());
 }
@@ -120,7 +120,7 @@ fn adapt_class(draft: &mut StandInDraft<'_>, position: usize, name: &str, demand
 
     let reason = if original.is_some() { "this cluster does not have" } else { "is not known" };
     let location = format_places([&class.place_of("/provisioner")]);
-    draft.remark(format!(
+    draft.add_remark(format!(
         "StorageClass {name} has the provisioner {provisioner} ({location}), which {reason}: \
          {description}"
     ));
@@ -203,7 +203,7 @@ fn adapt_claims(draft: &mut StandInDraft<'_>) -> BTreeMap<String, ClassDemand> {
     }
 
     if !scan.empty_class_places.is_empty() {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes \
              one",
             format_places(&scan.empty_class_places)
@@ -215,7 +215,7 @@ fn adapt_claims(draft: &mut StandInDraft<'_>) -> BTreeMap<String, ClassDemand> {
         } else {
             "ReadWriteOnce stands in for it"
         };
-        draft.remark(format!(
+        draft.add_remark(format!(
             "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: \
              {instead}",
             format_places(&scan.multi_node_places)
@@ -326,7 +326,7 @@ fn create_missing_claims(draft: &mut StandInDraft<'_>) {
         }
 
         let location = format_places(&places);
-        draft.remark(format!(
+        draft.add_remark(format!(
             "PersistentVolumeClaim {namespace}/{name} is in no file ({location}): made for this \
              run with the cluster's own class"
         ));

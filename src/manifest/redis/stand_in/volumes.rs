@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 const SHARE_SOURCES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
 
 /// Replaces each external PersistentVolume, and each share that a pod mounts directly.
-pub(super) fn replace(draft: &mut StandInDraft<'_>) {
+pub(super) fn replace_external_volumes(draft: &mut StandInDraft<'_>) {
     // The objects are taken out and put back one by one, because some volumes are left out.
     for object in std::mem::take(&mut draft.set.objects) {
         if object.kind() != "PersistentVolume" {
@@ -44,7 +44,7 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
     let location = format_places([&volume.place]);
 
     if let Some(path) = volume.str_at("/spec/local/path").map(ToOwned::to_owned) {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "{key} ({location}) needs the directory {path} on its node: it was made for this run"
         ));
         // The directory of a `local` volume must exist already. With `hostPath`, the kubelet
@@ -55,7 +55,7 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
             pointer::set(&mut volume.json, "/spec/hostPath", host_path);
         }
     } else if let Some(source) = external_source(&volume) {
-        draft.remark(format!(
+        draft.add_remark(format!(
             "{key} ({location}) lies outside this cluster ({source}): an empty volume stands in \
              for it"
         ));
@@ -175,7 +175,7 @@ fn share_address(source: &Value) -> String {
 
 fn create_claim(draft: &mut StandInDraft<'_>, claim: ShareClaim) {
     let ShareClaim { name, namespace, address, place } = claim;
-    draft.remark(format!(
+    draft.add_remark(format!(
         "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
         format_places([&place])
     ));

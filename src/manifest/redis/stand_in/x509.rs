@@ -64,7 +64,7 @@ static ISSUED: Mutex<BTreeMap<BTreeSet<String>, String>> = Mutex::new(BTreeMap::
 
 /// Returns a PEM certificate for these hosts and for loopback, followed by the CA certificate. The
 /// result works for servers, for clients and as a CA file.
-pub(super) fn chain(hosts: &BTreeSet<String>) -> String {
+pub(super) fn issue_chain(hosts: &BTreeSet<String>) -> String {
     let mut names = [der(DNS_NAME, b"localhost"), der(IP_ADDRESS, &[127, 0, 0, 1])].concat();
     names.extend(hosts.iter().flat_map(|host| der(DNS_NAME, host.as_bytes())));
 

@@ -126,7 +126,7 @@ impl Wiring {
 pub(super) struct ProjectWiring(BTreeMap<String, Wiring>);
 
 impl ProjectWiring {
-    pub(super) fn wiring(&self, service: &str) -> Wiring {
+    pub(super) fn for_service(&self, service: &str) -> Wiring {
         self.0.get(service).cloned().unwrap_or_default()
     }
 
@@ -158,19 +158,20 @@ enum ReachablePorts {
 
 impl Project {
     /// Works out the [`Wiring`] of every service.
-    pub(super) fn addresses(&self, set: &ManifestSet, roles: &Roles) -> ProjectWiring {
+    pub(super) fn project_wiring(&self, set: &ManifestSet, roles: &Roles) -> ProjectWiring {
         let services = map(&self.model, "/services");
         let pod_addresses: Vec<String> =
-            services.values().filter_map(address_of).map(|address| address.to_string()).collect();
+            services.values().filter_map(pod_address).map(|address| address.to_string()).collect();
         let contacts = self.server_contacts(set, roles);
         let has_peers = roles.servers().count() > 1;
-        let assumed_host = if has_peers { self.assumed_host(&contacts) } else { None };
+        let assumed_host = if has_peers { self.guess_host(&contacts) } else { None };
 
         let mut wirings = BTreeMap::new();
         for deployment in set.objects.iter().filter(|object| object.is_of_compose()) {
             let name = deployment.service_name();
-            let words = possible_hosts(set, deployment);
-            let mut wiring = self.wiring(&self.model["services"][name], &words, &pod_addresses);
+            let words = mentioned_words(set, deployment);
+            let mut wiring =
+                self.service_wiring(&self.model["services"][name], &words, &pod_addresses);
             if let Some(host) = &assumed_host {
                 let contacts_host = contacts
                     .iter()
@@ -191,9 +192,9 @@ impl Project {
 
     /// Returns the wiring of one service, as yet without published ports and an assumed host.
     ///
-    /// `words` come from [`possible_hosts`]. `pod_addresses` are the fixed addresses of all
+    /// `words` come from [`mentioned_words`]. `pod_addresses` are the fixed addresses of all
     /// services.
-    fn wiring(
+    fn service_wiring(
         &self,
         service: &Value,
         words: &BTreeSet<String>,
@@ -218,7 +219,7 @@ impl Project {
             .find(|word| words.contains(*word))
             .cloned();
         Wiring {
-            address: address_of(service),
+            address: pod_address(service),
             hosts,
             published: BTreeMap::new(),
             host_names,
@@ -250,7 +251,7 @@ impl Project {
 
     /// Returns the one address that the servers use and no container has, if all signs say that it
     /// is the host's.
-    fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
+    fn guess_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
         // An unset variable that a server announces, as in `--replica-announce-ip ${HOST_IP}`, has
         // been given the value `HOST_GATEWAY`. That address is then a guess too, which must fit.
         let variables = self.announced_variables();
@@ -346,7 +347,7 @@ impl Project {
         addresses: &ProjectWiring,
     ) -> Option<(Place, String)> {
         let services = map(&self.model, "/services");
-        let wiring = addresses.wiring(name);
+        let wiring = addresses.for_service(name);
         let masters_in_extra_hosts: Vec<Ipv4Addr> = server
             .configured_masters()
             .filter_map(|host| wiring.hosts.get(host))
@@ -446,7 +447,7 @@ fn fixed_addresses(service: &Value) -> Vec<Ipv4Addr> {
 
 /// Returns the fixed address that a service's pod gets: the first one that the run does not need
 /// itself. A service with several replicas gets none.
-pub(super) fn address_of(service: &Value) -> Option<Ipv4Addr> {
+pub(super) fn pod_address(service: &Value) -> Option<Ipv4Addr> {
     if replicas(service) > 1 {
         return None;
     }
@@ -470,7 +471,7 @@ fn extra_hosts(service: &Value) -> BTreeMap<String, Ipv4Addr> {
 
 /// Returns the words in the commands, variables and files of a service, in lower case. Any of them
 /// may be a host name or an address.
-fn possible_hosts(set: &ManifestSet, deployment: &Object) -> BTreeSet<String> {
+fn mentioned_words(set: &ManifestSet, deployment: &Object) -> BTreeSet<String> {
     let pod = &deployment.json["spec"]["template"]["spec"];
     let mut texts = Vec::new();
     every_text(&pod["containers"], &mut texts);

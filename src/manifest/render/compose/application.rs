@@ -74,7 +74,7 @@ impl Restart {
 
 impl Project {
     /// Records the facts about a service in the `places` of its Deployment.
-    pub(super) fn describe_application(
+    pub(super) fn record_application_facts(
         &self,
         name: &str,
         service: &Value,
@@ -83,7 +83,7 @@ impl Project {
         let restart_key = format!("{RESTART_POLICY}/{:?}", Restart::for_service(service));
         deployment.places.insert(restart_key, deployment.place.clone());
 
-        self.describe_env_files(name, service, deployment);
+        self.record_env_files(name, service, deployment);
         for variable in self.incomplete_environments.get(name).into_iter().flatten() {
             let place = self.place(name, "environment", variable);
             deployment.places.insert(format!("{INCOMPLETE}/{variable}"), place);
@@ -93,13 +93,13 @@ impl Project {
             deployment.places.insert(format!("{DEPENDENCIES}/{dependency}"), place);
         }
 
-        self.describe_mounts(name, service, deployment);
+        self.record_incomplete_mounts(name, service, deployment);
         if !service["build"].is_null() {
-            self.describe_build(name, service, deployment);
+            self.record_build(name, service, deployment);
         }
     }
 
-    fn describe_env_files(&self, name: &str, service: &Value, deployment: &mut Object) {
+    fn record_env_files(&self, name: &str, service: &Value, deployment: &mut Object) {
         let entries = list(service, "/env_file");
         let path_of = |entry: &Value| self.path(text(entry, "/path"));
         if entries.iter().any(|entry| !path_of(entry).under(self.trust.root()).exists()) {
@@ -125,7 +125,7 @@ impl Project {
         }
     }
 
-    fn describe_build(&self, name: &str, service: &Value, deployment: &mut Object) {
+    fn record_build(&self, name: &str, service: &Value, deployment: &mut Object) {
         let context = self.path(text(service, "/build/context"));
         let dockerfile = text(service, "/build/dockerfile");
         deployment.places.insert(BUILD.into(), self.place(name, "build", ""));
@@ -146,7 +146,7 @@ impl Project {
 
 impl Object {
     /// Returns the restart policy of a Compose service or a bare Pod.
-    pub(crate) fn restart(&self) -> Restart {
+    pub(crate) fn restart_policy(&self) -> Restart {
         for policy in [Restart::Never, Restart::OnFailure] {
             // The names of the variants are also the values of a Pod's `restartPolicy`.
             let name = format!("{policy:?}");

@@ -57,19 +57,20 @@ impl BuiltImage {
     }
 
     /// Returns the name of the image in Docker.
-    pub(crate) fn name(&self) -> String {
+    pub(crate) fn docker_name(&self) -> String {
         format!("{}-{}", self.project, self.service).to_lowercase()
     }
 
     /// Returns the name in Docker of any image, whether it is built or not.
     #[cfg(feature = "kube")]
     pub(crate) fn name_of(reference: &str) -> String {
-        Self::from_reference(reference).map_or_else(|| reference.to_owned(), |built| built.name())
+        Self::from_reference(reference)
+            .map_or_else(|| reference.to_owned(), |built| built.docker_name())
     }
 
     /// Returns the keys by which `images:` in the config file can name this image.
     pub(crate) fn config_keys(&self) -> [String; 4] {
-        [self.service.clone(), self.name(), self.reference(), ANY_SERVICE.to_owned()]
+        [self.service.clone(), self.docker_name(), self.reference(), ANY_SERVICE.to_owned()]
     }
 
     /// Returns the advice for a user who does not have this image.
@@ -119,7 +120,12 @@ impl Project {
     }
 
     /// Records the mounts of an application that hold fewer files in a run than in Docker.
-    pub(super) fn describe_mounts(&self, name: &str, service: &Value, deployment: &mut Object) {
+    pub(super) fn record_incomplete_mounts(
+        &self,
+        name: &str,
+        service: &Value,
+        deployment: &mut Object,
+    ) {
         let is_server = ImageRef::parse(text(service, "/image")).family().is_some()
             || self.looks_like_redis(name, service);
         if is_server {
@@ -188,7 +194,7 @@ mod tests {
     fn the_reference_leads_to_the_name_in_docker_and_is_no_known_image() {
         let reference = BuiltImage::new("redis", "Sentinel.a").reference();
         assert_eq!(
-            BuiltImage::from_reference(&reference).map(|image| image.name()).as_deref(),
+            BuiltImage::from_reference(&reference).map(|image| image.docker_name()).as_deref(),
             Some("redis-sentinel.a")
         );
         assert_eq!(ImageRef::parse(&reference).to_string(), reference);

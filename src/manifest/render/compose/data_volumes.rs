@@ -189,18 +189,21 @@ pub(super) fn copy_owner_from_image(deployment: &mut Object, redis: &Redis) {
 /// as `./redis:/data` with a `redis.conf`. That folder has become a ConfigMap, which cannot be
 /// written to. This replaces the mount by a claim with copies of the files, and returns the claim,
 /// which the caller adds to the set.
-pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
+pub(super) fn replace_mixed_folder_by_claim(
+    set: &mut ManifestSet,
+    redis: &Redis,
+) -> Option<Object> {
     let data = &redis.data;
     let subfolder = Path::new(&data.dir).strip_prefix(&data.mount_path).ok()?;
     // The init container that copies the files has the claim at `/to`.
     let data_dir_in_claim = format!("/to/{}", subfolder.display());
     let create_data_dir = format!("mkdir -p {}", shlex::try_quote(&data_dir_in_claim).ok()?);
-    claim_with_copies(set, &redis.server, &data.mount, create_data_dir, &data.place)
+    replace_config_map_by_claim(set, &redis.server, &data.mount, create_data_dir, &data.place)
 }
 
-/// Like [`claim_for_mixed_folder`], but for the folder with the config file of a Sentinel, which
-/// rewrites that file. Sentinels that share the file are marked as untestable.
-pub(super) fn claim_for_sentinel_folder(
+/// Like [`replace_mixed_folder_by_claim`], but for the folder with the config file of a Sentinel,
+/// which rewrites that file. Sentinels that share the file are marked as untestable.
+pub(super) fn replace_sentinel_folder_by_claim(
     set: &mut ManifestSet,
     sentinel: &Sentinel,
     all_sentinels: &[Sentinel],
@@ -213,7 +216,8 @@ pub(super) fn claim_for_sentinel_folder(
         .items_at(MOUNTS_POINTER)
         .find(|(_, mount)| Path::new(text(mount, "/mountPath")) == folder)?;
     let place = deployment.place_of(&mount_at);
-    let claim = claim_with_copies(set, server, &mount_at, "chmod -R a+w /to".to_owned(), &place)?;
+    let claim =
+        replace_config_map_by_claim(set, server, &mount_at, "chmod -R a+w /to".to_owned(), &place)?;
 
     let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
     // Record that the container works on a copy of the file.
@@ -246,7 +250,7 @@ fn config_source(sentinel: &Sentinel) -> Option<&Path> {
 /// `last_command`.
 ///
 /// Returns the claim, or `None` if the mount is not a writable folder of the project.
-fn claim_with_copies(
+fn replace_config_map_by_claim(
     set: &mut ManifestSet,
     server: &Server,
     mount_at: &str,

@@ -119,7 +119,7 @@ impl Project {
                 external_volumes: self.mounts_of_external_volumes(service),
                 is_for_swarm: self.is_for_swarm(&object.place.file),
                 is_on_demand: !starts_with_redis,
-                wiring: addresses.wiring(name),
+                wiring: addresses.for_service(name),
             };
 
             let key = format!("{LIFECYCLE_PREFIX}{}", json!(lifecycle));

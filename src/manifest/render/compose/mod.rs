@@ -258,7 +258,7 @@ impl Project {
 
         // Find out which services are a Redis or a Sentinel, and how they are connected.
         let roles = Roles::of(&set);
-        let addresses = self.addresses(&set, &roles);
+        let addresses = self.project_wiring(&set, &roles);
         // A variable that is taken for the host's address is reported as that assumption instead.
         if let Some(variable) = addresses.host_variable() {
             self.unset_variables.remove(variable);
@@ -269,7 +269,7 @@ impl Project {
         for server in roles.servers() {
             self.complete_server(&mut set, server, &roles, &addresses)?;
         }
-        self.require_sentinels(&mut set, &roles);
+        self.mark_unrecognized_sentinels(&mut set, &roles);
         self.complete_applications(&mut set, &roles);
 
         // Mark the ports that other machines can reach.
@@ -282,14 +282,14 @@ impl Project {
         // Apply what the Docker host does to each server, and add the claims for their folders.
         for redis in &roles.redis {
             self.apply_host_behavior(&mut set, redis);
-            if let Some(claim) = data_volumes::claim_for_mixed_folder(&mut set, redis) {
+            if let Some(claim) = data_volumes::replace_mixed_folder_by_claim(&mut set, redis) {
                 set.objects.push(claim);
                 set.finalize();
             }
         }
         for sentinel in &roles.sentinels {
             if let Some(claim) =
-                data_volumes::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels)
+                data_volumes::replace_sentinel_folder_by_claim(&mut set, sentinel, &roles.sentinels)
             {
                 set.objects.push(claim);
                 set.finalize();
@@ -337,11 +337,11 @@ impl Project {
                 service.to_mut()["deploy"] = json!({ "replicas": 0 });
             }
 
-            let workload_name = names::substitute(name, &mut taken_names);
+            let workload_name = names::reserve_substitute(name, &mut taken_names);
             let (mut objects, remarks) =
                 ServiceConverter::convert(self, name, &service, &workload_name);
             let deployment = &mut objects[0];
-            self.describe_application(name, &service, deployment);
+            self.record_application_facts(name, &service, deployment);
             set.objects.extend(objects);
             // Remarks on the conversion of other services are dropped.
             if is_redis_service(name, &service) {

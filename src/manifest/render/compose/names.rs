@@ -36,7 +36,7 @@ pub(super) fn to_kubernetes_name(name: &str) -> String {
 
 /// Returns the name itself if Kubernetes allows it. Otherwise returns a similar name that is not
 /// in `taken`, and adds it there.
-pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
+pub(super) fn reserve_substitute(name: &str, taken: &mut HashSet<String>) -> String {
     let mut valid_name = to_kubernetes_name(name);
     if valid_name == name && name.len() <= MAX_LABEL_LENGTH {
         return valid_name;
@@ -53,11 +53,11 @@ pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
     candidate
 }
 
-/// Like [`substitute`], but for a Service, whose name must start with a letter.
-pub(super) fn substitute_host(host: &str, taken: &mut HashSet<String>) -> String {
+/// Like [`reserve_substitute`], but for a Service, whose name must start with a letter.
+pub(super) fn reserve_host_substitute(host: &str, taken: &mut HashSet<String>) -> String {
     let starts_with_letter = host.starts_with(|first: char| first.is_ascii_alphabetic());
     let prefix = if starts_with_letter { "" } else { "host_" };
-    substitute(&format!("{prefix}{host}"), taken)
+    reserve_substitute(&format!("{prefix}{host}"), taken)
 }
 
 /// Whether a character separates words. `$` does not, so a variable is never taken for a name.
@@ -255,7 +255,7 @@ mod tests {
         #[test]
         fn different_hosts_get_different_valid_names(hosts in prop::collection::btree_set("[a2][a2_.-]{0,3}(a{61})?", 1..12)) {
             let mut taken = hosts.iter().cloned().collect();
-            let names: HashSet<String> = hosts.iter().map(|host| substitute_host(host, &mut taken)).collect();
+            let names: HashSet<String> = hosts.iter().map(|host| reserve_host_substitute(host, &mut taken)).collect();
             prop_assert_eq!(names.len(), hosts.len());
             for name in names {
                 prop_assert!(name == to_kubernetes_name(&name) && name.len() <= MAX_LABEL_LENGTH && name.starts_with(char::is_alphabetic), "{}", name);

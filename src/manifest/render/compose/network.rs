@@ -9,11 +9,11 @@
 
 use super::{
     Project, SERVICE_LABEL,
-    addresses::address_of,
+    addresses::pod_address,
     annotate,
     dns::{ComposeEndpoint, ENDPOINT, HOST_MODE},
     is_redis_service,
-    names::{HOST_ANNOTATION, rename_hosts, substitute_host, words_with_dash},
+    names::{HOST_ANNOTATION, rename_hosts, reserve_host_substitute, words_with_dash},
     port::{ComposePort, port_entries},
     service::replicas,
 };
@@ -71,7 +71,7 @@ impl Project {
 
             let first_service_index = objects.len();
             for host in own_hosts {
-                let substitute = substitute_host(&host.to_lowercase(), &mut taken_words);
+                let substitute = reserve_host_substitute(&host.to_lowercase(), &mut taken_words);
                 objects.push(self.headless_service(name, host, &substitute));
 
                 let is_renamed = !substitute.eq_ignore_ascii_case(host);
@@ -159,7 +159,7 @@ impl Project {
             service: name.to_owned(),
             mode: text(service, "/network_mode").to_owned(),
             networks: self.hosts_by_network(service, hosts),
-            address: address_of(service).map(|address| address.to_string()),
+            address: pod_address(service).map(|address| address.to_string()),
             links,
             extra_hosts,
             published,

@@ -92,7 +92,7 @@ pub(crate) fn files_of(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
         paths.push(base.clone());
         paths.extend(override_of(&base, root));
     } else {
-        paths.extend(overridden_by(path, root));
+        paths.extend(base_of_override(path, root));
         paths.push(path.to_owned());
     }
     paths.iter().map(|file| files::normalize_path(file)).collect()
@@ -100,7 +100,7 @@ pub(crate) fn files_of(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
 
 /// Returns the file that `file` overrides by default: `compose.yaml` for `compose.override.yaml`.
 /// Returns `None` if `file` is not an override file.
-fn overridden_by(file: &Path, root: &BaseFolder) -> Option<PathBuf> {
+fn base_of_override(file: &Path, root: &BaseFolder) -> Option<PathBuf> {
     DEFAULT_NAMES
         .iter()
         .map(|name| file.with_file_name(name))
@@ -224,7 +224,7 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
     }
 
     // A mounted path is a file, or a folder that contributes the files directly inside it.
-    for mounted in mounted_sources(&project) {
+    for mounted in paths_mounted_for_redis(&project) {
         let mut candidates = trust.root().entries(&mounted).unwrap_or_default();
         candidates.push(mounted);
         for path in candidates {
@@ -237,7 +237,7 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
 }
 
 /// Returns the relative paths that the Redis services mount, and those of all configs and secrets.
-fn mounted_sources(project: &Project) -> Vec<PathBuf> {
+fn paths_mounted_for_redis(project: &Project) -> Vec<PathBuf> {
     let mut sources_as_written = Vec::new();
     for (name, service) in map(&project.model, "/services") {
         if is_redis_service(name, service) || project.redis_build(service).is_some() {

@@ -115,7 +115,7 @@ pub(super) fn resolve(
 ) -> Result<Resolved, ManifestError> {
     // A stand-in must fit every use of its variable. So a first pass only finds the unset variables
     // and their uses. If there are any, a second pass reads the files again with the stand-ins.
-    let mut resolver = Resolver::new(trust).read(paths, folder)?;
+    let mut resolver = Resolver::new(trust).run_pass(paths, folder)?;
     let mut unset_variables = std::mem::take(&mut resolver.project.unset_variables);
     let mut remarks = Remarks::new();
     let mut files = BTreeSet::new();
@@ -138,7 +138,7 @@ pub(super) fn resolve(
         files = resolver.environment.files;
         let second_pass =
             Resolver { stand_ins, parsed_files: resolver.parsed_files, ..Resolver::new(trust) };
-        resolver = second_pass.read(paths, folder)?;
+        resolver = second_pass.run_pass(paths, folder)?;
 
         // The second pass may find more unset variables, for example in an included file whose path
         // has a variable.
@@ -205,7 +205,7 @@ impl Resolver {
     }
 
     /// Makes one pass over the files, and stores the model in `self.project`.
-    fn read(mut self, paths: &[PathBuf], folder: &Path) -> Result<Self, ManifestError> {
+    fn run_pass(mut self, paths: &[PathBuf], folder: &Path) -> Result<Self, ManifestError> {
         self.project.folder = folder.to_owned();
         let parsed = paths.iter().map(|path| self.parse(path)).collect::<Result<Vec<_>, _>>()?;
 
@@ -250,10 +250,10 @@ impl Resolver {
         };
 
         // The cache outlives a pass, so it does not show whether this pass has seen the file.
-        if self.guard.is_first_visit(("parsed", path)) {
+        if self.guard.mark_first_visit(("parsed", path)) {
             // Untrusted manifests see only those variables of this process that the trusted version
             // names. This file may name more of them, so they are read again.
-            self.project.trust.note_compose_variables(&file.text);
+            self.project.trust.record_compose_variables(&file.text);
             self.environment.read_process();
             self.project.source_map.files.push(Arc::clone(&file));
         }
@@ -496,7 +496,7 @@ impl Resolver {
 
         let variables = self.environment.project_variables(&env_files, outer, named_at)?;
         for file in env_files {
-            if self.guard.is_first_visit(("env", &file)) {
+            if self.guard.mark_first_visit(("env", &file)) {
                 self.project.env_files.push(file);
             }
         }

@@ -19,7 +19,7 @@ const SENTINEL_PORT: u16 = 26379;
 impl Project {
     /// If a service looks like a Sentinel but was not recognized as one, sets an obstacle on each
     /// Redis that it may monitor.
-    pub(super) fn require_sentinels(&self, set: &mut ManifestSet, roles: &Roles) {
+    pub(super) fn mark_unrecognized_sentinels(&self, set: &mut ManifestSet, roles: &Roles) {
         let known_servers: Vec<&str> = roles
             .servers()
             .filter_map(|server| set.get(&server.id.workload))

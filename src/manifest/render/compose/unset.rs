@@ -90,7 +90,7 @@ impl VariableUsage {
     }
 
     /// Returns a value that fits this use of the variable `name`, if one can be guessed.
-    fn stand_in(&self, name: &str) -> Option<&'static str> {
+    fn guess_value(&self, name: &str) -> Option<&'static str> {
         if let Some(option) = self.option() {
             return harmless_default(option);
         }
@@ -142,7 +142,7 @@ pub(super) fn stand_in(name: &str, usages: &[VariableUsage], example: Option<&St
     if usages.iter().any(VariableUsage::is_announced) {
         return HOST_GATEWAY.to_string();
     }
-    usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned()
+    usages.iter().find_map(|usage| usage.guess_value(name)).unwrap_or_default().to_owned()
 }
 
 /// Interpolates the variables in Compose documents, and records the unset ones under

@@ -154,16 +154,17 @@ pub(in crate::manifest) async fn render(
     if needs_edits || needs_outside_files() {
         let copy_root = wrapper.folder.join("copy");
         let copy = copy::write(&copy_root, &target, build, charts).map_err(temp_dir_error)?;
-        return match program.build(&copy, &kustomizations, &build.trust).await? {
+        return match program.run_if_reachable(&copy, &kustomizations, &build.trust).await? {
             Ok(output) => Ok((output, target)),
             Err(message) => Err(copy_build_error(build, &copy_root, &message)),
         };
     }
 
-    let output = match program.build(&wrapper.folder, &kustomizations, &build.trust).await? {
-        Ok(output) => output,
-        Err(message) => build_without_wrapper(&program, build, &message).await?,
-    };
+    let output =
+        match program.run_if_reachable(&wrapper.folder, &kustomizations, &build.trust).await? {
+            Ok(output) => output,
+            Err(message) => build_without_wrapper(&program, build, &message).await?,
+        };
     Ok((output, wrapper.folder.clone()))
 }
 
@@ -272,7 +273,7 @@ impl KustomizeProgram {
     }
 
     /// Builds a folder, unless the host of a remote base of `kustomizations` is unreachable.
-    async fn build(
+    async fn run_if_reachable(
         &self,
         folder: &Path,
         kustomizations: &[Kustomization],

@@ -84,7 +84,7 @@ impl Loader {
             if subfolder.may_lead_to_redis() {
                 kept.push(path);
             } else {
-                self.releases.skipped.push(subfolder);
+                self.releases.skipped_folders.push(subfolder);
             }
         }
         kept
@@ -95,7 +95,7 @@ impl Loader {
     /// A Flux Kustomization may take variables from a ConfigMap or Secret, called its *source*,
     /// that another Flux Kustomization applies. That one's folder is built first, because its
     /// patches may change the source.
-    pub(super) async fn declarations(
+    pub(super) async fn read_declarations(
         &mut self,
         objects: &[Object],
         helmfiles: &[PathBuf],
@@ -153,7 +153,7 @@ impl Loader {
             // If the folder does not build, Flux applies none of it, and the source counts as it is
             // written.
             let loader = self.nested(self.guard.clone());
-            if let Ok(objects) = loader.own_objects(folder).await {
+            if let Ok(objects) = loader.build_own_objects(folder).await {
                 sources.extend(objects);
             }
         }
@@ -166,7 +166,10 @@ impl Loader {
     }
 
     /// Returns the objects of a folder, without following the releases that they declare.
-    async fn own_objects(mut self, folder: &AppliedFolder) -> Result<Vec<Object>, ManifestError> {
+    async fn build_own_objects(
+        mut self,
+        folder: &AppliedFolder,
+    ) -> Result<Vec<Object>, ManifestError> {
         let path = Path::new(".").join(&folder.path);
         let PlanObjects { kustomized: mut set, plain } =
             self.build(&path, folder.plan()?, Some(folder)).await?;
@@ -315,7 +318,7 @@ impl Loader {
         let mut reads = Vec::new();
         for FolderDeclaration { declaration, folder } in declarations {
             let Some(guard) = self.enter_folder(declaration, folder)? else { continue };
-            if guard.is_first_visit((&declaration.place, folder.identity())) {
+            if guard.mark_first_visit((&declaration.place, folder.identity())) {
                 entered.push(FolderDeclaration { declaration, folder });
                 reads.push(self.nested(guard).read_folder(folder));
             } else {
@@ -340,7 +343,7 @@ impl Loader {
             return Ok(None);
         }
         if !folder.may_lead_to_redis() {
-            self.releases.skipped.push(folder.clone());
+            self.releases.skipped_folders.push(folder.clone());
             return Ok(None);
         }
 
@@ -374,7 +377,7 @@ impl Loader {
             Err(error) if self.guard.check().is_err() => return Err(error),
             Err(error) => return Ok(Err(error.to_string())),
         };
-        let set = match Releases::without_clash(set, installed) {
+        let set = match Releases::refuse_clash(set, installed) {
             Ok(set) => set,
             Err(reason) => return Ok(Err(reason)),
         };
@@ -401,7 +404,8 @@ impl Loader {
                 // A chart may render the Application that installs it. Each declaration is followed
                 // only once, or that would never end.
                 declarations.retain(|declaration| {
-                    self.guard.is_first_visit((declaration.subject(), declaration.fingerprint(&[])))
+                    self.guard
+                        .mark_first_visit((declaration.subject(), declaration.fingerprint(&[])))
                 });
                 let Some(first) = declarations.first() else { continue };
 
@@ -423,19 +427,19 @@ impl Loader {
     /// Reads the folders that were skipped because they name no Redis, if they may have a network
     /// policy or an object that a Redis of the set refers to.
     pub(super) async fn follow_skipped(&mut self, set: &mut ManifestSet) {
-        if self.releases.skipped.is_empty() || set.workloads().next().is_none() {
+        if self.releases.skipped_folders.is_empty() || set.workloads().next().is_none() {
             return;
         }
         let Some(needed) = needed_by_redis(set) else {
             // Without a Redis, no folder is read. The last folder is still removed from the list,
             // so `Releases::skipped_files` does not report its files.
-            self.releases.skipped.pop();
+            self.releases.skipped_folders.pop();
             return;
         };
 
         // Reading a folder may add further skipped ones.
         let mut unneeded = Vec::new();
-        while let Some(folder) = self.releases.skipped.pop() {
+        while let Some(folder) = self.releases.skipped_folders.pop() {
             if !folder.has_text(|text| may_affect_redis(text, &needed)) {
                 unneeded.push(folder);
                 continue;
@@ -451,7 +455,7 @@ impl Loader {
                 }
             }
         }
-        self.releases.skipped.append(&mut unneeded);
+        self.releases.skipped_folders.append(&mut unneeded);
     }
 }
 

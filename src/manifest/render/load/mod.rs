@@ -221,7 +221,8 @@ impl Loader {
         let given_namespace = self.options.charts.namespace.as_deref();
         // Declared releases have their own namespaces. Any other set goes into the namespace that
         // the user gave. Without one, it is inferred, unless a chart was rendered.
-        let may_choose_namespace = given_namespace.is_some() || self.releases.is_empty();
+        let may_choose_namespace =
+            given_namespace.is_some() || self.releases.has_no_rendered_chart();
         if !declares_releases && may_choose_namespace {
             set.finalize_with_namespace(given_namespace, self.releases.is_kustomized);
         } else {
@@ -249,7 +250,7 @@ impl Loader {
 
     /// Renders the release that the given path names, and the releases that its chart declares.
     async fn read_release(&mut self, release: &Release) -> Result<ManifestSet, ManifestError> {
-        let result = self.releases.install(release, &self.options).await;
+        let result = self.releases.install_undeclared(release, &self.options).await;
         let mut set = result.map_err(|words| ManifestError::Release {
             place: release.place(self.options.root()),
             words,
@@ -270,7 +271,7 @@ impl Loader {
         declared_folder: Option<&AppliedFolder>,
     ) -> Result<ManifestSet, ManifestError> {
         if let Some(declared_folder) = declared_folder {
-            self.record_followed(&plan, declared_folder);
+            self.record_followed_paths(&plan, declared_folder);
         } else {
             // Record the user's path, so that a declaration which leads back to it is seen as a
             // cycle.
@@ -292,7 +293,7 @@ impl Loader {
 
         // Render the declared releases. If one of them reads a file that is in `set` already, that
         // file's objects are removed from `set`, so that they are not there twice.
-        let declarations = self.declarations(&set.objects, &helmfiles).await;
+        let declarations = self.read_declarations(&set.objects, &helmfiles).await;
         let mut from_releases = self.install(&declarations, &mut set).await?;
         // Render the remaining charts, and whatever the output of each one declares.
         for chart in &charts {
@@ -313,7 +314,7 @@ impl Loader {
     }
 
     /// Records the kustomizations, files and components that are read for a declared folder.
-    fn record_followed(&mut self, plan: &RenderPlan, declared_folder: &AppliedFolder) {
+    fn record_followed_paths(&mut self, plan: &RenderPlan, declared_folder: &AppliedFolder) {
         let paths = plan.kustomizations.iter().chain(&plan.files);
         self.releases.followed_paths.extend(paths.map(|path| files::normalize_path(path)));
         self.releases.followed_paths.extend(declared_folder.components());
@@ -390,7 +391,7 @@ impl Loader {
     /// left out, so that the other manifests still load.
     async fn read_undeclared_chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
         let release = Release::for_local_chart(chart, &self.options.charts);
-        let mut set = match self.releases.install(&release, &self.options).await {
+        let mut set = match self.releases.install_undeclared(&release, &self.options).await {
             Ok(set) => set,
             Err(reason) => return self.leave_out_chart(chart, &release, reason),
         };
@@ -420,7 +421,7 @@ impl Loader {
     ) -> Result<ManifestSet, ManifestError> {
         let base_folder = self.options.root();
         let place = release.place(base_folder);
-        let error = match helm::first_template(chart, base_folder)? {
+        let error = match helm::first_use_of_helm(chart, base_folder)? {
             Some(template) if which::which("helm").is_err() => {
                 ManifestError::Chart { place: template, chart: files::normalize_path(chart) }
             }

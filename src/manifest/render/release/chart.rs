@@ -425,7 +425,7 @@ impl Chart {
         let mut merged = json!({});
         for (prefix, defaults) in self.defaults() {
             if defaults.json.is_object() {
-                let nested_at_prefix = values::overlay(&[(prefix, defaults.json)]);
+                let nested_at_prefix = values::document_from_changes(&[(prefix, defaults.json)]);
                 values::merge(&mut merged, &nested_at_prefix);
             }
         }
@@ -439,7 +439,7 @@ impl Chart {
         let mut places: Vec<Place> =
             self.subcharts.iter().flat_map(Self::second_documents).collect();
         if let Some(content) = self.files.get(Path::new("values.yaml"))
-            && has_separator(content)
+            && has_document_separator(content)
             && let Some(second) = self.own_defaults().into_iter().nth(1)
         {
             places.push(second.place);
@@ -481,7 +481,7 @@ impl Chart {
         let extra_template = revision.added_template();
         if let Some(path) = &self.path
             && extra_template.is_none()
-            && self.is_as_stored(revision)
+            && self.is_usable_as_stored(revision)
         {
             return absolute(path);
         }
@@ -495,7 +495,7 @@ impl Chart {
     }
 
     /// Whether Helm can use the chart as it is on disk.
-    fn is_as_stored(&self, revision: ReleaseRevision<'_>) -> bool {
+    fn is_usable_as_stored(&self, revision: ReleaseRevision<'_>) -> bool {
         if self.is_without_defaults || self.is_placeholder() {
             return false;
         }
@@ -504,7 +504,9 @@ impl Chart {
         }
         // A subchart with a path of its own, such as one that was pulled into the cache, is not in
         // this chart's `charts/`. Helm would not find it without a copy.
-        self.subcharts.iter().all(|chart| chart.path.is_none() && chart.is_as_stored(revision))
+        self.subcharts
+            .iter()
+            .all(|chart| chart.path.is_none() && chart.is_usable_as_stored(revision))
     }
 
     fn copy_to(&self, copy: &Path, revision: ReleaseRevision<'_>) -> io::Result<()> {
@@ -516,7 +518,7 @@ impl Chart {
             let folder = copy.join("charts").join(subchart.folder_name_in_copy(index));
             // An unchanged archive is linked. Any other subchart is written as a folder.
             match &subchart.path {
-                Some(archive) if archive.is_file() && subchart.is_as_stored(revision) => {
+                Some(archive) if archive.is_file() && subchart.is_usable_as_stored(revision) => {
                     symlink(absolute(archive)?, folder.with_extension("tgz"))?;
                 }
                 _ => subchart.copy_to(&folder, revision)?,
@@ -577,7 +579,7 @@ pub(super) fn folders(chart: &Path, base_folder: &BaseFolder) -> Vec<PathBuf> {
     let mut visited = Vec::new();
     let mut to_visit = vec![files::normalize_path(chart)];
     while let Some(folder) = to_visit.pop() {
-        if guard.is_first_visit(base_folder.canonicalize(&folder))
+        if guard.mark_first_visit(base_folder.canonicalize(&folder))
             && let Ok(metadata) = values::read(&folder.join("Chart.yaml"), base_folder)
         {
             to_visit.extend(local_dependencies(&folder, &metadata.json));
@@ -734,7 +736,7 @@ fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Opti
     let text = str::from_utf8(content).ok()?;
 
     if is_values
-        && has_separator(content)
+        && has_document_separator(content)
         && let Ok(documents) = values::documents(text, &Place::default())
         && let Some(merged) = values::merge_into_one_text(&documents)
     {
@@ -744,7 +746,7 @@ fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Opti
 }
 
 /// Whether YAML may have several documents. This check saves parsing a large file.
-fn has_separator(content: &[u8]) -> bool {
+fn has_document_separator(content: &[u8]) -> bool {
     const SEPARATOR: &[u8] = b"\n---";
     content.windows(SEPARATOR.len()).any(|bytes| bytes == SEPARATOR)
 }

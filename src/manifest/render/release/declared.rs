@@ -279,7 +279,7 @@ impl ReleaseDeclaration {
         let is_folder = self.folder().is_some();
         let mut files = Vec::new();
         let mut folders = Vec::new();
-        for path in self.listed_paths() {
+        for path in self.paths_for_summary() {
             if !is_folder && self.is_file(&path) {
                 files.push(path);
             } else {
@@ -307,7 +307,7 @@ impl ReleaseDeclaration {
     /// Returns the files and folders for the summary of the release. Unlike [`Self::paths`], this
     /// leaves out the files that have inline values, and has a guess for a release that cannot be
     /// rendered.
-    fn listed_paths(&self) -> Vec<PathBuf> {
+    fn paths_for_summary(&self) -> Vec<PathBuf> {
         match &self.installs {
             Ok(Installs::Chart(release)) => {
                 // The fingerprint covers the values that are written within an object.

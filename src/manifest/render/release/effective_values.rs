@@ -9,7 +9,7 @@
 use super::{
     Releases,
     install::InstalledRelease,
-    values::{self, SetValue, ValueChange, overlay},
+    values::{self, SetValue, ValueChange, document_from_changes},
 };
 use crate::{
     base::root::{BaseFolder, Under as _},
@@ -54,7 +54,7 @@ struct ValuesTarget {
 
 impl Releases {
     /// Whether no chart was rendered.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(crate) fn has_no_rendered_chart(&self) -> bool {
         self.installed.is_empty()
     }
 
@@ -239,7 +239,7 @@ impl EffectiveValues<'_> {
                 ));
             }
         }
-        format!("{}\n{}\n", comments.join("\n"), Edit::format_yaml(&overlay(changes)))
+        format!("{}\n{}\n", comments.join("\n"), Edit::format_yaml(&document_from_changes(changes)))
     }
 
     /// Returns the edits that write the changes to the user's files. `None` if one of the changes
@@ -404,7 +404,7 @@ impl ValuesTarget {
         let top_keys = self.written_keys().filter(|key| is_top_level(key.pointer));
         let Some(first_key) = top_keys.min_by_key(|key| key.place.line) else {
             // The document has no keys yet, so the changes are appended to its file.
-            let line = Edit::format_yaml(&overlay(changes));
+            let line = Edit::format_yaml(&document_from_changes(changes));
             return vec![Edit::Append { place: self.document.place.clone(), line }];
         };
 

@@ -38,7 +38,7 @@ pub(super) fn read(
     options: &LoadOptions,
 ) -> ReleaseDeclaration {
     let mut reader = HelmReleaseReader { helm_release, set, referred_files: Vec::new(), options };
-    let installs = reader.release().map(Installs::Chart);
+    let installs = reader.read_release().map(Installs::Chart);
 
     let mut declaration = declare(helm_release, installs, &options.trust);
     declaration.referred_paths.append(&mut reader.referred_files);
@@ -59,7 +59,7 @@ pub(super) fn read_kustomization(
     let mut reader =
         FluxKustomizationReader { kustomization, sets, referred_files: Vec::new(), options };
     let path = reader.path_in_tree();
-    let installs = path.clone().and_then(|path| reader.folder(path)).map(Installs::Manifests);
+    let installs = path.clone().and_then(|path| reader.read_folder(path)).map(Installs::Manifests);
     let mut declaration = declare(kustomization, installs, &options.trust);
 
     // `declare` has guessed the folder from `spec.path` alone. Replace that with the checked path,
@@ -142,19 +142,19 @@ impl FluxKustomizationReader<'_> {
         ))
     }
 
-    fn folder(&mut self, path: PathBuf) -> Result<AppliedFolder, String> {
+    fn read_folder(&mut self, path: PathBuf) -> Result<AppliedFolder, String> {
         let kustomization = self.kustomization;
         let spec = &kustomization.json["spec"];
 
         // The search fails if, say, the clusters `staging` and `prod` each have a source of this
         // name. That error is ignored, and the source is assumed to follow a branch.
         if spec["sourceRef"]["kind"] == "GitRepository"
-            && let Ok(Some(git_repository)) = self.find(&spec["sourceRef"])
+            && let Ok(Some(git_repository)) = self.find_and_record(&spec["sourceRef"])
         {
             check_revision(&git_repository)?;
         }
 
-        let variables = self.variables(spec);
+        let variables = self.read_variables(spec);
         let mut folder = AppliedFolder {
             path,
             namespace: spec["targetNamespace"].as_str().map(str::to_owned),
@@ -170,10 +170,10 @@ impl FluxKustomizationReader<'_> {
     }
 
     /// Collects the variables of `postBuild`.
-    fn variables(&mut self, spec: &Value) -> Variables {
+    fn read_variables(&mut self, spec: &Value) -> Variables {
         let mut variables = Variables::default();
         for reference in list(spec, "/postBuild/substituteFrom") {
-            match self.find(reference) {
+            match self.find_and_record(reference) {
                 Ok(Some(source)) => variables.add_source(&source),
                 Ok(None) if reference["optional"] == true => {}
                 Ok(None) => variables.add_unreadable_source(missing_message(reference)),
@@ -189,7 +189,7 @@ impl FluxKustomizationReader<'_> {
     }
 
     /// Finds a referred object, and records every file that one of its fields comes from.
-    fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
+    fn find_and_record(&mut self, reference: &Value) -> Result<Option<Object>, String> {
         let object = find_referred(reference, self.kustomization, self.sets, self.options)?;
         if let Some(object) = &object {
             let places = object.places.values().chain([&object.place]);
@@ -219,20 +219,20 @@ struct HelmReleaseReader<'o> {
 }
 
 impl HelmReleaseReader<'_> {
-    fn release(&mut self) -> Result<Release, String> {
+    fn read_release(&mut self) -> Result<Release, String> {
         let object = self.helm_release;
         // `chartRef` names a HelmChart or an OCIRepository. Without it, the chart is written
         // inline.
         let mut release = match object.at("/spec/chartRef") {
             Some(reference) if reference["kind"] == "HelmChart" => {
                 let chart = self.require(reference)?;
-                self.chart(&chart.json["spec"])?
+                self.read_chart_spec(&chart.json["spec"])?
             }
             Some(reference) => {
                 let oci_repository = self.require(reference)?;
                 Release::new(ChartSource::Remote(oci_chart(&oci_repository)))
             }
-            None => self.chart(&object.json["spec"]["chart"]["spec"])?,
+            None => self.read_chart_spec(&object.json["spec"]["chart"]["spec"])?,
         };
 
         let target_namespace = object.str_at("/spec/targetNamespace");
@@ -260,7 +260,7 @@ impl HelmReleaseReader<'_> {
     }
 
     /// Finds a referred object, and records its file.
-    fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
+    fn find_and_record(&mut self, reference: &Value) -> Result<Option<Object>, String> {
         let object = find_referred(reference, self.helm_release, &[self.set], self.options)?;
         if let Some(object) = &object {
             self.referred_files.push(object.place.file.to_path_buf());
@@ -268,13 +268,13 @@ impl HelmReleaseReader<'_> {
         Ok(object)
     }
 
-    /// Like [`Self::find`], but a missing object is an error.
+    /// Like [`Self::find_and_record`], but a missing object is an error.
     fn require(&mut self, reference: &Value) -> Result<Object, String> {
-        self.find(reference)?.ok_or_else(|| missing_message(reference))
+        self.find_and_record(reference)?.ok_or_else(|| missing_message(reference))
     }
 
     /// Reads the `spec` of a `HelmChart`, or of the `chart` in a `HelmRelease`.
-    fn chart(&mut self, spec: &Value) -> Result<Release, String> {
+    fn read_chart_spec(&mut self, spec: &Value) -> Result<Release, String> {
         let name = text(spec, "/chart");
         let reference = &spec["sourceRef"];
         let values_files: Vec<&str> =
@@ -301,7 +301,7 @@ impl HelmReleaseReader<'_> {
                 })
             }
             Some("GitRepository") => {
-                if let Some(git_repository) = self.find(reference)? {
+                if let Some(git_repository) = self.find_and_record(reference)? {
                     check_revision(&git_repository)?;
                 }
                 let mut values = Vec::new();
@@ -333,7 +333,8 @@ impl HelmReleaseReader<'_> {
     fn add_values_from(&mut self, reference: &Value, release: &mut Release) -> Result<(), String> {
         let key = reference["valuesKey"].as_str().unwrap_or("values.yaml");
         let target_path = reference["targetPath"].as_str();
-        let entry = self.find(reference)?.and_then(|object| ValuesEntry::read(&object, key));
+        let entry =
+            self.find_and_record(reference)?.and_then(|object| ValuesEntry::read(&object, key));
 
         match (entry, target_path) {
             (Some(entry), Some(target_path)) => {
@@ -350,7 +351,9 @@ impl HelmReleaseReader<'_> {
             }
             // An optional object may be absent. If it is found, but its entry is missing or
             // encrypted, that is still an error.
-            (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {
+            (None, _)
+                if reference["optional"] == true && self.find_and_record(reference)?.is_none() =>
+            {
                 release.lacks_values_source = true;
             }
             (None, _) => return Err(missing_message(reference)),

@@ -59,7 +59,7 @@ pub(in crate::manifest) enum GitOpsTool {
 impl AppliedFolder {
     /// Whether the declaration may change more of the objects than their namespace.
     pub(in crate::manifest) fn changes_objects(&self) -> bool {
-        !self.overlay.is_empty() || !self.variables.is_empty()
+        !self.overlay.is_empty() || !self.variables.substitutes_nothing()
     }
 
     /// Whether applying the folder as declared may give other objects than reading it on its own.

@@ -67,7 +67,7 @@ pub(crate) struct Releases {
     /// The folders that could not be read, each with the kind and name of its release.
     pub(in crate::manifest) unread_folders: Vec<(AppliedFolder, String)>,
     /// The declared folders that were not read because they name no Redis.
-    pub(in crate::manifest) skipped: Vec<AppliedFolder>,
+    pub(in crate::manifest) skipped_folders: Vec<AppliedFolder>,
     /// The Flux variables that could not be substituted.
     pub(in crate::manifest) unresolved: UnresolvedVariables,
     /// The Secrets whose values Flux substitutes.
@@ -93,7 +93,7 @@ impl InstalledRelease {
         options: &LoadOptions,
     ) -> Result<(Self, ManifestSet), String> {
         let mut prepared = PreparedRelease::load(release, options).await?;
-        let set = prepared.install().await?;
+        let set = prepared.render_installation().await?;
 
         // The chart gave no Redis, but a missing file such as `secrets.yaml` may have set
         // `redis.enabled: true`. So the result does not show that there is none.
@@ -213,7 +213,7 @@ impl ReleaseDeclaration {
 impl Releases {
     /// Returns the files of the folders that are applied but were not read.
     pub(crate) fn skipped_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.skipped.iter().flat_map(AppliedFolder::files)
+        self.skipped_folders.iter().flat_map(AppliedFolder::files)
     }
 
     /// Returns the Flux variables that have neither a value nor a default, each with the line that
@@ -225,7 +225,7 @@ impl Releases {
     /// Stores a rendered release, and reports each of its stand-ins once.
     ///
     /// Returns the reason if the release must count as untested, even though its Redis is judged.
-    fn add(
+    fn store_rendered(
         &mut self,
         installed: InstalledRelease,
         release: &Release,
@@ -274,7 +274,7 @@ impl Releases {
     }
 
     /// Renders a chart that no file declares.
-    pub(in crate::manifest) async fn install(
+    pub(in crate::manifest) async fn install_undeclared(
         &mut self,
         release: &Release,
         options: &LoadOptions,
@@ -282,7 +282,7 @@ impl Releases {
         let (installed, mut set) = InstalledRelease::render(release, None, options).await?;
         let subject = format!("chart {}", installed.prepared.chart.name());
 
-        let untested_reason = self.add(installed, release, &mut set);
+        let untested_reason = self.store_rendered(installed, release, &mut set);
         if let Some(reason) = untested_reason
             && has_server(&set)
         {
@@ -308,7 +308,7 @@ impl Releases {
         self.followed_paths.append(&mut other.followed_paths);
         self.unread_folders.append(&mut other.unread_folders);
         self.referred_paths.append(&mut other.referred_paths);
-        self.skipped.append(&mut other.skipped);
+        self.skipped_folders.append(&mut other.skipped_folders);
         self.unresolved.append(&mut other.unresolved);
         self.secrets.append(&mut other.secrets);
     }
@@ -361,7 +361,7 @@ impl Releases {
     }
 
     /// Returns the user's values of each chart as texts. The flag is true for a `--set-string`.
-    pub(crate) fn values(&self) -> Vec<Vec<(String, bool)>> {
+    pub(crate) fn value_texts(&self) -> Vec<Vec<(String, bool)>> {
         self.installed.iter().map(InstalledRelease::value_texts).collect()
     }
 
@@ -393,7 +393,7 @@ impl Releases {
         for (declaration, result) in declarations.iter().zip(results) {
             let Some(result) = result else { continue };
             let result = result.and_then(|(installed, set)| {
-                Ok((installed, Self::without_clash(set, combined_set)?))
+                Ok((installed, Self::refuse_clash(set, combined_set)?))
             });
 
             match result {
@@ -428,7 +428,7 @@ impl Releases {
         combined_set: &mut ManifestSet,
     ) {
         let Ok(Installs::Chart(release)) = &declaration.installs else { return };
-        let untested_reason = self.add(installed, release, &mut set);
+        let untested_reason = self.store_rendered(installed, release, &mut set);
         if let Some(reason) = untested_reason {
             if has_server(&set) {
                 self.untested.push(untested_release(declaration, sibling_objects, &reason));
@@ -506,7 +506,7 @@ impl Releases {
     /// Returns the objects of a release, or an error if its Redis would replace one of `earlier`.
     /// That happens when one folder has the releases of two environments. A release that only
     /// repeats objects of `earlier` is no clash.
-    pub(in crate::manifest) fn without_clash(
+    pub(in crate::manifest) fn refuse_clash(
         set: ManifestSet,
         earlier: &ManifestSet,
     ) -> Result<ManifestSet, String> {

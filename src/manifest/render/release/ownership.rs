@@ -182,7 +182,7 @@ impl OwningRelease {
         let spec = &declaration.json["spec"];
         let target = match installs {
             Some(Installs::Chart(release)) if kind == "HelmRelease" => {
-                target_settings(declaration, release, root)
+                identifying_settings(declaration, release, root)
             }
             _ => Vec::new(),
         };
@@ -339,7 +339,7 @@ fn deletion_cascades(kind: &str, declaration: &Object) -> bool {
     }
 }
 
-fn target_settings(
+fn identifying_settings(
     helm_release: &Object,
     release: &Release,
     root: &BaseFolder,

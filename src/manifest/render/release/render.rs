@@ -152,7 +152,9 @@ impl PreparedRelease {
         chart.pull_dependencies(&merge_user_values(&documents, &set_values), options).await?;
         second_documents.extend(chart.second_documents());
         for document in &documents {
-            values::check(document, |json_pointer| chart.has_boolean_default(json_pointer))?;
+            values::refuse_unresolved_values(document, |json_pointer| {
+                chart.has_boolean_default(json_pointer)
+            })?;
         }
 
         let name = match &release.name {
@@ -213,7 +215,7 @@ impl PreparedRelease {
     ///
     /// If Helm fails for lack of a value, this adds stand-ins to `self`, which later renderings use
     /// too.
-    pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
+    pub(super) async fn render_installation(&mut self) -> Result<ManifestSet, String> {
         // A file of secrets is missing. It probably sets the passwords that are still empty, so
         // these get stand-ins.
         if !self.ignored_files.is_empty() {
@@ -223,7 +225,7 @@ impl PreparedRelease {
 
         let output = match self.run_helm_unredacted(ReleaseRevision::Install, &[]).await {
             Ok(output) => output,
-            Err(error) => Box::pin(self.find_stand_ins(error)).await?,
+            Err(error) => Box::pin(self.add_stand_ins_until_rendered(error)).await?,
         };
 
         let mut set = self.objects_from(&output, ReleaseRevision::Install).await?;
@@ -235,7 +237,10 @@ impl PreparedRelease {
 
     /// Gives a stand-in to one value after the other until Helm renders the chart, and returns
     /// Helm's output. `first_error` is Helm's error before the search.
-    async fn find_stand_ins(&mut self, first_error: String) -> Result<String, String> {
+    async fn add_stand_ins_until_rendered(
+        &mut self,
+        first_error: String,
+    ) -> Result<String, String> {
         let mut search = StandInSearch::new(&self.chart, self.merged_values(), &self.trust);
         let mut last_error = first_error.clone();
         while let Some(stand_in) = search.next_stand_in(&last_error) {
@@ -274,8 +279,11 @@ impl PreparedRelease {
 
     /// Renders an upgrade over the `live` objects. `None` if the chart cannot tell an upgrade from
     /// an installation.
-    pub(super) async fn upgrade(&self, live: &[&Object]) -> Result<Option<ManifestSet>, String> {
-        if !self.mentions(&RANDOM_WORDS) && !self.mentions(&REVISION_WORDS) {
+    pub(super) async fn render_upgrade(
+        &self,
+        live: &[&Object],
+    ) -> Result<Option<ManifestSet>, String> {
+        if !self.templates_mention(&RANDOM_WORDS) && !self.templates_mention(&REVISION_WORDS) {
             return Ok(None);
         }
         if self.is_templated {
@@ -285,7 +293,7 @@ impl PreparedRelease {
         match self.render(ReleaseRevision::Upgrade { live, is_upgrade: true }).await {
             // Many charts refuse an upgrade unless `lookup` finds their Secret, which may be in no
             // file. Try again without `--is-upgrade`.
-            Err(_) if self.mentions(&["lookup"]) => {
+            Err(_) if self.templates_mention(&["lookup"]) => {
                 self.render(ReleaseRevision::Upgrade { live, is_upgrade: false }).await.map(Some)
             }
             rendered => rendered.map(Some),
@@ -303,7 +311,7 @@ impl PreparedRelease {
     }
 
     /// Whether one of these words is in the chart, or in values that are templates themselves.
-    fn mentions(&self, words: &[&str]) -> bool {
+    fn templates_mention(&self, words: &[&str]) -> bool {
         if self.chart.mentions(words) {
             return true;
         }
@@ -324,7 +332,7 @@ impl PreparedRelease {
         revision: ReleaseRevision<'_>,
     ) -> Result<ManifestSet, String> {
         let mut set = self.parse_and_locate(output, revision)?;
-        if self.mentions(&RANDOM_WORDS) {
+        if self.templates_mention(&RANDOM_WORDS) {
             let second_output = self.run_helm(revision, &[]).await?;
             let second_rendering = self.parse(&second_output, revision)?;
             let gets_new_secrets =
@@ -387,7 +395,7 @@ impl PreparedRelease {
         let mut texts = self.values_texts.clone();
         let overrides = [self.stand_ins.changes().as_slice(), changes].concat();
         if !overrides.is_empty() {
-            texts.push(values::overlay(&overrides).to_string());
+            texts.push(values::document_from_changes(&overrides).to_string());
         }
         for (index, text) in texts.into_iter().enumerate() {
             let file = scratch.join(format!("values-{index}.yaml"));

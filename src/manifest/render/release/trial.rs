@@ -6,7 +6,7 @@
 
 use super::{
     effective_values::EffectiveValues,
-    values::{ValueChange, ValueSearches, overlay},
+    values::{ValueChange, ValueSearches, document_from_changes},
 };
 use crate::manifest::{Difference, ManifestSet};
 use tokio::sync::MutexGuard;
@@ -27,7 +27,7 @@ impl<'r> EffectiveValues<'r> {
         changes: &[ValueChange],
         searches: &mut ValueSearches,
     ) -> Option<ManifestSet> {
-        let cache_key = overlay(changes).to_string();
+        let cache_key = document_from_changes(changes).to_string();
         if !searches.rendered.contains_key(&cache_key) {
             let rendered = self.render_uncached(changes, searches).await;
             searches.rendered.insert(cache_key.clone(), rendered);

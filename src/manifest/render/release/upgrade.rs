@@ -44,7 +44,7 @@ impl Releases {
                 .iter()
                 .filter(|old| own_keys.contains(&old.key()) || !present_keys.contains(&old.key()))
                 .collect();
-            if let Some(rendered) = prepared.upgrade(&live).await? {
+            if let Some(rendered) = prepared.render_upgrade(&live).await? {
                 let target = upgraded.get_or_insert_with(|| set.clone());
                 apply_differences(target, &installed, &finalized_set(rendered.objects));
             }
@@ -144,7 +144,7 @@ mod tests {
         let options = crate::manifest::LoadOptions::for_library();
         let set = finalized_set(
             releases
-                .install(
+                .install_undeclared(
                     &Release {
                         is_templated,
                         ..Release::for_local_chart(folder.path(), &options.charts)

@@ -41,7 +41,7 @@ pub(super) enum ValuesSource {
 pub(crate) type ValueChange = (String, Value);
 
 /// Builds a document of values that has only these changes.
-pub(super) fn overlay(changes: &[ValueChange]) -> Value {
+pub(super) fn document_from_changes(changes: &[ValueChange]) -> Value {
     let mut values = Value::Null;
     for (json_pointer, value) in changes {
         pointer::set(&mut values, json_pointer, value.clone());
@@ -291,7 +291,10 @@ fn is_client_setting(key: &str, redis: &Value) -> bool {
 /// encrypted value, or a switch that is an unsubstituted variable.
 ///
 /// `is_switch` says whether the value at a JSON pointer is a boolean in the chart's defaults.
-pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result<(), String> {
+pub(super) fn refuse_unresolved_values(
+    values: &Object,
+    is_switch: impl Fn(&str) -> bool,
+) -> Result<(), String> {
     for (json_pointer, value) in leaves(&values.json) {
         let Some(text) = value.as_str() else { continue };
         let key = pointer::dotted(&values.json, &json_pointer);

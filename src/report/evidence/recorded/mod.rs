@@ -102,7 +102,7 @@ impl<T: Target + ?Sized> Recorded<T> {
     }
 
     /// Sets a function that changes objects before they are recorded and applied.
-    pub(crate) fn preparing(
+    pub(crate) fn with_object_editor(
         self,
         prepare: impl Fn(&[Object]) -> Vec<Object> + Send + Sync + 'static,
     ) -> Self {

@@ -54,7 +54,7 @@ pub(crate) async fn advise_values(
     if !has_shown_repair(finding) {
         return None;
     }
-    let values = releases.values_for(workload(facts, finding)?)?;
+    let values = releases.values_for(applied_workload_of(facts, finding)?)?;
 
     // The searches share a cache of results and a budget of time. A search that used up the budget
     // may have missed values, so its result is not cached.
@@ -126,14 +126,14 @@ pub(super) async fn edits(
     releases: &Releases,
     finding: &Finding,
 ) -> Option<Vec<Edit>> {
-    let values = releases.values_for(workload(facts, finding)?)?;
+    let values = releases.values_for(applied_workload_of(facts, finding)?)?;
     let mut searches = ValueSearches::default();
     let proven = Box::pin(search(facts, &values, finding, &mut searches)).await?;
     values.edits(&proven.changes)
 }
 
 /// Returns the workload of the server that the finding is about, as it is applied to the cluster.
-fn workload<'a>(facts: &ManifestFacts<'a>, finding: &Finding) -> Option<&'a Object> {
+fn applied_workload_of<'a>(facts: &ManifestFacts<'a>, finding: &Finding) -> Option<&'a Object> {
     let any_container = "";
     let server = facts.server(&finding.subject, any_container);
     facts.objects.get(&server.id.workload)
@@ -149,7 +149,7 @@ async fn search(
     // Kustomize may rename the workload. The search works on the chart's own output, so it makes
     // the finding use the name that the chart gives.
     // `values.objects` is that output, and `values.key` is the key of the workload in it.
-    let applied_workload = workload(facts, finding)?;
+    let applied_workload = applied_workload_of(facts, finding)?;
     let before = Rendering::new(values.objects.clone());
     let finding = &Finding {
         subject: finding

@@ -119,7 +119,7 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
         guard::judge(&set, &after, &finding.subject).unwrap();
     } else {
         // Without the time limit, which would count the other tests of this process.
-        let values = releases.values_for(workload(&facts, &finding).unwrap()).unwrap();
+        let values = releases.values_for(applied_workload_of(&facts, &finding).unwrap()).unwrap();
         if let Some(found) =
             Box::pin(search(&facts, &values, &finding, &mut ValueSearches::default())).await
         {

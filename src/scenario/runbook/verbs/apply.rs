@@ -40,7 +40,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     for (object, before) in to_apply.iter().zip(live_before) {
         let after = call.target.get(&object.key()).await?;
         let outcome = describe_change(before.as_ref(), after.as_ref());
-        call.print_line(format!("{} {outcome}", label(object))).await?;
+        call.print_line(format!("{} {outcome}", kubectl_name(object))).await?;
     }
     report_applied(call, applied).await
 }
@@ -81,7 +81,7 @@ pub(super) async fn report_applied(call: &mut ToolCall, applied: Applied) -> Res
 }
 
 /// Returns the object's name as `kubectl` prints it, such as `deployment.apps/redis`.
-pub(super) fn label(object: &Object) -> String {
+pub(super) fn kubectl_name(object: &Object) -> String {
     let kind = object.kind().to_lowercase();
     let group = object.group();
     if group.is_empty() {

@@ -52,7 +52,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     }
 
     for object in &objects {
-        call.print_line(format!("{} created", apply::label(object))).await?;
+        call.print_line(format!("{} created", apply::kubectl_name(object))).await?;
     }
     apply::report_applied(call, applied).await
 }
@@ -60,7 +60,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
 fn already_exists(object: &Object) -> CallError {
     let plural = match apply::resource_and_key(object) {
         Ok((resource, _)) => resource.plural(),
-        Err(_) => apply::label(object),
+        Err(_) => apply::kubectl_name(object),
     };
     CallError::Message(format!(
         "Error from server (AlreadyExists): {plural} \"{}\" already exists",
@@ -93,7 +93,7 @@ async fn job_from_cron_job(
 
 /// Has the real `kubectl` generate the objects of a command such as `create secret generic …`.
 async fn objects_from_flags(call: &ToolCall, args: &Args) -> Result<Vec<Object>, CallError> {
-    let mut arguments = args.raw.clone();
+    let mut arguments = args.unparsed.clone();
     arguments.extend(["--dry-run=client", "--output=json"].map(String::from));
     let output = run_real_kubectl(call, &arguments).await?;
 
@@ -109,7 +109,7 @@ async fn objects_from_flags(call: &ToolCall, args: &Args) -> Result<Vec<Object>,
 /// Passes the call to the real `kubectl` and prints its output. This is all that
 /// `kubectl kustomize` needs.
 pub(super) async fn pass_to_real_kubectl(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
-    let output = run_real_kubectl(call, &args.raw).await?;
+    let output = run_real_kubectl(call, &args.unparsed).await?;
     call.write_stdout(output).await
 }
 

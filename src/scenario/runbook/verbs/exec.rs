@@ -10,7 +10,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
         ));
     };
     // The command is the words after `--`.
-    let command = args.command.as_deref().unwrap_or_default();
+    let command = args.words_after_dashes.as_deref().unwrap_or_default();
     if command.is_empty() {
         return Err(CallError::error("you must specify at least one command for the container"));
     }

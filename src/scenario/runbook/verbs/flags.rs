@@ -23,9 +23,9 @@ pub(super) struct Args {
     /// The arguments that are not flags, in order.
     pub(super) positional: Vec<String>,
     /// The arguments after `--`. `None` if there is no `--`.
-    pub(super) command: Option<Vec<String>>,
+    pub(super) words_after_dashes: Option<Vec<String>>,
     /// The verb and its unparsed arguments, for calls that are passed to the real `kubectl`.
-    pub(super) raw: Vec<String>,
+    pub(super) unparsed: Vec<String>,
     /// The long name and the value of each flag that was given, in order.
     flags: Vec<(&'static str, String)>,
 }
@@ -151,7 +151,7 @@ impl Args {
             Self::parse_with(program_and_verb, words, &[flags], position, unknown_flag_error)?;
 
         // For Docker, `--` only ends the flags. The words after it are ordinary arguments.
-        if let Some(after_dashes) = args.command.take() {
+        if let Some(after_dashes) = args.words_after_dashes.take() {
             args.positional.extend(after_dashes);
         }
         Ok(args)
@@ -173,14 +173,14 @@ impl Args {
     ) -> Result<Self, CallError> {
         let mut args = Self {
             verb: verb.to_owned(),
-            raw: [&[verb.to_owned()], words].concat(),
+            unparsed: [&[verb.to_owned()], words].concat(),
             ..Self::default()
         };
 
         let mut remaining = words.iter();
         while let Some(word) = remaining.next() {
             if word == "--" {
-                args.command = Some(remaining.cloned().collect());
+                args.words_after_dashes = Some(remaining.cloned().collect());
                 break;
             }
 
@@ -353,7 +353,11 @@ mod tests {
                     && args.switch_or("tty", false).expect("a switch"),
                 "{line}"
             );
-            assert_eq!(args.command.as_deref(), Some(&words("redis-cli -n 0 GET a")[..]), "{line}");
+            assert_eq!(
+                args.words_after_dashes.as_deref(),
+                Some(&words("redis-cli -n 0 GET a")[..]),
+                "{line}"
+            );
         }
     }
 

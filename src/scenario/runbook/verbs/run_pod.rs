@@ -87,7 +87,7 @@ fn container_spec(args: &Args, name: &str, image: &str) -> Result<Value, CallErr
 
     // `args.command` holds the words after `--`. They replace the image's entrypoint if the flag
     // `--command` is set, and are passed to that entrypoint otherwise.
-    if let Some(words) = args.command.as_ref().filter(|words| !words.is_empty()) {
+    if let Some(words) = args.words_after_dashes.as_ref().filter(|words| !words.is_empty()) {
         let field = if args.switch_or("command", false)? { "command" } else { "args" };
         container[field] = json!(words);
     }

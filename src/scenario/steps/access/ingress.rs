@@ -134,7 +134,7 @@ impl<'a> IngressAttempt<'a> {
         }
 
         let entries = self.admitting_entries();
-        let failures = entries.iter().map(|entry| entry.explain_admission(message));
+        let failures = entries.iter().map(|entry| entry.failure_for_admitting(message));
         match Failure::all(failures) {
             Err(combined) => combined,
             // No entry admits the connection, so there is no line to point at.
@@ -143,7 +143,7 @@ impl<'a> IngressAttempt<'a> {
     }
 
     /// Identifies the entries that admit the connection.
-    pub(super) fn admitted_by(&self) -> Vec<IngressEntryId> {
+    pub(super) fn admitting_entry_ids(&self) -> Vec<IngressEntryId> {
         let mut ids = Vec::new();
         for IngressEntry { policy, pointer, .. } in self.admitting_entries() {
             ids.push(IngressEntryId { policy: policy.name().to_owned(), pointer });
@@ -273,7 +273,7 @@ impl<'a> IngressAttempt<'a> {
 
 impl IngressEntry<'_> {
     /// Returns the violation for a connection that this entry should not have admitted.
-    fn explain_admission(&self, message: &str) -> Failure {
+    fn failure_for_admitting(&self, message: &str) -> Failure {
         let reason = match self.peer {
             None => "a rule without `from` admits every pod",
             Some(peer) if has_terms(&peer["podSelector"]) => "its `podSelector` matches this pod",

@@ -268,7 +268,7 @@ async fn every_redis_refuses(world: &mut World) -> StepResult {
 /// that can use keys. A user that gets in but cannot use keys, such as one for probes, only adds a
 /// caveat to the scenario.
 async fn try_named_users(world: &mut World, instance: &ServerInstance) -> StepResult<Vec<Failure>> {
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let users = AclUsers::fetch(&client, &instance.endpoint, &instance.server.config).await?;
     if let Some(reason) = &users.no_answer {
         return Err(no_answer_failure(instance, reason));
@@ -321,7 +321,7 @@ impl World {
         const LOGINS: [(&str, Option<&str>); 2] =
             [("without a password", None), ("with a wrong password", Some(WRONG_PASSWORD))];
 
-        let client = self.client().await?;
+        let client = self.get_or_start_client().await?;
         let default_user = PasswordlessUser::default();
         let mut failures = Vec::new();
         for instance in self.every_redis().await? {

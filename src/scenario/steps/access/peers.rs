@@ -205,7 +205,7 @@ fn rule_for_scrapers<'rule>(
 ) -> Option<&'rule Place> {
     for (place, rule) in rules {
         let admits_other_pods =
-            json::list(rule, "/from").iter().any(|entry| may_select_unknown_pods(entry, expected));
+            json::list(rule, "/from").iter().any(|entry| may_select_other_pods(entry, expected));
         if may_open_port(rule, port) && admits_other_pods {
             return Some(place);
         }
@@ -221,7 +221,7 @@ fn may_open_port(rule: &Value, port: u16) -> bool {
 
 /// Whether this entry of an ingress rule's `from` selects namespaces, or matches none of the
 /// `expected` pods.
-fn may_select_unknown_pods(entry: &Value, expected: &[PolicyPeer]) -> bool {
+fn may_select_other_pods(entry: &Value, expected: &[PolicyPeer]) -> bool {
     entry.get("namespaceSelector").is_some()
         || !expected.iter().any(|pod| pod.matches(&entry["podSelector"]))
 }
@@ -262,7 +262,7 @@ async fn only_its_clients_reach_redis(world: &mut World) -> StepResult {
 
     connections.extend(unrelated_connections(&redis, port));
     connections.extend(ingress.connections_to_refuse(world, &unwanted_workloads));
-    ingress.report_unknown_peers(world);
+    ingress.add_caveats_for_unknown_peers(world);
     visitors::try_connections(world, connections).await
 }
 

@@ -44,7 +44,7 @@ impl ScenarioStage {
     /// before the rest is applied.
     pub(in crate::scenario::steps) async fn apply_only_namespaces(&mut self) -> StepResult {
         // `.` stands for the manifests themselves, and not for a variant of them.
-        let set = self.rendered(".").await?;
+        let set = self.render_variant(".").await?;
         let mut namespaces = self.missing_namespaces(&set.objects).await?;
         namespaces.extend(set.of_kind("Namespace").cloned());
         self.replace_set(set);
@@ -200,9 +200,10 @@ fn parse_listening_port(line: &str) -> Option<u16> {
 /// without.
 #[then("no Redis and no Sentinel answers without TLS")]
 async fn nobody_answers_without_tls(world: &mut World) -> StepResult {
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let place = world.stage.place_of_setting(&["port", "tls-port"]);
-    let service_host = world.run().await?.service_endpoint().await?.map(|service| service.host);
+    let service_host =
+        world.get_or_start_run().await?.service_endpoint().await?.map(|service| service.host);
     // If the user's files lack the Secret with the certificate, the run has generated one.
     let generated_secret = world.stage.set()?.generated_certificate();
     // A built-in system is an example that ships with this program. Its scenario must also test

@@ -165,7 +165,7 @@ impl ScenarioStage {
         objects.push(pod);
         target.apply(&objects).await?;
 
-        let address = self.address_of(&pod_key).await?;
+        let address = self.await_pod_address(&pod_key).await?;
         let client = Client::within(Arc::clone(&target), &container).await?;
         Ok(Visitor { client, container, address })
     }
@@ -187,7 +187,7 @@ async fn require_standard_policies(
     let index = ObjectIndex::new(&manifests);
     let redis = stage.redis_object()?;
     let mut plugin_policy = Workload::of(&redis).and_then(|redis| {
-        PolicyPod::for_workload(&index, &redis).plugin_policy(&index, redis_direction)
+        PolicyPod::for_workload(&index, &redis).first_plugin_policy(&index, redis_direction)
     });
 
     let peer_direction =
@@ -200,7 +200,7 @@ async fn require_standard_policies(
             namespace_labels: None,
             spec: &Value::Null,
         };
-        plugin_policy = plugin_policy.or(pod.plugin_policy(&index, peer_direction));
+        plugin_policy = plugin_policy.or(pod.first_plugin_policy(&index, peer_direction));
     }
 
     let Some(policy) = plugin_policy else { return Ok(()) };
@@ -425,7 +425,7 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
 
     // First connect from the scenario's own client pod, which no policy restricts. If even that
     // fails, the visitor does not work, and a blocked connection from Redis would prove nothing.
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let deadline = Instant::now() + POLICY_DELAY;
     let from_client = ping_until(&client, &visitor.address, GREETER_PORT, deadline).await?;
     if let Reachability::Blocked(reason) = from_client {

@@ -50,10 +50,11 @@ pub(super) fn relations<'s>(
         peers(&roles, &tested_redis).into_iter().map(|(server, _is_sentinel)| server).collect();
 
     // The workloads that are part of it: those servers, any proxy before them, and the exporters.
-    let mut redis_workloads: BTreeSet<ObjectKey> = RedisListener::all(&index, &tested_servers)
-        .into_iter()
-        .map(|listener| listener.id.workload)
-        .collect();
+    let mut redis_workloads: BTreeSet<ObjectKey> =
+        RedisListener::without_gateways(&index, &tested_servers)
+            .into_iter()
+            .map(|listener| listener.id.workload)
+            .collect();
     redis_workloads.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
 
     // One Redis may have several roles, such as a master and its replicas in separate workloads.
@@ -215,7 +216,7 @@ impl<'s> RedisIngress<'s> {
             labels,
             port: self.port,
         };
-        attempt.admitted_by()
+        attempt.admitting_entry_ids()
     }
 
     /// Whether one of the user's policies admits the pod. `DERIVED_POLICY` does not count: the run
@@ -263,7 +264,7 @@ impl<'s> RedisIngress<'s> {
 
     /// Adds a caveat, which the report shows beside a pass, for each entry of a policy that admits
     /// an address range, a whole namespace, or labels that no workload has.
-    pub(super) fn report_unknown_peers(&self, world: &mut World) {
+    pub(super) fn add_caveats_for_unknown_peers(&self, world: &mut World) {
         for place in self.places_of_unknown_peers() {
             let reason = format!(
                 "the NetworkPolicy also admits clients that are not in the manifests, at {place}"

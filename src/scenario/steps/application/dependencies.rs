@@ -137,7 +137,7 @@ async fn start_failure(
         // the image, so the step counts as skipped.
         let text = format!("{} did not run", workload.object.report_name());
         let assumption = Assumption::hindering(AssumptionKind::StandIn, &container.image, text);
-        let failure = missing_image(container, &key.name).within(&assumption.text);
+        let failure = missing_image(container, &key.name).prefixed_by(&assumption.text);
         return Ok(Some(failure.skipped_if_explained_by(Some(assumption))));
     }
 

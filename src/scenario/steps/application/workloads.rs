@@ -169,7 +169,7 @@ async fn await_ready_pods(
     stage: &mut ScenarioStage,
     workload: &ObjectKey,
 ) -> StepResult<Vec<Value>> {
-    stage.ready_pods(workload, |_| Ok(true)).await
+    stage.await_ready_pods(workload, |_| Ok(true)).await
 }
 
 /// Starts the workload if needed, and returns its running pods, at least one. They need not be
@@ -217,8 +217,9 @@ async fn await_new_processes(
     let key = workload.object.key();
     // Keep polling Redis during the wait, so that the run sees what the restart does to it.
     let redis_poller = faults::watch::RedisPoller::until_recovery(world);
-    let wait =
-        world.stage.ready_pods(&key, |pod| Ok(has_new_process(pod, old_pods, killed_container)));
+    let wait = world
+        .stage
+        .await_ready_pods(&key, |pod| Ok(has_new_process(pod, old_pods, killed_container)));
     let new_pods = redis_poller.during(wait).await?;
 
     let before = process_summary(old_pods);

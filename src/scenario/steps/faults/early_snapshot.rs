@@ -103,7 +103,11 @@ async fn count_unsaved_changes(
     run: &SurvivalRun,
     endpoint: &Endpoint,
 ) -> StepResult<u64> {
-    let info = world.reply(endpoint, &["INFO", "persistence"]).await?.text().unwrap_or_default();
+    let info = world
+        .send_with_retries(endpoint, &["INFO", "persistence"])
+        .await?
+        .text()
+        .unwrap_or_default();
     // Clients that keep writing may reach any number of changes.
     let are_clients_writing = run.write_progress().is_some();
     if are_clients_writing {
@@ -119,7 +123,7 @@ pub(in crate::scenario::steps) async fn save_snapshot(
     world: &mut World,
     endpoint: &Endpoint,
 ) -> StepResult<bool> {
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     Until::within(world.stage.default_timeout())
         .every(POLL_INTERVAL)
         .met(format!("a snapshot of {endpoint}"), || try_save(&client, endpoint))

@@ -35,7 +35,7 @@ declare!(a_redis_is_evicted: InjectsFault);
 #[when("a Redis is evicted")]
 async fn a_redis_is_evicted(world: &mut World) -> StepResult {
     world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
-    world.steady_run().await?;
+    world.await_steady_run().await?;
 
     // A budget's status lags behind its pods. Until it has counted the pod that started last, it
     // allows one eviction too many, or none at all.
@@ -82,7 +82,7 @@ async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<(
 #[then("the eviction of a second Redis is refused")]
 async fn no_other_may_be_evicted(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
-    let evicted_pod = last_victim(world.run().await?.as_ref())?.pod;
+    let evicted_pod = last_victim(world.get_or_start_run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
 
     // A StatefulSet gives the replacement the name of the evicted pod. Once that replacement is

@@ -15,7 +15,7 @@ use crate::{
     scenario::steps::{
         Failure, Premise, StepResult, World,
         faults::{
-            fault_began, inject_fault, record::record_failover, record_fault_healing,
+            inject_fault, last_fault_or_healing_time, record::record_failover, record_healing_step,
             set_recovery_limit, watch::run_with_updated_records,
         },
         redis::sentinels,
@@ -110,14 +110,14 @@ async fn await_view(
 async fn failover_limit(world: &mut World) -> StepResult<Duration> {
     // After a split vote the Sentinels try again, in twice `failover-timeout`.
     const ATTEMPTS: u64 = 2;
-    let monitor = sentinels::first_monitor(world).await?;
+    let monitor = sentinels::require_monitored_master(world).await?;
     let limit_ms = election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, ATTEMPTS);
     Ok(Duration::from_millis(limit_ms) + 2 * ELECTION_OVERHEAD)
 }
 
 /// Brings the fault records up to date, and returns the moment from which the time of a failover
 /// counts. That is the moment of the fault, healing or command that caused it.
-async fn failover_began(world: &mut World) -> StepResult<Instant> {
+async fn start_failover_clock(world: &mut World) -> StepResult<Instant> {
     let run = run_with_updated_records(world).await?;
 
     // A command such as `SENTINEL FAILOVER` can cause a failover too. If there was no fault, or an
@@ -132,7 +132,7 @@ async fn failover_began(world: &mut World) -> StepResult<Instant> {
     // Such a command may not have shown an effect yet. The time then counts from when it was sent.
     let command_as_fault = run.tracker.borrow().watched_fault();
     if let Some((step_index, effect)) = command_as_fault
-        && world.fault_timeline.awaiting_recovery().is_none()
+        && world.fault_timeline.fault_awaiting_recovery().is_none()
         && let Some(began) = effect.began.or(world.fault_timeline.first_action_since(step_index))
     {
         return Ok(began);
@@ -142,13 +142,18 @@ async fn failover_began(world: &mut World) -> StepResult<Instant> {
     // master is frozen, replaced and only then thawed, the healing cannot have caused the
     // promotion, so the time counts from the fault.
     let is_replaced = old_master(&run).is_ok_and(|old| has_successor(&run, &old));
-    let Some(record) = world.fault_timeline.last_redis_record() else { return fault_began(world) };
+    let Some(record) = world.fault_timeline.last_redis_record() else {
+        return last_fault_or_healing_time(world);
+    };
     let was_promoted_before_healing = is_replaced
-        && record.healed.is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
-    let began = if was_promoted_before_healing { record.began } else { record.recovery_start() };
+        && record
+            .fault_healed_at
+            .is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
+    let began =
+        if was_promoted_before_healing { record.fault_began_at } else { record.recovery_start() };
     match began {
         Some(began) => Ok(began),
-        None => fault_began(world),
+        None => last_fault_or_healing_time(world),
     }
 }
 
@@ -172,7 +177,7 @@ struct FailoverWait<'r> {
     began: Instant,
     rule: OldMasterRule,
     /// How long after `began` a poll first saw the old master restarted.
-    back_after: OnceCell<Duration>,
+    restart_seen_after: OnceCell<Duration>,
 }
 
 impl FailoverWait<'_> {
@@ -205,7 +210,7 @@ impl FailoverWait<'_> {
         let restarted = view.masters().map(|(master, _)| master).find(|master| {
             master.pod == self.old_master.pod && master.run_id != self.old_master.run_id
         })?;
-        let back_after = *self.back_after.get_or_init(|| self.began.elapsed());
+        let back_after = *self.restart_seen_after.get_or_init(|| self.began.elapsed());
         if back_after >= detection_time {
             return None;
         }
@@ -226,10 +231,15 @@ async fn await_new_master(
     limit: Duration,
     rule: OldMasterRule,
 ) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let old = old_master(&run)?;
-    let failover =
-        FailoverWait { run: &run, old_master: &old, began, rule, back_after: OnceCell::new() };
+    let failover = FailoverWait {
+        run: &run,
+        old_master: &old,
+        began,
+        rule,
+        restart_seen_after: OnceCell::new(),
+    };
     let goal = if run.view().topology() == RedisTopology::Sentinel {
         "most Sentinels to name another master than"
     } else {
@@ -288,7 +298,7 @@ async fn await_any_master(world: &mut World) -> StepResult {
     // from the replies that the replicas follow the new master.
     let limit = failover_limit(world).await? + ELECTION_OVERHEAD;
     let down_after = sentinels::down_after_time(world).await?;
-    let began = failover_began(world).await?;
+    let began = start_failover_clock(world).await?;
     let place = world.stage.place_of_monitor();
     set_recovery_limit(world, began, limit, "the Sentinels' settings", place);
     await_new_master(world, began, limit, OldMasterRule::MayStay { down_after }).await
@@ -420,10 +430,10 @@ declare!(another_is_master_within: IgnoresData);
 /// failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> StepResult {
-    let began = failover_began(world).await?;
+    let began = start_failover_clock(world).await?;
     let place = None;
     set_recovery_limit(world, began, limit.0, "the document", place);
-    if last_fault_missed_new_master(world.run().await?.as_ref()) {
+    if last_fault_missed_new_master(world.get_or_start_run().await?.as_ref()) {
         return Err(Failure::broken(
             "the master had changed before the last fault, which did not hit the new one",
         ));
@@ -450,7 +460,7 @@ declare!(another_is_master: IgnoresData);
 #[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> StepResult {
     await_any_master(world).await?;
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let old = old_master(&run)?;
     world.require_premise(Premise::Failover, has_successor(&run, &old));
     Ok(())
@@ -493,11 +503,11 @@ declare!(the_master_stands_still: InjectsFault);
 async fn the_master_stands_still(world: &mut World) -> StepResult {
     let freeze_time = (sentinels::down_after_time(world).await? / 2).max(USUAL_PAUSE);
     inject_fault(world, Victim::Master, RedisFaultKind::Freeze).await?;
-    let run = world.run().await?;
-    let began = fault_began(world)?;
+    let run = world.get_or_start_run().await?;
+    let began = last_fault_or_healing_time(world)?;
     run.poll_for(freeze_time.saturating_sub(began.elapsed())).await?;
     run.heal().await?;
-    record_fault_healing(world, "it runs again");
+    record_healing_step(world, "it runs again");
 
     // A freeze that took much longer than planned tests nothing: the Sentinels are right to replace
     // a master that is silent for nearly all of `down-after-milliseconds`.
@@ -666,10 +676,10 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
     }
 
     // Taking the ledger also stops the clients, so no write is added after this.
-    let ledger = world.ledger().await?;
-    let run = sentinels::await_agreed_master(world).await?;
+    let ledger = world.stop_clients_and_get_ledger().await?;
+    let run = sentinels::await_agreement_with_sentinels(world).await?;
     let old_pod = old_master(&run)?.pod;
-    let role_history = roles_over_time(&run).await?;
+    let role_history = finish_role_history(&run).await?;
     if role_history.masters().iter().all(|master| *master == old_pod) {
         return Err(Failure::skipped(format!(
             "{old_pod} restarted before the Sentinels replaced it, so there is no old master"
@@ -696,8 +706,8 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
 /// Such a replica redirects reads. It has the writes if its master has them, and it has reached
 /// that master's offset.
 async fn await_rejoin_of_shard(world: &mut World) -> StepResult {
-    let (_ledger, comparison) = world.comparison().await?;
-    let run = world.run().await?;
+    let (_ledger, comparison) = world.await_recovery_and_compare().await?;
+    let run = world.get_or_start_run().await?;
     let old = old_master(&run)?;
     let view = run.poll().await?;
     let Some(new_master) = successor(&run, &view, &old).and_then(Member::redis) else {
@@ -757,7 +767,7 @@ pub(super) fn max_unreplicated_time(run: &SurvivalRun) -> Duration {
 }
 
 /// Stops observing the roles of the servers, and returns which of them was master when.
-pub(super) async fn roles_over_time(run: &SurvivalRun) -> StepResult<Observation> {
+pub(super) async fn finish_role_history(run: &SurvivalRun) -> StepResult<Observation> {
     run.stop_recording_roles().await?.ok_or_else(|| {
         Failure::broken("no earlier step injected a fault into a set with Sentinels")
     })

@@ -11,7 +11,7 @@
 use super::{
     record::{self, FaultRecord},
     retried,
-    watch::unfinished_rollout,
+    watch::poll_for_unfinished_rollout,
 };
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect},
@@ -56,7 +56,7 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     }
     record::update(world);
 
-    if let Some(reason) = unfinished_rollout(world).await? {
+    if let Some(reason) = poll_for_unfinished_rollout(world).await? {
         add_caveat(world, "before the end of the rollout", reason);
     } else if may_have_meant_restart(world) {
         if world.fault_timeline.records.values().any(FaultRecord::has_hit_anything) {
@@ -205,7 +205,8 @@ pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(
     if world.fault_timeline.has_hit_redis_since(first_step) {
         // For example, Redis is killed and checked, and then a procedure deletes no pod. The second
         // check must not take credit for the first fault.
-        let was_checked_before_last_operation = world.fault_timeline.awaiting_recovery().is_none();
+        let was_checked_before_last_operation =
+            world.fault_timeline.fault_awaiting_recovery().is_none();
         if was_checked_before_last_operation {
             add_caveat(
                 world,
@@ -235,7 +236,7 @@ pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(
 
 /// Fails if a check of the data would read a pod that should have been replaced.
 pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut World) -> StepResult {
-    match unfinished_rollout(world).await? {
+    match poll_for_unfinished_rollout(world).await? {
         Some(reason) => Err(Failure::skipped(format!("only the old pods could be read: {reason}"))),
         None => Ok(()),
     }
@@ -322,7 +323,10 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRu
     // or restarts the container, or in a step that heals the fault.
     let was_stopped_by_script = !fault.stops.is_empty();
     let was_started_on_purpose = was_stopped_by_script
-        || world.fault_timeline.last_redis_record().is_some_and(|record| record.healed.is_some());
+        || world
+            .fault_timeline
+            .last_redis_record()
+            .is_some_and(|record| record.fault_healed_at.is_some());
     let has_restarted = run
         .view()
         .redis()

@@ -41,7 +41,7 @@ use cucumber::{given, when};
 pub(super) use early_snapshot::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
 pub(crate) use record::{
-    FaultTimeline, record_fault_healing, record_fault_start, record_healing_of_redis, record_item,
+    FaultTimeline, record_fault_start, record_healing_step, record_item, restart_recovery_clock,
 };
 pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
 use std::time::{Duration, Instant};
@@ -70,7 +70,7 @@ impl World {
         similar_event: Option<survival::Event>,
         inject: impl AsyncFnOnce(&SurvivalRun) -> StepResult<T>,
     ) -> StepResult<T> {
-        let run = self.steady_run().await?;
+        let run = self.await_steady_run().await?;
 
         // Later checks may need to know which applications listened to Redis before the fault.
         Box::pin(workers::watch_listeners(self)).await?;
@@ -82,7 +82,7 @@ impl World {
         // A step may inject several faults, as when it deletes each pod in turn. Save what is known
         // about the previous one, because the run times only the latest recovery.
         self.record_faults(&run);
-        record::keep_last_recovery(self, &run);
+        record::save_as_earlier_fault(self, &run);
 
         if similar_event.is_some_and(|event| event.spec().graceful) {
             // The verdict now depends on how Redis behaves when it is asked to stop.
@@ -99,8 +99,8 @@ impl World {
 
     /// Ends the lasting faults of the run, and starts the workloads that steps have stopped.
     pub(super) async fn heal(&mut self) -> StepResult {
-        let run = self.run().await?;
-        record_fault_healing(self, "the fault is healed");
+        let run = self.get_or_start_run().await?;
+        record_healing_step(self, "the fault is healed");
 
         // `run.heal()` fails if the run has no lasting fault. That is the right answer to a
         // scenario with nothing to heal, but not to one that has only stopped an application.
@@ -231,7 +231,7 @@ fn set_recovery_limit(
 }
 
 /// Returns when the last fault took effect or was healed. Fails if there was no fault.
-fn fault_began(world: &World) -> StepResult<Instant> {
+fn last_fault_or_healing_time(world: &World) -> StepResult<Instant> {
     world
         .fault_timeline
         .last_fault_or_healing()
@@ -283,8 +283,8 @@ declare!(the_fault_lasts: Lasts);
 #[when(expr = "the fault lasts for {duration}")]
 async fn the_fault_lasts(world: &mut World, time: words::Duration) -> StepResult {
     // This fails if no earlier step injected a fault.
-    fault_began(world)?;
-    Ok(world.run().await?.poll_for(time.0).await?)
+    last_fault_or_healing_time(world)?;
+    Ok(world.get_or_start_run().await?.poll_for(time.0).await?)
 }
 
 declare!(time_has_passed: Lasts, OnlyWaits);

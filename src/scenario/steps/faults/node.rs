@@ -67,7 +67,7 @@ fn require_evictable_pods(world: &World) -> StepResult {
 /// may be no new pod yet.
 #[then("the new pod is Pending because its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let redis = world.stage.redis()?;
     let old_redis = last_victim(&run)?;
     let has_claim = json::list(&run.deployment.pod(&old_redis).json, "/spec/volumes")
@@ -145,7 +145,7 @@ async fn the_nodes_are_drained(world: &mut World) -> StepResult {
 
     // Without a timeout, this waits for as long as the manifests allow.
     world.await_redis_ready(None).await?;
-    sentinels::await_settled(world).await?;
+    sentinels::await_agreement_in_any_topology(world).await?;
     Ok(())
 }
 

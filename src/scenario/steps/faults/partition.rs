@@ -6,13 +6,13 @@
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step, in which `{1}` stands for the step's first argument.
 
-use super::failover::{max_unreplicated_time, old_master, roles_over_time};
+use super::failover::{finish_role_history, max_unreplicated_time, old_master};
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
-        faults::{fault_began, record_fault_healing},
+        faults::{last_fault_or_healing_time, record_healing_step},
         redis::sentinels,
     },
     survival::{
@@ -74,7 +74,7 @@ declare!(the_sentinels_are_cut_off: InjectsFault);
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> StepResult {
     // This fails if no Sentinel monitors a master.
-    sentinels::first_monitor(world).await?;
+    sentinels::require_monitored_master(world).await?;
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
 
@@ -113,7 +113,7 @@ declare!(one_sentinel_is_cut_off: InjectsFault);
 #[when("one Sentinel is cut off from the healthy master")]
 async fn one_sentinel_is_cut_off(world: &mut World) -> StepResult {
     // This fails if no Sentinel monitors a master.
-    sentinels::first_monitor(world).await?;
+    sentinels::require_monitored_master(world).await?;
     let choose_pair = async |run: &SurvivalRun| {
         let sentinel = run.choose_victims(Victim::Sentinel).await?;
         let master = run.choose_victims(Victim::Master).await?;
@@ -127,8 +127,8 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> StepResult {
 /// Fix with `min-replicas-max-lag 0`: Set `min-replicas-max-lag` to a few seconds.
 #[then("the isolated master refuses writes after min-replicas-max-lag")]
 async fn it_stops_acknowledging(world: &mut World) -> StepResult {
-    let run = world.run().await?;
-    let began = fault_began(world)?;
+    let run = world.get_or_start_run().await?;
+    let began = last_fault_or_healing_time(world)?;
     let old = old_master(&run)?;
     let endpoint = run.deployment.endpoint(&old)?;
 
@@ -176,7 +176,7 @@ async fn poll_write_refusal(run: &SurvivalRun, endpoint: &Endpoint) -> StepResul
 /// shorter time, above 0.
 #[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> StepResult {
-    let role_history = roles_over_time(world.run().await?.as_ref()).await?;
+    let role_history = finish_role_history(world.get_or_start_run().await?.as_ref()).await?;
 
     // If only one server was ever master, there was no failover to look back at.
     let masters = role_history.masters();
@@ -206,8 +206,8 @@ declare!(the_partition_is_healed: Heals);
 /// Heals the faults of the network only. A pod that is frozen or stopped stays so.
 #[when("the network partition is healed")]
 async fn the_partition_is_healed(world: &mut World) -> StepResult {
-    record_fault_healing(world, "the network partition is healed");
-    let run = world.run().await?;
+    record_healing_step(world, "the network partition is healed");
+    let run = world.get_or_start_run().await?;
     run.heal_links().await?;
     run.tracker.borrow_mut().record_healing();
     Ok(())

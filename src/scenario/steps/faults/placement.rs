@@ -270,7 +270,7 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> StepResult {
         .stage
         .await_unless_start_fails(std::slice::from_ref(&redis.workload), wrapped_wait)
         .await
-        .map_err(Failure::blocked)?;
+        .map_err(Failure::marked_as_blocked)?;
     let refusal = wait_result?;
     world.stage.note(format!("the pod is Pending: {refusal}"));
     Ok(())

@@ -56,7 +56,11 @@ struct WatchedResource {
 impl WatchedWorkload {
     /// Reads the workload from the cluster, and returns whether its controller or its operator is
     /// going to delete a pod. This also notes when the operator's custom resource has changed.
-    async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
+    async fn poll_will_lose_pod(
+        &mut self,
+        target: &dyn Target,
+        key: &ObjectKey,
+    ) -> StepResult<bool> {
         if let Some(resource) = &mut self.custom_resource
             && generation_of(target, &resource.key).await? != resource.generation
         {
@@ -79,7 +83,8 @@ impl WatchedWorkload {
 
         // With the update strategy `OnDelete`, the controller deletes no pod. An operator then
         // deletes those of the older template itself.
-        has_outdated_pods(live) || (resource_changed_at.is_some() && has_old_pods(live))
+        controller_will_delete_pod(live)
+            || (resource_changed_at.is_some() && has_pods_of_older_template(live))
     }
 }
 
@@ -190,7 +195,10 @@ impl PodWatch {
             }
             let Some(live) = target.get(key).await? else { continue };
             let has_changed = live["metadata"]["generation"] != workload.generation;
-            if has_changed && has_old_pods(&live) && !has_outdated_pods(&live) {
+            if has_changed
+                && has_pods_of_older_template(&live)
+                && !controller_will_delete_pod(&live)
+            {
                 held_back.push(key.clone());
             }
         }
@@ -206,7 +214,7 @@ impl PodWatch {
         // workloads are read first and the pods last, and no deletion is missed in between.
         let mut about_to_lose_pod = Vec::new();
         for (key, workload) in &mut self.0 {
-            if workload.is_outdated(target, key).await? {
+            if workload.poll_will_lose_pod(target, key).await? {
                 about_to_lose_pod.push(key.clone());
             }
         }
@@ -253,7 +261,7 @@ async fn generation_of(target: &dyn Target, key: &ObjectKey) -> StepResult<Value
 }
 
 /// Whether a Deployment or StatefulSet still has pods of an older template.
-fn has_old_pods(workload: &Value) -> bool {
+fn has_pods_of_older_template(workload: &Value) -> bool {
     let count = |field: &str| workload["status"][field].as_u64().unwrap_or(0);
     count("updatedReplicas") < count("replicas")
 }
@@ -301,7 +309,7 @@ struct ControllerPodCounts {
 }
 
 /// Whether the workload's controller is going to delete a pod.
-fn has_outdated_pods(workload: &Value) -> bool {
+fn controller_will_delete_pod(workload: &Value) -> bool {
     let number = |pointer: &str| workload.pointer(pointer).and_then(Value::as_u64).unwrap_or(0);
     let counts = match text(workload, "/kind") {
         "Deployment" | "StatefulSet" => ControllerPodCounts {
@@ -386,6 +394,6 @@ mod tests {
         let status = json!({"observedGeneration": counts[0], "replicas": counts[1], "updatedReplicas": counts[2]});
         let spec = json!({"replicas": 3, "updateStrategy": strategy});
         let workload = json!({"kind": "StatefulSet", "metadata": {"generation": 2}, "spec": spec, "status": status});
-        assert_eq!(has_outdated_pods(&workload), lasts);
+        assert_eq!(controller_will_delete_pod(&workload), lasts);
     }
 }

@@ -14,7 +14,8 @@ use crate::{
     scenario::steps::{
         Circumstance, Failure, Premise, StepResult, World,
         faults::{
-            fault_began, recovery::check_ready_within_limit_from, watch::run_with_updated_records,
+            last_fault_or_healing_time, recovery::check_ready_within_limit_from,
+            watch::run_with_updated_records,
         },
     },
     survival::{run::SurvivalRun, view::Member},
@@ -32,7 +33,7 @@ const RESTART_BACKOFF: Duration = Duration::from_secs(10);
 const MIN_MARGIN: Duration = Duration::from_secs(2);
 
 /// Polls once, and returns whether the victim's container has been restarted or replaced.
-async fn has_restarted(run: &SurvivalRun, victim: &Member) -> StepResult<bool> {
+async fn poll_has_restarted(run: &SurvivalRun, victim: &Member) -> StepResult<bool> {
     let view = run.poll().await?;
     let current = view
         .members
@@ -125,11 +126,11 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
     let service = &service_port.key.name;
     let namespace = &redis.workload.namespace;
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     // For an isolated master, the time counts from when it began to refuse writes.
     let clock_start = match world.data.refusing_since {
         Some(refusing_since) => refusing_since,
-        None => fault_began(world)?,
+        None => last_fault_or_healing_time(world)?,
     };
     let victim = last_victim(&run)?;
     if !run.is_under_lasting_fault(&victim) {
@@ -163,7 +164,7 @@ async fn poll_endpoints(
 ) -> StepResult<Look<()>> {
     // A container that its liveness probe restarts leaves the Service too, whatever its readiness
     // probe said. That must not count as a pass, so the restart is read first.
-    let was_restarted = has_restarted(run, victim).await?;
+    let was_restarted = poll_has_restarted(run, victim).await?;
     let slices = target.list("EndpointSlice", Some(namespace)).await?;
     if is_ready_endpoint(&slices, service, address) {
         return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
@@ -232,8 +233,8 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
     };
     let limit = limit + probe_grace_period(world, "livenessProbe")?;
 
-    let run = world.run().await?;
-    let clock_start = fault_began(world)?;
+    let run = world.get_or_start_run().await?;
+    let clock_start = last_fault_or_healing_time(world)?;
     let victim = last_victim(&run)?;
 
     // The restart says something about the probe only if Redis is frozen or isolated. After a kill,
@@ -256,7 +257,7 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
 }
 
 async fn poll_restart(run: &SurvivalRun, victim: &Member) -> StepResult<Look<()>> {
-    if has_restarted(run, victim).await? {
+    if poll_has_restarted(run, victim).await? {
         Ok(Look::Ready(()))
     } else {
         Ok(Look::NotYet("it was not".into()))
@@ -267,9 +268,9 @@ async fn poll_restart(run: &SurvivalRun, victim: &Member) -> StepResult<Look<()>
 /// restarted it.
 #[then("Redis was not restarted")]
 async fn redis_was_not_restarted(world: &mut World) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let victim = last_victim(&run)?;
-    if has_restarted(&run, &victim).await? {
+    if poll_has_restarted(&run, &victim).await? {
         return Err(Failure::violated(format!("{} was restarted", victim.pod))
             .pointing_to(world.stage.place_of_field("/livenessProbe")));
     }

@@ -32,18 +32,18 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct FaultRecord {
     /// When the step started. It is set only for a `When` step that does more than wait.
-    pub(super) started: Option<Instant>,
+    pub(super) step_started_at: Option<Instant>,
     /// Whether the step failed. A scenario that a user drives from Rust code may go on after that.
     pub(super) has_failed: bool,
     /// When the step sent its command or ran its procedure, after its preparations.
-    pub(super) acted: Option<Instant>,
+    pub(super) action_taken_at: Option<Instant>,
     /// Whether the step is an operation: a procedure, a changed variant of the manifests or a
     /// command such as `SHUTDOWN`, whose effect only polls can show.
     pub(super) is_operation: bool,
     /// When the fault took effect.
-    pub(super) began: Option<Instant>,
+    pub(super) fault_began_at: Option<Instant>,
     /// When a step healed the fault.
-    pub(super) healed: Option<Instant>,
+    pub(super) fault_healed_at: Option<Instant>,
     pub(super) redis_impact: RedisImpact,
     /// The faults that the step injected before its last one.
     pub(super) earlier_faults: Vec<EarlierFault>,
@@ -51,11 +51,11 @@ pub(super) struct FaultRecord {
     pub(super) pods: PodWatch,
     /// Whether later steps no longer wait for a rollout that this step caused. The rollout may have
     /// finished or be stuck.
-    pub(super) is_rolled_out: bool,
+    pub(super) is_rollout_wait_over: bool,
     /// Whether the step ended an earlier fault.
     pub(super) is_healing: bool,
     /// The index of the first `Then` step after the fault.
-    pub(super) checked_by: Option<usize>,
+    pub(super) first_check_step: Option<usize>,
     /// Whether a step has checked the recovery from the fault against a time limit.
     pub(super) is_recovery_timed: bool,
 }
@@ -66,7 +66,7 @@ pub(super) struct EarlierFault {
     pub(super) began: Instant,
     /// When polls saw Redis recover before the next fault. It is empty if the step did not wait for
     /// a recovery.
-    pub(super) health: RecoveryTimes,
+    pub(super) recovery_times: RecoveryTimes,
 }
 
 /// The effect of a step on the Redis and Sentinels of the scenario.
@@ -83,13 +83,14 @@ pub(super) enum RedisImpact {
 impl FaultRecord {
     /// Returns the moment from which recovery counts: the fault or its healing, whichever is later.
     pub(super) fn recovery_start(&self) -> Option<Instant> {
-        self.healed.max(self.began)
+        self.fault_healed_at.max(self.fault_began_at)
     }
 
     /// Whether the step hit Redis, injected a fault into an application, or ended any process.
     pub(super) fn has_hit_anything(&self) -> bool {
         // A fault that began without any effect on Redis was aimed at an application.
-        let hit_application = self.began.is_some() && self.redis_impact == RedisImpact::None;
+        let hit_application =
+            self.fault_began_at.is_some() && self.redis_impact == RedisImpact::None;
         self.redis_impact == RedisImpact::Hit
             || hit_application
             || self.pods.with_ended_process().next().is_some()
@@ -110,7 +111,7 @@ pub(crate) struct FaultTimeline {
     /// The pod that a step has accepted as the new master since the last fault.
     pub(super) accepted_new_master: Option<String>,
     /// How many of the run's faults have been added to `events` so far.
-    recorded_faults: usize,
+    recorded_fault_count: usize,
     /// The applications that are stopped, each with the replicas that it had.
     pub(in crate::scenario::steps) stopped_applications: BTreeMap<ObjectKey, u64>,
     /// The steps that sent a request to each workload.
@@ -125,7 +126,7 @@ pub(crate) struct FaultTimeline {
     ///
     /// For a pod that ran before the first fault, these are its crashes until then. For a later
     /// pod, they are its crashes until it was first seen running.
-    pub(super) crashes_before: BTreeMap<String, i64>,
+    pub(super) baseline_crash_counts: BTreeMap<String, i64>,
 }
 
 impl FaultTimeline {
@@ -133,7 +134,8 @@ impl FaultTimeline {
     /// last operation was run.
     pub(crate) fn last_fault_or_healing(&self) -> Option<Instant> {
         let last_fault = self.records.values().filter_map(FaultRecord::recovery_start).max();
-        last_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
+        last_fault
+            .or_else(|| self.records.values().rfind(|record| record.is_operation)?.action_taken_at)
     }
 
     /// Returns when the last fault took effect, among the steps from `first_step` on. Without a
@@ -143,22 +145,22 @@ impl FaultTimeline {
         first_step: usize,
     ) -> Option<Instant> {
         let newest_first = || self.records.range(first_step..).rev().map(|(_, record)| record);
-        let last_fault = newest_first().find_map(|record| record.began);
-        last_fault.or_else(|| newest_first().find_map(|record| record.started))
+        let last_fault = newest_first().find_map(|record| record.fault_began_at);
+        last_fault.or_else(|| newest_first().find_map(|record| record.step_started_at))
     }
 
     /// Whether a `When` or a fault came before this step.
-    pub(in crate::scenario::steps) fn has_acted_before(&self, step: usize) -> bool {
+    pub(in crate::scenario::steps) fn has_when_or_fault_before(&self, step: usize) -> bool {
         self.records
             .range(..step)
-            .any(|(_, record)| record.started.is_some() || record.began.is_some())
+            .any(|(_, record)| record.step_started_at.is_some() || record.fault_began_at.is_some())
     }
 
     /// Whether the last `When` before this step failed.
     pub(in crate::scenario::steps) fn has_failed_before(&self, step: usize) -> bool {
         self.records
             .range(..step)
-            .rfind(|(_, record)| record.started.is_some())
+            .rfind(|(_, record)| record.step_started_at.is_some())
             .is_some_and(|(_, record)| record.has_failed)
     }
 
@@ -167,7 +169,7 @@ impl FaultTimeline {
         &self,
         first_step: usize,
     ) -> Option<Instant> {
-        self.records.range(first_step..).find_map(|(_, record)| record.acted)
+        self.records.range(first_step..).find_map(|(_, record)| record.action_taken_at)
     }
 
     /// Whether an operation was run before this step.
@@ -179,7 +181,9 @@ impl FaultTimeline {
     /// program may, and one that only sends a command to Redis may not.
     pub(in crate::scenario::steps) fn may_have_copied_files(&self) -> bool {
         // Pods are watched during a step that runs a program, but not during a Redis command.
-        self.records.values().any(|record| record.acted.is_some() && !record.pods.is_empty())
+        self.records
+            .values()
+            .any(|record| record.action_taken_at.is_some() && !record.pods.is_empty())
     }
 
     /// Whether the fault of a step from `first_step` on has hit Redis.
@@ -232,11 +236,11 @@ impl FaultTimeline {
     /// Returns `None` if there is none, or if an operation has followed its check. For example,
     /// Redis is killed and checked, and then a procedure deletes no pod. The next check is about
     /// that procedure, and must not take credit for the kill.
-    pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
+    pub(super) fn fault_awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
         let last_operation_step =
             self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
         let record = self.last_redis_record()?;
-        if let Some(check_step) = record.checked_by
+        if let Some(check_step) = record.first_check_step
             && last_operation_step.is_some_and(|operation_step| check_step < operation_step)
         {
             return None;
@@ -254,8 +258,10 @@ impl World {
     /// Adds to the records what the run has seen since the last call.
     pub(in crate::scenario::steps) fn record_faults(&mut self, run: &SurvivalRun) {
         let observation = run.observation.borrow();
-        let already_recorded =
-            std::mem::replace(&mut self.fault_timeline.recorded_faults, observation.faults.len());
+        let already_recorded = std::mem::replace(
+            &mut self.fault_timeline.recorded_fault_count,
+            observation.faults.len(),
+        );
         let new_faults = observation.faults.get(already_recorded..).unwrap_or_default();
         for fault in new_faults {
             add_event(self, EventKind::Fault, &fault.what, fault_age(run, fault));
@@ -279,13 +285,13 @@ impl World {
             && effect.began.is_some()
         {
             let record = self.fault_timeline.records.entry(step).or_default();
-            record.began = effect.began;
+            record.fault_began_at = effect.began;
             // `effect.pods` lists the pods that the operation has hit.
             record.redis_impact =
                 if effect.pods.is_empty() { RedisImpact::Disturbed } else { RedisImpact::Hit };
         }
         if let Some(healed) = tracker.recovery_times.healed_at.take() {
-            record_healing_of_redis(self, healed);
+            restart_recovery_clock(self, healed);
         }
     }
 
@@ -304,13 +310,15 @@ fn record_injection(
     began: Instant,
     faults: &[InjectedFault],
 ) {
-    record.began = Some(began);
+    record.fault_began_at = Some(began);
     record.redis_impact = RedisImpact::Hit;
 
     // All faults but the last are earlier ones, such as the first nodes of a step that drains each.
     for earlier in faults.iter().rev().skip(1) {
         if let Some(began) = Instant::now().checked_sub(fault_age(run, earlier)) {
-            record.earlier_faults.push(EarlierFault { began, health: RecoveryTimes::default() });
+            record
+                .earlier_faults
+                .push(EarlierFault { began, recovery_times: RecoveryTimes::default() });
         }
     }
 }
@@ -327,12 +335,12 @@ pub(super) fn update(world: &mut World) {
 }
 
 /// Saves the recovery from the current step's last fault, before the step injects another one.
-pub(super) fn keep_last_recovery(world: &mut World, run: &SurvivalRun) {
+pub(super) fn save_as_earlier_fault(world: &mut World, run: &SurvivalRun) {
     let record = current(world);
     if let Some(began) = record.recovery_start() {
         record
             .earlier_faults
-            .push(EarlierFault { began, health: run.tracker.borrow().recovery_times });
+            .push(EarlierFault { began, recovery_times: run.tracker.borrow().recovery_times });
     }
 }
 
@@ -345,7 +353,7 @@ pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Insta
     let mut tracker = run.tracker.borrow_mut();
     if let Some((step, _)) = tracker.watched_fault() {
         let record = world.fault_timeline.records.entry(step).or_default();
-        record.began.get_or_insert(began);
+        record.fault_began_at.get_or_insert(began);
         record.redis_impact = RedisImpact::Hit;
     }
     tracker.forget_action();
@@ -357,23 +365,23 @@ pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Insta
 
 /// Records that the current step lets Redis come back. The recovery from the last fault counts from
 /// `healed` now, so any earlier check of that fault is forgotten.
-pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
+pub(crate) fn restart_recovery_clock(world: &mut World, healed: Instant) {
     current(world).is_healing = true;
     if let Some(record) = world.fault_timeline.last_redis_record() {
-        record.healed = Some(healed);
+        record.fault_healed_at = Some(healed);
         record.is_recovery_timed = false;
-        record.checked_by = None;
+        record.first_check_step = None;
     }
 }
 
 /// Records a fault that the run does not inject, such as the restart of an application.
 pub(crate) fn record_fault_start(world: &mut World, description: &str) {
-    current(world).began = Some(Instant::now());
+    current(world).fault_began_at = Some(Instant::now());
     add_event(world, EventKind::Fault, description, Duration::ZERO);
 }
 
 /// Marks the current step as one that heals a fault, and adds the healing to the report's events.
-pub(crate) fn record_fault_healing(world: &mut World, description: &str) {
+pub(crate) fn record_healing_step(world: &mut World, description: &str) {
     current(world).is_healing = true;
     add_event(world, EventKind::Healed, description, Duration::ZERO);
 }

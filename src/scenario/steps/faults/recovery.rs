@@ -42,7 +42,7 @@ const POLL_GAP: Duration = Duration::from_secs(2);
 /// Notes that a step checks the recovery from the last fault against a limit, and returns the
 /// moment from which that recovery counts. Returns `None` if no fault awaits such a check.
 fn start_clock(world: &mut World) -> Option<Instant> {
-    let record = world.fault_timeline.awaiting_recovery()?;
+    let record = world.fault_timeline.fault_awaiting_recovery()?;
     record.is_recovery_timed = true;
     record.recovery_start()
 }
@@ -94,10 +94,10 @@ fn check_earlier_recoveries(
     limit: Duration,
     problem: &str,
 ) -> StepResult {
-    let Some(record) = world.fault_timeline.awaiting_recovery() else { return Ok(()) };
+    let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return Ok(()) };
     let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
 
-    for EarlierFault { began, health } in record.earlier_faults.clone() {
+    for EarlierFault { began, recovery_times: health } in record.earlier_faults.clone() {
         let recovery = select_recovery(&health);
         let deadline = began + limit;
         let was_seen_recovered = recovery.held_since.is_some();
@@ -127,7 +127,7 @@ fn is_fault_evident(impact: RedisImpact, recovery: Recovery) -> bool {
 fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     world.record_faults(run);
     let recovered = run.tracker.borrow().recovery_times.recovered;
-    let Some(record) = world.fault_timeline.awaiting_recovery() else { return };
+    let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return };
     if !is_fault_evident(record.redis_impact, recovered) {
         fault_caveats::add_caveat(
             world,
@@ -171,7 +171,7 @@ pub(super) async fn check_ready_within_limit_from(
     set_recovery_limit(world, began, limit, source, place);
     world.await_redis_ready(Some(time_left(ready_so_far, began, limit))).await?;
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let ready = run.tracker.borrow().recovery_times.ready;
     let problem = "Redis was not ready";
     // `unless_stalled` makes a failure inconclusive if this machine stalled during the run.
@@ -207,7 +207,7 @@ pub(in crate::scenario::steps) async fn await_delayed_refusal(
     run: &SurvivalRun,
 ) -> StepResult {
     let Some(record) = world.fault_timeline.last_redis_record() else { return Ok(()) };
-    let Some(began) = record.began else { return Ok(()) };
+    let Some(began) = record.fault_began_at else { return Ok(()) };
     if run.has_lasting_fault() && may_lack_replicas(run) {
         run.poll_for(max_unreplicated_time(run).saturating_sub(began.elapsed())).await?;
     }
@@ -246,7 +246,7 @@ declare!(redis_recovers: ChecksRecovery, IgnoresData);
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult {
     let limit = limit.0;
     let run = run_with_updated_records(world).await?;
-    if !world.fault_timeline.has_acted_before(world.step_index) {
+    if !world.fault_timeline.has_when_or_fault_before(world.step_index) {
         return Err(Failure::broken("no earlier step injected a fault"));
     }
 
@@ -312,7 +312,7 @@ pub(in crate::scenario::steps) struct Downtime {
     /// The index of the step that caused the fault or healed it.
     pub(in crate::scenario::steps) step: usize,
     /// How long polls saw no master that answers. This is a lower bound of the master's downtime.
-    pub(in crate::scenario::steps) master: Duration,
+    pub(in crate::scenario::steps) master_at_least: Duration,
     /// An upper bound of the master's downtime. It includes the gaps between the polls, which can
     /// be seconds on a busy machine.
     master_at_most: Duration,
@@ -349,7 +349,7 @@ impl Downtime {
         let is_over = !run.has_lasting_fault();
         if concerns_redis && is_over && is_unchecked {
             let reachable = run.tracker.borrow().recovery_times.reachable;
-            downtime.master = reachable.failed_at_least;
+            downtime.master_at_least = reachable.failed_at_least;
             downtime.master_at_most = reachable.failed_at_most;
         }
         downtime
@@ -362,7 +362,7 @@ impl Downtime {
 }
 
 fn is_fault_or_healing(record: &FaultRecord) -> bool {
-    record.is_healing || record.began.is_some() || record.has_hit_anything()
+    record.is_healing || record.fault_began_at.is_some() || record.has_hit_anything()
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub(super) async fn record_crash_counts(world: &mut World) {
     // Until the first fault, all counts are taken afresh. After it they stay as they are, and only
     // new pods are added.
     if world.fault_timeline.last_fault_or_healing().is_none() {
-        world.fault_timeline.crashes_before.clear();
+        world.fault_timeline.baseline_crash_counts.clear();
     }
 
     // An error is ignored here: if the cluster does not answer, the step itself reports that.
@@ -56,7 +56,7 @@ pub(super) async fn record_crash_counts(world: &mut World) {
         for uid in &application.running_pods {
             world
                 .fault_timeline
-                .crashes_before
+                .baseline_crash_counts
                 .entry(uid.clone())
                 .or_insert(application.crash_count(uid));
         }
@@ -97,7 +97,7 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
         return None;
     }
 
-    let crashes_before = &world.fault_timeline.crashes_before;
+    let crashes_before = &world.fault_timeline.baseline_crash_counts;
     let has_crashed_after_fault = world.fault_timeline.last_fault_or_healing().is_some()
         && crashes_before
             .iter()

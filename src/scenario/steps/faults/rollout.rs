@@ -22,12 +22,12 @@ declare!(redis_is_rolled_out: InjectsFault);
 async fn redis_is_rolled_out(world: &mut World) -> StepResult {
     // Wait until the servers know each other. The verdict depends on how Redis behaves when it is
     // asked to stop.
-    world.steady_run().await?;
+    world.await_steady_run().await?;
     world.stage.assumptions.mark_topic(VerdictTopic::Stop);
     let injection_result = inject_event(world, Event::Rollout).await;
 
     // A stuck rollout is reported before any failure of the injection.
-    let stuck_reason = world.run().await?.observation.borrow().stuck_rollout.clone();
+    let stuck_reason = world.get_or_start_run().await?.observation.borrow().stuck_rollout.clone();
     if let Some(reason) = stuck_reason {
         let strategy_place = world.stage.redis_object()?.place_of("/spec/strategy");
         let message = format!("the rollout does not finish: {reason}");

@@ -19,7 +19,7 @@ use crate::{
     report::evidence::Evidence,
     scenario::steps::{
         StepResult, World,
-        stage::live::start_time,
+        stage::live::allowed_start_duration,
         survival::workers,
         words::{StepCheck, Wait},
     },
@@ -56,7 +56,7 @@ pub(in crate::scenario::steps) async fn run_step(
     // A passive step only waits, or only saves a part of the last response under a name.
     let is_passive = Property::OnlyWaits.applies_to(step) || Property::KeepsAnswer.applies_to(step);
     if role == Some(StepType::When) && !is_passive {
-        record::current(world).started = Some(Instant::now());
+        record::current(world).step_started_at = Some(Instant::now());
     }
 
     Box::pin(super::retried::record_crash_counts(world)).await;
@@ -114,7 +114,7 @@ async fn watch_step(
     if step.ty == StepType::Then
         && let Some(record) = world.fault_timeline.last_redis_record()
     {
-        record.checked_by.get_or_insert(step_index);
+        record.first_check_step.get_or_insert(step_index);
     }
 
     if let Some(mut pod_watch) = pod_watch {
@@ -136,7 +136,7 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
         // If a rollout has just replaced the pods, let Redis recover before the next fault hits it.
         if Property::InjectsFault.applies_to(step) && has_new_pods && world.engine.run.is_some() {
             let default_limit = None;
-            world.run().await?.await_goal(WaitGoal::Recovered, default_limit).await?;
+            world.get_or_start_run().await?.await_goal(WaitGoal::Recovered, default_limit).await?;
         }
     }
 
@@ -200,14 +200,14 @@ fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fau
 
     // Some faults of Redis bypass the run: a step may scale Redis to zero by itself, or a procedure
     // may delete its pod in a scenario that has no run. Only the pods then show that Redis was hit.
-    let is_unknown_to_run = record.began.is_some() && (injects_fault || has_no_run);
+    let is_unknown_to_run = record.fault_began_at.is_some() && (injects_fault || has_no_run);
     if has_redis_lost_pods && is_unknown_to_run {
         record.redis_impact = RedisImpact::Hit;
     }
 
     // A built-in step that injects or heals a fault does all the waiting that its text states, so
     // later steps do not wait for its rollout.
-    record.is_rolled_out = injects_fault || (record.is_healing && !record.is_operation);
+    record.is_rollout_wait_over = injects_fault || (record.is_healing && !record.is_operation);
     record.pods = pods;
 }
 
@@ -243,7 +243,7 @@ pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> 
     }
 
     Box::pin(workers::watch_listeners(world)).await?;
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     // If a check allows the loss of recent writes, wait until some are older. Otherwise it could
     // not fail.
     if world.stage.case.scenario.steps.any_has(Property::LimitsLoss) {
@@ -270,7 +270,7 @@ pub(in crate::scenario::steps) async fn poll_redis(world: &World) {
 /// Records that the current step acts now. Any difference from the last poll counts as its effect.
 pub(in crate::scenario::steps) fn begin_watched_action(world: &mut World, description: &str) {
     record::update(world);
-    record::current(world).acted = Some(Instant::now());
+    record::current(world).action_taken_at = Some(Instant::now());
     let Some(run) = world.engine.run.clone() else { return };
 
     // The tracker stays with an earlier action while its effect is under way. But once that fault
@@ -290,7 +290,7 @@ pub(in crate::scenario::steps) fn begin_watched_action(world: &mut World, descri
 
 /// Whether a `Then` has followed the last fault of Redis.
 fn is_last_fault_checked(world: &mut World) -> bool {
-    world.fault_timeline.last_redis_record().is_some_and(|record| record.checked_by.is_some())
+    world.fault_timeline.last_redis_record().is_some_and(|record| record.first_check_step.is_some())
 }
 
 /// Polls Redis while other work runs. It does not borrow the `World`, so that work may use it.
@@ -347,7 +347,7 @@ impl RedisPoller {
 pub(in crate::scenario::steps) async fn run_with_updated_records(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     Box::pin(tracker::await_effect(&run)).await?;
     world.record_faults(&run);
     Ok(run)
@@ -360,14 +360,14 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
         .fault_timeline
         .records
         .range(..world.step_index)
-        .filter(|(_, record)| !record.is_rolled_out)
+        .filter(|(_, record)| !record.is_rollout_wait_over)
         .map(|(step_index, _)| *step_index)
         .collect();
 
     let mut had_rollout = false;
     for step_index in unfinished_steps {
         let record = world.fault_timeline.records.entry(step_index).or_default();
-        record.is_rolled_out = true;
+        record.is_rollout_wait_over = true;
         if record.pods.is_empty() {
             continue;
         }
@@ -393,7 +393,7 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<boo
     }
     if world.engine.run.is_some() {
         // Fetching the run switches it to the new manifests, which may have another login.
-        world.run().await?;
+        world.get_or_start_run().await?;
     }
 
     let mut last_progress =
@@ -461,17 +461,17 @@ fn pod_replacement_timeout(world: &World, key: &ObjectKey) -> StepResult<Duratio
     };
     let grace =
         workload.object.json.pointer(workload.template).map(grace_period).unwrap_or_default();
-    Ok(world.stage.default_timeout() + start_time(&workload) + grace)
+    Ok(world.stage.default_timeout() + allowed_start_duration(&workload) + grace)
 }
 
 /// Polls the pods of each operation, and returns why old pods still run. Returns `None` if every
 /// rollout has finished.
-pub(super) async fn unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
+pub(super) async fn poll_for_unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
     let Some(target) = world.stage.existing_target().map(Arc::clone) else { return Ok(None) };
     for record in world.fault_timeline.records.values_mut().filter(|record| record.is_operation) {
         // A rollout that a step has already waited for is over, unless that wait found it stuck.
         let may_be_unfinished =
-            !record.is_rolled_out || world.fault_timeline.stuck_rollout.is_some();
+            !record.is_rollout_wait_over || world.fault_timeline.stuck_rollout.is_some();
         if let Some(rollout) = record.pods.poll_unfinished_rollout(target.as_ref()).await?
             && may_be_unfinished
         {

@@ -22,7 +22,7 @@ pub(super) async fn start_stopped_workloads(world: &mut World) -> StepResult {
         scale(world, key, *replicas).await?;
     }
     for key in stopped.keys() {
-        world.stage.ready_pods(key, |_any_pod| Ok(true)).await?;
+        world.stage.await_ready_pods(key, |_any_pod| Ok(true)).await?;
     }
     Ok(())
 }
@@ -59,7 +59,7 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult 
     // This fails if no program runs for one of the workload's images.
     world.stage.require_program(&key, &key.name)?;
 
-    let replicas = world.stage.ready_pods(&key, |_any_pod| Ok(true)).await?.len() as u64;
+    let replicas = world.stage.await_ready_pods(&key, |_any_pod| Ok(true)).await?.len() as u64;
     record_fault_start(world, &format!("{name} is stopped"));
     scale(world, &key, 0).await?;
 

@@ -14,7 +14,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
-        stage::{live::last_event, variants::persist_literally},
+        stage::{live::last_event, variants::enable_persistence_as_documented},
     },
     targets::{Capability, Target, TargetError},
 };
@@ -247,8 +247,8 @@ async fn the_variant_changes_only_the_class(
     class: String,
 ) -> StepResult {
     // `rendered` only returns manifests. `read_set` also makes them those of the scenario.
-    let base_manifests = world.stage.rendered(BASE_VARIANT).await?;
-    let variant_manifests = world.stage.read_set(&variant).await?;
+    let base_manifests = world.stage.render_variant(BASE_VARIANT).await?;
+    let variant_manifests = world.stage.load_set_without_cluster(&variant).await?;
     let differences = base_manifests.differences(variant_manifests.as_ref());
 
     let has_class_already = base_manifests.objects.iter().any(|object| {
@@ -432,7 +432,10 @@ declare!(applied_with_the_document_s_change_alone: MayAddObjects);
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> StepResult {
     // The "document" holds the requirements of an example deployment that ships with this tool.
     // `persist_literally` makes just the change that it describes: `--appendonly yes` and a claim.
-    world.stage.apply_changed(BASE_VARIANT, |_stage, set| persist_literally(set)).await
+    world
+        .stage
+        .apply_changed(BASE_VARIANT, |_stage, set| enable_persistence_as_documented(set))
+        .await
 }
 
 /// Whether a quantity of a live object is at least `minimum`. False if either is no quantity.

@@ -18,7 +18,7 @@ declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);
 #[given("the manifests")]
 async fn the_manifests(world: &mut World) -> StepResult {
     // `.` stands for the manifests themselves, and not for a variant of them.
-    world.stage.read_set(".").await.map(drop)
+    world.stage.load_set_without_cluster(".").await.map(drop)
 }
 
 /// Adds a storage class with this name to the cluster, so that claims can use it.

@@ -32,7 +32,7 @@ use serde_json::Value;
 /// Returns the workload that runs the Redis under test, and the Redis in it. A step here checks
 /// only that workload. So if the deployment has others, such as a StatefulSet of replicas, this
 /// function records for the report that they were not checked.
-fn checked_redis(world: &mut World) -> StepResult<(Object, RedisUnderTest)> {
+fn choose_redis_to_check(world: &mut World) -> StepResult<(Object, RedisUnderTest)> {
     world.record_other_workloads_unchecked()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
 }
@@ -42,7 +42,7 @@ declare!(redis_mounts_the_claim: Names(1, "claim"));
 /// there and writable. Unsafe fix: Mount the claim {1} at the data directory.
 #[then(expr = "Redis mounts the claim {string} at its data directory")]
 async fn redis_mounts_the_claim(world: &mut World, claim: String) -> StepResult {
-    let (workload, redis) = checked_redis(world)?;
+    let (workload, redis) = choose_redis_to_check(world)?;
     if let Some(unknown_dir) = &redis.role.unknown_dir {
         return Err(Failure::skipped(format!(
             "the manifests do not tell the data directory: {} ({})",
@@ -184,7 +184,7 @@ fn describe_volume(volume: &Volume) -> String {
 /// change the number.
 #[then(expr = "Redis has {int} replica in namespace {string}")]
 async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> StepResult {
-    let (workload, redis) = checked_redis(world)?;
+    let (workload, redis) = choose_redis_to_check(world)?;
     let mut failures = Vec::new();
 
     let actual_namespace = &redis.workload.namespace;
@@ -246,7 +246,7 @@ declare!(its_image_is: Implies("the field '/image' of the Redis container is '{}
 /// is ignored.
 #[then(expr = "its image is {string}")]
 async fn its_image_is(world: &mut World, image: String) -> StepResult {
-    let (workload, redis) = checked_redis(world)?;
+    let (workload, redis) = choose_redis_to_check(world)?;
 
     // `redis` is short for `docker.io/library/redis`, and a digest only pins the image of the tag.
     let without_digest = ImageRef { digest: None, ..redis.role.server.id.image.clone() };
@@ -284,7 +284,7 @@ async fn the_probe_runs(
     period: i64,
     timeout: i64,
 ) -> StepResult {
-    let (workload, redis) = checked_redis(world)?;
+    let (workload, redis) = choose_redis_to_check(world)?;
     let pointer = format!("{}/{probe}Probe", redis.container_pointer());
     let command = unescaped(&command);
     let Some(probe_spec) = workload.json.pointer(&pointer) else {
@@ -402,7 +402,7 @@ declare!(redis_must_not_run_as_root: Implies("the Redis container has 'false' at
 /// The manifests must set `runAsNonRoot: true` and `allowPrivilegeEscalation: false` for Redis.
 #[then("Redis must not run as root and must not escalate its privileges")]
 async fn redis_must_not_run_as_root(world: &mut World) -> StepResult {
-    let (workload, redis) = checked_redis(world)?;
+    let (workload, redis) = choose_redis_to_check(world)?;
     note_privileged_sidecars(world, &workload, &redis);
     let mut failures = Vec::new();
 
@@ -482,7 +482,7 @@ async fn no_object_persists(world: &mut World) -> StepResult {
     Failure::all(checked.flat_map(storage_violations))?;
 
     // A hostPath or a network share outlives the pod without any claim.
-    let (workload, redis) = checked_redis(world)?;
+    let (workload, redis) = choose_redis_to_check(world)?;
     let data = &redis.role.data;
     let volumes_below = data.below.iter().map(|(_, volume)| volume);
     let mut volumes = std::iter::once(&data.volume).chain(volumes_below);

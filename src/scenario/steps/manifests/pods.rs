@@ -59,7 +59,7 @@ pub(crate) fn standalone_pod(
 
 impl ScenarioStage {
     /// Waits until a standalone pod is ready, and returns its IP address.
-    pub(crate) async fn address_of(&self, pod: &ObjectKey) -> StepResult<String> {
+    pub(crate) async fn await_pod_address(&self, pod: &ObjectKey) -> StepResult<String> {
         let poll = async |target: &dyn Target| poll_address(target, pod).await;
         self.watch(self.default_timeout(), format!("{pod} to be ready"), poll).await
     }

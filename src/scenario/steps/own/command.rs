@@ -53,7 +53,7 @@ pub(crate) struct LocalCommand {
 /// Prepares a command. Opens a loopback port for the master, and for each port of the Services in
 /// its namespace. `prelude` is shell code that runs before the script, and that messages do not
 /// show.
-pub(in crate::scenario::steps) async fn local_command(
+pub(in crate::scenario::steps) async fn prepare_local_command(
     world: &mut World,
     prelude: &str,
     script: &str,
@@ -68,10 +68,10 @@ pub(in crate::scenario::steps) async fn local_command(
         ));
     }
 
-    let master = ports::port_of_master(world).await?;
+    let master = ports::open_master_port(world).await?;
     let set = world.stage.set()?;
     let namespace = world.stage.redis()?.workload.namespace;
-    let folder = world.stage.case.subject.config.root();
+    let folder = world.stage.case.subject.config.repository_root();
     let mut environment = base_environment(&master, &folder);
     add_services(world, &set, &namespace, &mut environment).await?;
     // From now on, the scenario passes only if the user's code really connects to the deployment.
@@ -130,7 +130,7 @@ async fn add_services(
             }
             let Some(port) = entry["port"].as_u64() else { continue };
 
-            let address = ports::port_of_service_port(world, set, service, port).await?;
+            let address = ports::open_service_port(world, set, service, port).await?;
             for (name, value) in service_variables(service.name(), entry["name"].as_str(), address)
             {
                 environment.entry(name).or_insert(value);

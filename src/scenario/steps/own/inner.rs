@@ -150,7 +150,7 @@ async fn run_bound_steps(
         world.inserted_step_count += 1;
         run_step(world, step, bound)
             .await
-            .map_err(|failure| failure.within(&with_keyword(step)))?;
+            .map_err(|failure| failure.prefixed_by(&with_keyword(step)))?;
     }
     Ok(())
 }
@@ -178,7 +178,7 @@ fn bind_due_steps(
             break;
         }
         let bound = bind_step(world, step, definitions)
-            .map_err(|reason| Failure::broken(reason).within(&with_keyword(step)))?;
+            .map_err(|reason| Failure::broken(reason).prefixed_by(&with_keyword(step)))?;
         bound_steps.push(bound);
     }
     Ok(bound_steps)
@@ -241,7 +241,7 @@ pub(super) fn require_complete(world: &World) -> StepResult {
 
 /// Returns the notes and warnings that a report would print for a passed scenario, except those
 /// that an earlier call returned.
-pub(super) fn new_notes(world: &mut World) -> Vec<String> {
+pub(super) fn take_new_notes(world: &mut World) -> Vec<String> {
     let mut notes = Vec::new();
     // A qualifier is a limitation of the pass. An error can be ignored here, because it has made
     // the step itself fail.

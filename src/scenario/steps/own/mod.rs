@@ -72,7 +72,7 @@ impl World {
         // The task may have panicked only because the pod that relays its connections has ended.
         // The result is then inconclusive.
         let failure = panic
-            .within("a task of a step in Rust panicked")
+            .prefixed_by("a task of a step in Rust panicked")
             .undecided_if(ports::relay_problem(self));
         Err(self.reassess_failure(failure))
     }
@@ -129,7 +129,7 @@ async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> StepResult {
 fn with_step_location(failure: Failure, source_lines: &[StepLine]) -> Failure {
     match source_lines {
         [StepLine { place, .. }] if failure.is_violation() => {
-            failure.within(&format!("{}:{}", place.file.display(), place.line))
+            failure.prefixed_by(&format!("{}:{}", place.file.display(), place.line))
         }
         _ => failure,
     }
@@ -229,10 +229,10 @@ async fn reply_to(world: &mut World, request: ScenarioRequest) -> StepResult<Sce
             Ok(ScenarioReply::Answers(super::last_answers(world)?))
         }
         ScenarioRequest::Service(name) => {
-            Ok(ScenarioReply::Address(ports::port_of_service(world, &name).await?))
+            Ok(ScenarioReply::Address(ports::open_port_for_service_name(world, &name).await?))
         }
         ScenarioRequest::Master => {
-            Ok(ScenarioReply::Url(Hidden(ports::port_of_master(world).await?.url())))
+            Ok(ScenarioReply::Url(Hidden(ports::open_master_port(world).await?.url())))
         }
     }
 }
@@ -265,7 +265,7 @@ async fn reply_for_earlier_steps(world: &mut World) -> StepResult<ScenarioReply>
     if let Some(premise) = world.premises.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
-    Ok(ScenarioReply::Done(inner::new_notes(world)))
+    Ok(ScenarioReply::Done(inner::take_new_notes(world)))
 }
 
 /// Runs built-in steps for the team's code, and replies with their notes and warnings. The `later`
@@ -287,7 +287,7 @@ async fn reply_to_steps(
     }
     steps_result?;
     ports_result?;
-    Ok(ScenarioReply::Done(inner::new_notes(world)))
+    Ok(ScenarioReply::Done(inner::take_new_notes(world)))
 }
 
 /// Converts a failure to the error that the team's code receives, with its fix and without secrets.

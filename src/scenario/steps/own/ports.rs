@@ -138,7 +138,10 @@ fn percent_encoded(text: &str) -> String {
 
 /// Opens a loopback port for the Service of this name, or finds the open one, and returns its
 /// address. Fails if the scenario is not allowed to start a workload behind that Service.
-pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult<SocketAddr> {
+pub(super) async fn open_port_for_service_name(
+    world: &mut World,
+    name: &str,
+) -> StepResult<SocketAddr> {
     let manifests = world.stage.set()?;
     let (service, port) = names::service(&manifests, name)?;
     for workload in manifests.workloads() {
@@ -147,12 +150,12 @@ pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult
             world.stage.require_may_start(&workload.object.key())?;
         }
     }
-    port_of_service_port(world, &manifests, service, port).await
+    open_service_port(world, &manifests, service, port).await
 }
 
 /// Opens a loopback port for this port of the Service, or finds the open one, and returns its
 /// address.
-pub(super) async fn port_of_service_port(
+pub(super) async fn open_service_port(
     world: &mut World,
     manifests: &ManifestSet,
     service: &Object,
@@ -188,9 +191,9 @@ fn selects(manifests: &ManifestSet, service: &Object, workload: &Workload<'_>) -
 
 /// Opens a loopback port that leads to the current master, or finds the open one. Returns its
 /// address with the login.
-pub(super) async fn port_of_master(world: &mut World) -> StepResult<MasterPort> {
+pub(super) async fn open_master_port(world: &mut World) -> StepResult<MasterPort> {
     let is_redis_cluster =
-        world.run().await?.observation.borrow().topology == RedisTopology::Cluster;
+        world.get_or_start_run().await?.observation.borrow().topology == RedisTopology::Cluster;
     if is_redis_cluster {
         let remedy =
             "send it commands with steps, or test it through the Service of an application";
@@ -255,7 +258,7 @@ pub(super) async fn update_routes(world: &mut World) -> StepResult {
         return Ok(());
     };
     let route = port.route.clone();
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     route_to_master(&run, &route).await
 }
 
@@ -277,7 +280,7 @@ async fn replace_ended_clients(world: &mut World) -> StepResult {
 /// that is master at that moment.
 pub(in crate::scenario::steps) async fn poll_and_update_routes(world: &mut World) -> StepResult {
     // The run is released before `update_routes`, which fetches it again and may reload it.
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     run.poll().await?;
     drop(run);
     update_routes(world).await

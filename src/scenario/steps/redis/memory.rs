@@ -134,7 +134,7 @@ pub(crate) async fn info_number(
 
 /// Returns `maxmemory` in bytes. Fails if it is 0, which means no limit.
 async fn require_maxmemory(world: &mut World) -> StepResult<u64> {
-    let setting = world.setting("maxmemory").await?;
+    let setting = world.first_master_setting("maxmemory").await?;
     let maxmemory: u64 = setting.parse().map_err(|_| Failure::broken("maxmemory is no number"))?;
     if maxmemory == 0 {
         let failure = Failure::violated(
@@ -180,7 +180,7 @@ async fn count_gone(
                are read again and again")]
 async fn keys_are_written_under_pressure(world: &mut World, eviction_goal: u64) -> StepResult {
     let endpoint = world.endpoint(DATABASE).await?;
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     // Turn off rewrites of the append-only file. During a rewrite Redis does not record which keys
     // are read, so the busy keys would look idle to it.
     world.command(&endpoint, &["CONFIG", "SET", "auto-aof-rewrite-percentage", "0"]).await?;
@@ -376,7 +376,7 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> StepResult {
 #[when(expr = "streams are written until more than {int} keys have been evicted")]
 async fn streams_are_written_under_pressure(world: &mut World, eviction_goal: u64) -> StepResult {
     let endpoint = world.endpoint(DATABASE).await?;
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
 
     // A batch fills a fifth of the memory, and all batches together fill it eight times.
     let entry_size = VALUE_SIZE / 8;
@@ -478,11 +478,11 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
 async fn the_store_is_filled(world: &mut World) -> StepResult {
     let endpoint = world.endpoint(DATABASE).await?;
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let maxmemory = require_maxmemory(world).await?;
     // Record the master's process before the first write. The writes alone may get Redis killed,
     // and only a comparison with this record shows that it has restarted.
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let master_before = run.master();
 
     let mut writes = Tally::default();

@@ -52,7 +52,7 @@ const TIMEOUT_FROM_MANIFESTS: Option<Duration> = None;
 impl World {
     /// Returns a setting of the first master. If there are other masters, the result of the
     /// scenario says that they were not checked.
-    pub(crate) async fn setting(&mut self, name: &str) -> StepResult<String> {
+    pub(crate) async fn first_master_setting(&mut self, name: &str) -> StepResult<String> {
         let master = self.first_master().await?;
         self.setting_of(&master, name).await?.ok_or_else(|| unknown_setting(name))
     }
@@ -67,7 +67,7 @@ pub(crate) async fn await_info(
     accepts: impl Fn(u64) -> bool,
 ) -> StepResult {
     let endpoint = world.endpoint(DEFAULT_DATABASE).await?;
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
 
     let poll = || async {
         let number = read_info_number(&client, &endpoint, name).await?;
@@ -166,7 +166,7 @@ async fn the_manifests_are_applied(world: &mut World) -> StepResult {
 /// 10 seconds.
 #[then("clients reach Redis through a Service")]
 async fn clients_reach_redis_through_a_service(world: &mut World) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let Some(service) = run.service_endpoint().await? else {
         let port = run.deployment.endpoint(&run.master())?.port;
         return Err(missing_service(world, &run.plan.redis.server.id.workload, port));
@@ -203,7 +203,7 @@ declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
 /// there.
 #[then(expr = "the data directory of the running Redis is on the claim {string}")]
 async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> StepResult {
-    let directory = world.setting("dir").await?;
+    let directory = world.first_master_setting("dir").await?;
     require_on_claim(world, &directory, &claim).await
 }
 
@@ -257,8 +257,8 @@ declare!(the_append_only_files_lie_on_the_claim: Names(1, "claim"));
 /// Checks where the running Redis writes its append-only files, and that they are not empty.
 #[then(expr = "the append-only files are on the claim {string} and are not empty")]
 async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> StepResult {
-    let directory = world.setting("dir").await?;
-    let aof_folder_name = world.setting("appenddirname").await?;
+    let directory = world.first_master_setting("dir").await?;
+    let aof_folder_name = world.first_master_setting("appenddirname").await?;
     let aof_directory = format!("{directory}/{aof_folder_name}");
     require_on_claim(world, &aof_directory, &claim).await?;
 
@@ -432,7 +432,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
 
     // Redis was killed if SIGTERM did not stop it within the grace period. Despite its name,
     // `update_fault` changes nothing here: the closure only reads the record of the latest fault.
-    let was_killed = world.run().await?.update_fault(|fault| fault.outlived_grace);
+    let was_killed = world.get_or_start_run().await?.update_fault(|fault| fault.outlived_grace);
     if was_killed {
         world.stage.note(
             "SIGTERM never reached it and it was killed, so that it saved nothing at its end",
@@ -450,7 +450,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
     }
 
     let log = previous_log(world).await?;
-    let line = shutdown_line(&log)
+    let line = require_shutdown_without_save(&log)
         .map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["save"])))?;
     world.stage.note(format!("its log ends with: {line}"));
     Ok(())
@@ -458,7 +458,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
 
 /// Fails if a setting makes Redis save a snapshot when it stops.
 async fn require_no_snapshot_on_shutdown(world: &mut World) -> StepResult {
-    let save = world.setting("save").await?;
+    let save = world.first_master_setting("save").await?;
     if !save.is_empty() {
         let message = format!("save is {save:?}: at its end such a Redis saves what has changed");
         return Err(Failure::violated(message)
@@ -483,8 +483,8 @@ async fn require_no_snapshot_on_shutdown(world: &mut World) -> StepResult {
 /// Returns the setting, with its value, that keeps the shutdown message out of the container's log.
 /// `None` if the log has that message.
 async fn setting_that_hides_shutdown(world: &mut World) -> StepResult<Option<String>> {
-    let level = world.setting("loglevel").await?;
-    let file = world.setting("logfile").await?;
+    let level = world.first_master_setting("loglevel").await?;
+    let file = world.first_master_setting("logfile").await?;
 
     if !file.is_empty() {
         return Ok(Some(format!("logfile {file}")));
@@ -500,7 +500,7 @@ async fn setting_that_hides_shutdown(world: &mut World) -> StepResult<Option<Str
 async fn previous_log(world: &mut World) -> StepResult<String> {
     let container = world.stage.redis_container().await?;
     let pod = world.stage.redis_pod().await?;
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
 
     let uid = json::text(&pod, "/metadata/uid");
     // If a fault has replaced the pod, the log of the old one is gone. A pod has a previous log
@@ -528,7 +528,7 @@ async fn poll_previous_log(target: &dyn Target, container: &ContainerRef) -> Loo
 
 /// Returns the shutdown message of a Redis that saved nothing, and fails if Redis saved. A log
 /// without a shutdown message is inconclusive.
-fn shutdown_line(log: &str) -> StepResult<&str> {
+fn require_shutdown_without_save(log: &str) -> StepResult<&str> {
     let shutdown =
         log.lines().rfind(|line| Logged::Sigterm.is_in(line) || Logged::ShutdownBegins.is_in(line));
     let Some(shutdown) = shutdown else {
@@ -648,7 +648,7 @@ async fn ping_to_that_address_is_answered(world: &mut World) -> StepResult {
 
 /// Sends `PING` from a client pod, and fails unless the reply is `PONG`.
 async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let reply = client.command(endpoint, &["PING"]).await?;
     if reply.is_pong() {
         return Ok(());
@@ -770,11 +770,12 @@ mod tests {
         #[case] log: &str,
         #[case] saved_nothing: Option<bool>,
     ) {
-        let found = match shutdown_line(log).map_err(|failure| failure.at(String::new())) {
-            Ok(_) => Some(true),
-            Err(Outcome::Failed { .. }) => Some(false),
-            Err(_) => None,
-        };
+        let found =
+            match require_shutdown_without_save(log).map_err(|failure| failure.at(String::new())) {
+                Ok(_) => Some(true),
+                Err(Outcome::Failed { .. }) => Some(false),
+                Err(_) => None,
+            };
         assert_eq!(found, saved_nothing);
     }
 

@@ -54,7 +54,7 @@ fn expected_sentinel_pods(run: &SurvivalRun) -> usize {
 
 /// Returns the first Sentinel's report about the master, from before any fault. Steps about
 /// Sentinels call this first, because it fails if no Sentinel monitors a master.
-pub(in crate::scenario::steps) async fn first_monitor(
+pub(in crate::scenario::steps) async fn require_monitored_master(
     world: &mut World,
 ) -> StepResult<MonitoredMaster> {
     let roles = world.stage.roles()?;
@@ -63,7 +63,7 @@ pub(in crate::scenario::steps) async fn first_monitor(
     };
     let container = &sentinel.server.id;
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     // This tool does not start a container for which it has neither the image nor a substitute.
     if let Some(not_started) = run.plan.applied.left_out(&container.workload, &container.name) {
         return Err(missing_image(not_started, "redis-sentinel"));
@@ -81,13 +81,13 @@ pub(in crate::scenario::steps) async fn first_monitor(
 
 /// Returns the Sentinels' `down-after-milliseconds`.
 pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> StepResult<Duration> {
-    Ok(Duration::from_millis(first_monitor(world).await?.down_after_ms))
+    Ok(Duration::from_millis(require_monitored_master(world).await?.down_after_ms))
 }
 
 /// Waits until the pods have started and agree on one master. Fails if there is no Sentinel.
 ///
 /// A Sentinel may still count members that are gone, such as a replica whose pod was replaced.
-pub(in crate::scenario::steps) async fn await_agreed_master(
+pub(in crate::scenario::steps) async fn await_agreement_with_sentinels(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
     let down_after = down_after_time(world).await?;
@@ -101,11 +101,11 @@ fn expects_sentinels(world: &World) -> StepResult<bool> {
 }
 
 /// Waits until the pods have started and agree on their masters, with or without Sentinels.
-pub(in crate::scenario::steps) async fn await_settled(
+pub(in crate::scenario::steps) async fn await_agreement_in_any_topology(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
     if expects_sentinels(world)? {
-        await_agreed_master(world).await
+        await_agreement_with_sentinels(world).await
     } else {
         await_agreement(world, Duration::ZERO).await
     }
@@ -115,7 +115,7 @@ pub(in crate::scenario::steps) async fn await_settled(
 /// takes to notice a lost master.
 async fn await_agreement(world: &mut World, down_after: Duration) -> StepResult<Rc<SurvivalRun>> {
     let recovery_time = world.stage.start_timeout()? + down_after + DISCOVERY_TIME;
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
 
     // After a fault, the pods need time to start again and to find each other. Without a fault they
     // have already had that time, and `None` leaves only the timeouts of the manifests.
@@ -128,7 +128,7 @@ async fn await_agreement(world: &mut World, down_after: Duration) -> StepResult<
 /// Waits until the pods agree on one master, and each Sentinel counts exactly the replicas and
 /// Sentinels that exist.
 async fn await_exact_member_counts(world: &mut World) -> StepResult<Rc<SurvivalRun>> {
-    let run = await_agreed_master(world).await?;
+    let run = await_agreement_with_sentinels(world).await?;
 
     let outcome = Until::within(world.stage.default_timeout())
         .every(COUNT_POLL_INTERVAL)
@@ -227,7 +227,7 @@ declare!(one_is_master: IgnoresData);
 async fn one_is_master(world: &mut World, replicas: u64) -> StepResult {
     let has_sentinels = expects_sentinels(world)?;
     let down_after = if has_sentinels { down_after_time(world).await? } else { Duration::ZERO };
-    if world.run().await?.view().topology() == RedisTopology::Cluster {
+    if world.get_or_start_run().await?.view().topology() == RedisTopology::Cluster {
         let alternative =
             "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
         return Err(Failure::skipped(format!(
@@ -256,7 +256,7 @@ async fn one_is_master(world: &mut World, replicas: u64) -> StepResult {
 
 /// Fails unless the manifests ask for exactly this many Redis pods.
 async fn require_redis_pods(world: &mut World, expected: u64) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let requested = expected_redis_pods(&run) as u64;
     if requested == expected {
         return Ok(());
@@ -294,16 +294,16 @@ declare!(master_and_replicas_have_every_write: ChecksWrites);
 /// Redis.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> StepResult {
-    let ledger = world.ledger().await?;
-    if world.run().await?.view().topology() == RedisTopology::Cluster {
+    let ledger = world.stop_clients_and_get_ledger().await?;
+    if world.get_or_start_run().await?.view().topology() == RedisTopology::Cluster {
         return Err(Failure::skipped(
             "each master of a Redis Cluster has only its own keys; write: no acknowledged writes \
              are lost",
         ));
     }
 
-    let agreement = await_settled(world).await.map(drop);
-    let run = world.run().await?;
+    let agreement = await_agreement_in_any_topology(world).await.map(drop);
+    let run = world.get_or_start_run().await?;
     if let Err(failure) = agreement {
         // If only the Sentinels disagree, and all replicas follow one master, no data is lost and a
         // warning is enough. A built-in scenario still fails, because it relies on this step to
@@ -403,7 +403,7 @@ async fn an_odd_number_watches(world: &mut World) -> StepResult {
 /// Fix: Use an image of Redis {1} or later.
 #[then(expr = "every Redis has version {string} or later")]
 async fn every_redis_has_version(world: &mut World, minimum: String) -> StepResult {
-    let doubt_about_version = check_image_tag(world, &minimum)?;
+    let doubt_about_version = judge_replaced_image_by_tag(world, &minimum)?;
 
     let mut failures = Vec::new();
     for redis in world.every_redis().await? {
@@ -433,7 +433,7 @@ async fn every_redis_has_version(world: &mut World, minimum: String) -> StepResu
 /// Returns `None` if the version of the running Redis counts: the real image runs, or the user has
 /// chosen the stand-in. Otherwise fails if the tag is older than `minimum`, or else returns the
 /// assumption that the image's version is unknown.
-fn check_image_tag(world: &mut World, minimum: &str) -> StepResult<Option<Assumption>> {
+fn judge_replaced_image_by_tag(world: &mut World, minimum: &str) -> StepResult<Option<Assumption>> {
     let container = world.stage.redis()?.role.server.id;
     let workload = world.stage.redis_object()?;
     let image =

@@ -307,7 +307,7 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> StepResult {
     let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
     let limit_bytes =
         object.json.pointer(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
-    let maxmemory: Option<u64> = world.setting("maxmemory").await?.parse().ok();
+    let maxmemory: Option<u64> = world.first_master_setting("maxmemory").await?.parse().ok();
     let (Some(limit_bytes), Some(maxmemory @ 1..)) = (limit_bytes, maxmemory) else {
         return Err(Failure::violated("its memory is not limited, or its data is not")
             .titled("the container has no memory limit, or Redis has no maxmemory")

@@ -30,7 +30,7 @@ use std::{
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The Redis or Sentinel instances that get a request.
-pub(super) struct Receivers {
+pub(super) struct ReceivingInstances {
     pub(super) instances: Vec<ServerInstance>,
     /// A message that says how many instances are running, if they are fewer than expected.
     pub(super) missing_message: Option<String>,
@@ -40,14 +40,16 @@ pub(super) struct Receivers {
 /// answer, and after that returns those that run.
 ///
 /// An addressee such as "each Redis" leaves out the pods that are under a lasting fault.
-pub(super) async fn receivers(
+pub(super) async fn await_receivers(
     world: &mut World,
     addressee: &Addressee,
     timeout: Duration,
-) -> StepResult<Receivers> {
+) -> StepResult<ReceivingInstances> {
     let run = match addressee {
-        Addressee::Named(name) | Addressee::Workload(name) => run_for_name(world, name).await?,
-        _ => world.run().await?,
+        Addressee::Named(name) | Addressee::Workload(name) => {
+            find_or_start_run_for_name(world, name).await?
+        }
+        _ => world.get_or_start_run().await?,
     };
 
     let began = Instant::now();
@@ -79,7 +81,7 @@ pub(super) async fn receivers(
         .iter()
         .map(|member| ServerInstance::from_member(&run, member))
         .collect::<StepResult<_>>()?;
-    Ok(Receivers { instances, missing_message })
+    Ok(ReceivingInstances { instances, missing_message })
 }
 
 /// Waits until the masters are back after a fault from which Redis recovers by itself, because a
@@ -119,10 +121,10 @@ fn addressed_members(
     addressee: &Addressee,
 ) -> StepResult<AddressedMembers> {
     match addressee {
-        Addressee::Master | Addressee::EachMaster => Ok(masters(run, view)),
-        Addressee::OldMaster => old_master(run, view),
+        Addressee::Master | Addressee::EachMaster => Ok(master_members(run, view)),
+        Addressee::OldMaster => old_master_member(run, view),
         Addressee::EachRedis => Ok(members_without_lasting_fault(run, view, ServerProgram::Redis)),
-        Addressee::EachReplica => replicas(run, view),
+        Addressee::EachReplica => replica_members(run, view),
         Addressee::EachSentinel if ServerProgram::Sentinel.expected_pods(run) == 0 => {
             Err(Failure::absent("no container runs Sentinel"))
         }
@@ -138,7 +140,7 @@ fn addressed_members(
 
 /// Returns the last known master of each shard. One that has become a replica since is left out,
 /// and so counts as missing.
-fn masters(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
+fn master_members(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
     let shard_masters = run.shard_masters();
     let mut running = Vec::new();
     for master in &shard_masters {
@@ -151,7 +153,7 @@ fn masters(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
 }
 
 /// Returns the Redis in the pod that was the master when the last fault hit a master.
-fn old_master(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
+fn old_master_member(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let Some(old) = run.old_masters().pop() else {
         return Err(Failure::skipped("there is no old master: no fault has hit the master"));
     };
@@ -200,7 +202,7 @@ fn members_without_lasting_fault(
 
 /// Returns each replica that is not under a lasting fault. Skips the scenario if the deployment has
 /// no replicas.
-fn replicas(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
+fn replica_members(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let AddressedMembers { mut running, expected, .. } =
         members_without_lasting_fault(run, view, ServerProgram::Redis);
     let masters = run.shard_masters();
@@ -267,8 +269,8 @@ fn is_called(run: &SurvivalRun, member: &Member, name: &str) -> bool {
 }
 
 /// Returns the run that observes the pod or workload with this name.
-async fn run_for_name(world: &mut World, name: &str) -> StepResult<Rc<SurvivalRun>> {
-    let run = world.run().await?;
+async fn find_or_start_run_for_name(world: &mut World, name: &str) -> StepResult<Rc<SurvivalRun>> {
+    let run = world.get_or_start_run().await?;
     if count_before_faults(&run, |member| is_called(&run, member, name)) > 0 {
         return Ok(run);
     }
@@ -276,16 +278,16 @@ async fn run_for_name(world: &mut World, name: &str) -> StepResult<Rc<SurvivalRu
     let manifests = world.stage.set()?;
     let roles = world.stage.roles()?;
     let workload = names::redis(&manifests, &roles, name)?.key();
-    run_for_server(world, |server| server.id.workload == workload).await
+    find_or_start_run_for_server(world, |server| server.id.workload == workload).await
 }
 
 /// Returns the run that observes the matching server, or the scenario's own run if no server
 /// matches. Another Redis of the manifests has a login of its own, so it gets a run of its own.
-async fn run_for_server(
+async fn find_or_start_run_for_server(
     world: &mut World,
     matches: impl Fn(&roles::Server) -> bool,
 ) -> StepResult<Rc<SurvivalRun>> {
-    let own_run = world.run().await?;
+    let own_run = world.get_or_start_run().await?;
     let roles = world.stage.roles()?;
     for run in std::iter::once(&own_run).chain(&world.engine.other_runs) {
         if run.deployment.servers.iter().any(|server| matches(&server.role)) {
@@ -305,7 +307,7 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<
     let mut plan = deploy::plan(world)?;
     plan.redis = redis.clone();
     let target = world.stage.target().await?;
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let start_timeout = world.stage.start_timeout()?;
 
     let run =
@@ -396,7 +398,7 @@ async fn backend_endpoint(
     timeout: Duration,
 ) -> StepResult<Endpoint> {
     let matches = |server: &roles::Server| backend.is_some_and(|backend| backend.id == server.id);
-    let run = run_for_server(world, matches).await?;
+    let run = find_or_start_run_for_server(world, matches).await?;
     await_restart(&run, timeout).await?;
 
     let members = run.observation.borrow().before.view.members.clone();

@@ -266,7 +266,7 @@ impl AnswerKind {
     }
 
     /// Returns the system of units in which the answer writes its sizes.
-    pub(super) fn units(&self) -> SuffixConvention {
+    pub(super) fn suffix_convention(&self) -> SuffixConvention {
         match self.document() {
             Some(object) if object.json["services"].is_object() => SuffixConvention::Compose,
             Some(_) => SuffixConvention::Kubernetes,

@@ -9,7 +9,7 @@
 //! could not decide.
 
 use super::{
-    Exchange, Requests,
+    Exchange, RequestState,
     answer::RequestAnswer,
     check_summary, cookies,
     disruption::count_downtime,
@@ -78,8 +78,8 @@ async fn check(
 
     let outcome = match wait {
         Wait::No => exchange.judge_answers(&check, world),
-        Wait::Within(limit) => Box::pin(exchange.holds_within(&check, limit, world)).await,
-        Wait::For(time) => Box::pin(exchange.repeat_for(&check, time, world)).await,
+        Wait::Within(limit) => Box::pin(exchange.check_within_limit(&check, limit, world)).await,
+        Wait::For(time) => Box::pin(exchange.check_for_duration(&check, time, world)).await,
     };
 
     let checks_answers = matches!(check.subject, CheckSubject::Answers(_));
@@ -96,7 +96,7 @@ async fn check(
     world.stage.assumptions.extend(super::interpretation::assumptions(&check, &exchange.answers));
     // Keep the latest answers, so that the next `Then` can check them too.
     if checks_answers {
-        world.state.get_mut::<Requests>().last =
+        world.state.get_mut::<RequestState>().last =
             Some(Exchange { step: world.step_index, ..exchange });
     }
     Ok(())
@@ -137,7 +137,7 @@ fn weigh_other_causes(world: &World, check: &StepCheck, mut failure: Failure) ->
 /// older answer, such as one from before a restart, says nothing about the present.
 pub(super) fn current_exchange(world: &World, selection: AnswerSelection) -> StepResult<Exchange> {
     let steps = &world.stage.case.scenario.steps;
-    let last_exchange = world.state.get::<Requests>().last.clone();
+    let last_exchange = world.state.get::<RequestState>().last.clone();
     let Some(exchange) = last_exchange.filter(|exchange| is_current(world, exchange)) else {
         let last_action =
             steps.iter().take(world.step_index).rfind(|step| step.ty != StepType::Then);
@@ -187,7 +187,7 @@ struct WithinAttempts {
     /// `None` until an attempt has failed.
     first_failure: Option<Failure>,
     /// Whether a request was repeated that changes its own answer.
-    is_self_fulfilling: bool,
+    has_changed_own_answer: bool,
 }
 
 impl WithinAttempts {
@@ -198,7 +198,7 @@ impl WithinAttempts {
     /// Decides whether a check that holds now counts as a pass. It does not if the repetition
     /// itself made it true, or if it holds only after the limit.
     fn accept_success(&self) -> StepResult {
-        if self.is_self_fulfilling {
+        if self.has_changed_own_answer {
             return Err(Failure::broken(SELF_FULFILLING_MESSAGE));
         }
 
@@ -228,7 +228,7 @@ impl Exchange {
 
     /// Runs a check with `within`. If a fault came just before the request, the outage that it
     /// caused counts towards the limit.
-    async fn holds_within(
+    async fn check_within_limit(
         &mut self,
         check: &StepCheck,
         limit: Duration,
@@ -236,7 +236,7 @@ impl Exchange {
     ) -> StepResult<String> {
         let downtime = Downtime::from_last_fault(world);
         let began = Instant::now();
-        let summary = self.repeat_until(check, limit, world).await?;
+        let summary = self.repeat_until_check_holds(check, limit, world).await?;
 
         // If the check held on an error or on no answer, it was waiting for the outage itself. That
         // outage is then no delay.
@@ -255,14 +255,14 @@ impl Exchange {
         let downtime = Downtime::from_last_fault(world);
         let began = Instant::now();
         self.answers = self.request.send(world, NO_WAIT_FOR_CONNECTION).await?;
-        let summary = self.repeat_until(check, limit, world).await?;
+        let summary = self.repeat_until_check_holds(check, limit, world).await?;
         count_downtime(world, &self.request, &downtime, began.elapsed(), limit)?;
         Ok(summary)
     }
 
     /// Repeats the request until the check holds. An answer that comes after the limit does not
     /// count.
-    async fn repeat_until(
+    async fn repeat_until_check_holds(
         &mut self,
         check: &StepCheck,
         limit: Duration,
@@ -278,7 +278,7 @@ impl Exchange {
                 .max()
                 .unwrap_or_default(),
             first_failure: None,
-            is_self_fulfilling: false,
+            has_changed_own_answer: false,
         };
         // An earlier step may have accepted an error among these answers. This check judges them
         // afresh.
@@ -307,7 +307,7 @@ impl Exchange {
     ) -> StepResult<Poll<String>> {
         let is_retry = attempts.first_failure.is_some();
         if is_retry {
-            attempts.is_self_fulfilling |=
+            attempts.has_changed_own_answer |=
                 self.answers.iter().any(|answer| is_self_fulfilling(check, answer));
             self.answers = self.request.send(world, NO_WAIT_FOR_CONNECTION).await?;
         }
@@ -322,14 +322,14 @@ impl Exchange {
 
         let spent = attempts.time_spent();
         let Some(time_left) = attempts.limit.checked_sub(spent) else {
-            return Err(failure.after(spent));
+            return Err(failure.observed_after(spent));
         };
         attempts.first_failure.get_or_insert(failure);
         Ok(Poll::Pending("the check to hold".into(), time_left))
     }
 
     /// Runs a check with `for`: repeats the request for this time. The check must hold each time.
-    async fn repeat_for(
+    async fn check_for_duration(
         &mut self,
         check: &StepCheck,
         duration: Duration,
@@ -359,7 +359,7 @@ impl Exchange {
             rounds += 1;
 
             let outcome = self.judge_answers(check, world);
-            let summary = outcome.map_err(|failure| failure.after(began.elapsed()))?;
+            let summary = outcome.map_err(|failure| failure.observed_after(began.elapsed()))?;
             if is_last_round {
                 return StepResult::Ok(Poll::Ready(summary));
             }

@@ -273,7 +273,7 @@ fn sorted(texts: impl Iterator<Item = String>) -> Vec<String> {
 fn equals_scalar(expected: &ExpectedValue, actual: &SelectedValue, kind: &AnswerKind) -> Truth {
     let text = &actual.value.text;
     if should_compare_as_amounts(expected, actual, kind) {
-        return match expected.compare(text, actual.meaning.unit, actual.units) {
+        return match expected.compare(text, actual.meaning.unit, actual.suffix_convention) {
             Ok(order) => order.is_eq().into(),
             Err(reason) => Truth::unknown(reason),
         };
@@ -405,7 +405,9 @@ fn is_number_within(
         return Truth::Neither;
     }
 
-    let order_to = |bound: &ExpectedValue| bound.compare(number, actual.meaning.unit, actual.units);
+    let order_to = |bound: &ExpectedValue| {
+        bound.compare(number, actual.meaning.unit, actual.suffix_convention)
+    };
     match (low.map(order_to).transpose(), high.map(order_to).transpose()) {
         (Err(reason), _) | (_, Err(reason)) => Truth::unknown(reason),
         (Ok(to_low), Ok(to_high)) => {
@@ -452,8 +454,8 @@ fn is_present(value: &TypedValue, actual: &SelectedValue, kind: &AnswerKind) -> 
 
 /// Whether the value is a report, such as that of `INFO`, with nothing but section headings.
 fn is_report_without_fields(value: &TypedValue, kind: &AnswerKind) -> bool {
-    let is_report =
-        kind.command().is_some_and(|command| command.is_report()) && kind.setting().is_none();
+    let is_report = kind.command().is_some_and(|command| command.has_fields_named_by_redis())
+        && kind.setting().is_none();
     if !is_report || !matches!(value.shape, Shape::Text) {
         return false;
     }

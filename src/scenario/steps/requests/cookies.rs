@@ -61,7 +61,7 @@ impl Cookies {
 
 /// Adds a caveat, a reservation that the report shows beside a pass, if a cookie was withheld. A
 /// missing cookie can lead to any status, such as 200 with an empty cart.
-pub(super) fn qualify_pass(world: &mut World) {
+pub(super) fn add_caveat_for_withheld_cookie(world: &mut World) {
     let Some(answer) = Cookies::for_scenario(world).jar().first_doubtful_answer.clone() else {
         return;
     };

@@ -97,7 +97,8 @@ fn expected_value<'c>(
 }
 
 fn is_below(actual: &SelectedValue, bound: &ExpectedValue) -> bool {
-    bound.compare(&actual.value.text, actual.meaning.unit, actual.units) == Ok(Ordering::Less)
+    bound.compare(&actual.value.text, actual.meaning.unit, actual.suffix_convention)
+        == Ok(Ordering::Less)
 }
 
 /// Spells the expected value for `redis.conf`. Returns `None` unless Redis is known to accept it.

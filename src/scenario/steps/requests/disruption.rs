@@ -46,7 +46,7 @@ pub(super) fn is_operation(
             request.command.is_one_of(DISRUPTIVE_COMMANDS) && !request.expects_refusal
         }
         RequestAction::Shell { .. } => program_runs_for_effect(world, check),
-        RequestAction::Fixed(leg, _) => {
+        RequestAction::Prepared(leg, _) => {
             let runs_program = matches!(leg.call, RequestCall::Local(_) | RequestCall::Job(_));
             runs_program && program_runs_for_effect(world, check)
         }
@@ -87,7 +87,7 @@ fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) 
         RequestAction::Redis(request) => &request.addressee,
         RequestAction::Shell { to: addressee, .. } => addressee,
         // Any of these workloads can answer, so the shortest outage counts.
-        RequestAction::Fixed(_, workloads) => {
+        RequestAction::Prepared(_, workloads) => {
             let outages = workloads
                 .iter()
                 .map(|workload| downtime.workloads.get(workload).copied().unwrap_or_default());
@@ -97,9 +97,13 @@ fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) 
     };
 
     match addressee {
-        Addressee::Master | Addressee::EachMaster | Addressee::EachRedis => downtime.master,
+        Addressee::Master | Addressee::EachMaster | Addressee::EachRedis => {
+            downtime.master_at_least
+        }
         // With only one Redis, any Service or name leads to the master.
-        Addressee::Service(_) | Addressee::Named(_) if has_single_redis(world) => downtime.master,
+        Addressee::Service(_) | Addressee::Named(_) if has_single_redis(world) => {
+            downtime.master_at_least
+        }
         _ => Duration::ZERO,
     }
 }

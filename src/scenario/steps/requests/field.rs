@@ -97,7 +97,7 @@ fn descend(
 impl DeadEnd {
     /// Returns [`Truth::No`] if the field is really absent, or else the reason to doubt the
     /// pointer. `is_in_schema` says that Kubernetes defines such a field for the object.
-    pub(super) fn presence(&self, is_in_schema: bool) -> Truth {
+    pub(super) fn judge_absence(&self, is_in_schema: bool) -> Truth {
         let first_missing = &self.missing[0];
         let missing_count = self.missing.len();
 
@@ -116,12 +116,12 @@ impl DeadEnd {
             Shape::Map(_) if self.parent.get(&self.missing.join("/")).is_some() => {
                 Truth::unknown("write a / within a name as ~1")
             }
-            _ => self.presence_unless_mistyped(is_in_schema),
+            _ => self.judge_spelling_and_parents(is_in_schema),
         }
     }
 
     /// Returns [`Truth::No`] unless the pointer looks misspelled, or seems to have a wrong parent.
-    fn presence_unless_mistyped(&self, is_in_schema: bool) -> Truth {
+    fn judge_spelling_and_parents(&self, is_in_schema: bool) -> Truth {
         let first_missing = &self.missing[0];
         let missing_count = self.missing.len();
 
@@ -151,7 +151,7 @@ impl DeadEnd {
 
 /// Returns every value with this name: in a map, in each entry of a list, or at a path such as
 /// `a.b[0]`. If there is none, the error says whether the field is really absent.
-pub(super) fn named(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Truth> {
+pub(super) fn find_by_name(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Truth> {
     let values = values_named(root, name);
     if !values.is_empty() {
         return Ok(values);
@@ -171,12 +171,12 @@ pub(super) fn named(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Tr
         return Ok(vec![field.value]);
     }
 
-    Err(presence_of_name(root, name, last_part))
+    Err(judge_missing_name(root, name, last_part))
 }
 
 /// Returns [`Truth::No`] if a name that was not found is really absent, or else the reason to doubt
 /// it. `last_part` is the end of the name if that is a path, and otherwise the name itself.
-fn presence_of_name(root: &TypedValue, name: &str, last_part: &str) -> Truth {
+fn judge_missing_name(root: &TypedValue, name: &str, last_part: &str) -> Truth {
     if has_similar_field_at_any_depth(root, last_part) {
         return Truth::unknown(format!(
             "it has {last_part} elsewhere or in another spelling; write the JSON pointer, such as \
@@ -262,7 +262,7 @@ mod tests {
         #[case] name: &str,
         #[case] expected: &[&str],
     ) {
-        let found = named(&TypedValue::from_json(&json), name).unwrap_or_default();
+        let found = find_by_name(&TypedValue::from_json(&json), name).unwrap_or_default();
         assert_eq!(found.iter().map(|value| value.text.as_str()).collect::<Vec<_>>(), expected);
     }
 }

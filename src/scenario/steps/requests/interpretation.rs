@@ -23,7 +23,7 @@ pub(super) fn assumptions(check: &StepCheck, answers: &[RequestAnswer]) -> Vec<A
 fn assumption_for_answer(check: &StepCheck, answer: &RequestAnswer) -> Option<Assumption> {
     let accepts_any_error =
         matches!(&check.comparison, CheckComparison::Error(text) if text.is_empty());
-    if accepts_any_error && is_about_content(answer) {
+    if accepts_any_error && is_error_about_key_content(answer) {
         return Some(interpreted(
             "that any error counts",
             "Redis allows the command, which failed on its key; write: is the error \"…\"",
@@ -105,11 +105,11 @@ pub(super) fn assumed_unit(
         Some([first, ..]) => first,
         _ => &actual.value,
     };
-    expected.assumed_unit(&first_value.text, actual.meaning.unit, actual.units)
+    expected.assumed_unit(&first_value.text, actual.meaning.unit, actual.suffix_convention)
 }
 
 /// Whether Redis accepted the command, which then failed because of what its key holds.
-pub(super) fn is_about_content(answer: &RequestAnswer) -> bool {
+pub(super) fn is_error_about_key_content(answer: &RequestAnswer) -> bool {
     let was_accepted = matches!(
         answer.status,
         AnswerStatus::Error(ErrorOrigin::Execution)

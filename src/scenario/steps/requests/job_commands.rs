@@ -62,7 +62,7 @@ impl JobCommands {
 
     /// Adds a caveat if Redis refused one of the commands, ran none of them, or cannot be asked.
     /// Call this for a job that succeeded and logged no error.
-    pub(super) async fn qualify_success(self, world: &mut World) -> StepResult {
+    pub(super) async fn add_caveat_about_commands(self, world: &mut World) -> StepResult {
         let Self { job, names, stats_before: before } = self;
         let Some(run) = world.engine.run.clone() else { return Ok(()) };
         let after = run.command_stats().await?;

@@ -19,7 +19,7 @@ use super::{
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     check_summary,
     compare::compare,
-    interpretation::{assumed_unit, is_about_content},
+    interpretation::{assumed_unit, is_error_about_key_content},
     message::{describe_actual, describe_expected, unexpected_error, violation},
     part::{SelectedValue, select},
     title,
@@ -287,7 +287,7 @@ impl<'a> JudgedAnswer<'a> {
             return Self { answer, truth, compared_value, is_unexpected_error: false };
         }
         // The answer is an error that no step expected. It fits neither the check nor its negation.
-        let truth = syntax_error(answer).unwrap_or(Truth::Neither);
+        let truth = unknown_if_syntax_error(answer).unwrap_or(Truth::Neither);
         Self { answer, truth, compared_value: None, is_unexpected_error: true }
     }
 
@@ -364,7 +364,7 @@ impl<'a> JudgedAnswer<'a> {
 
 /// Returns [`Truth::Unknown`] if Redis rejected the arguments of the command, since that says
 /// nothing about the deployment.
-fn syntax_error(answer: &RequestAnswer) -> Option<Truth> {
+fn unknown_if_syntax_error(answer: &RequestAnswer) -> Option<Truth> {
     if answer.status != AnswerStatus::Error(ErrorOrigin::Syntax) {
         return None;
     }
@@ -388,7 +388,9 @@ fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
         CheckComparison::Status(expected) => compare_code(status, *expected),
         // The step says just `is an error`, and the command failed because of what its key holds,
         // as `INCR` does on a text. No further proof is needed.
-        CheckComparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
+        CheckComparison::Error(text) if text.is_empty() && is_error_about_key_content(answer) => {
+            Truth::Yes
+        }
         CheckComparison::Error(text) if status.is_error() => {
             compare_error_text(text, check, answer)
         }
@@ -438,7 +440,7 @@ fn compare_error_text(expected: &str, check: &StepCheck, answer: &RequestAnswer)
 /// That is usually a plain `No`. But an error such as a failed login does not show how Redis treats
 /// the command itself, so the result is then `Vacuous`.
 fn status_mismatch(answer: &RequestAnswer) -> Truth {
-    if let Some(unknown) = syntax_error(answer) {
+    if let Some(unknown) = unknown_if_syntax_error(answer) {
         return unknown;
     }
     answer.status.doubt_about_refusal().map_or(Truth::No, Truth::vacuous)

@@ -4,7 +4,7 @@
 //! The module `placeholders` puts the kept value into later steps, in place of `${name}`.
 
 use super::{
-    Exchange, Requests,
+    Exchange, RequestState,
     answer::RequestAnswer,
     check::current_exchange,
     cookies,
@@ -93,7 +93,8 @@ fn keep(
 
     world.state.get_mut::<KeptValues>().insert(name, value);
     // Later checks can still use the same answers.
-    world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step_index, ..exchange });
+    world.state.get_mut::<RequestState>().last =
+        Some(Exchange { step: world.step_index, ..exchange });
     Ok(())
 }
 

@@ -41,7 +41,7 @@ static LABEL: LazyLock<Regex> = LazyLock::new(|| {
         .expect("a valid pattern")
 });
 /// Matches a line with a name and a value.
-static FIELD: LazyLock<Regex> =
+static FIELD_LINE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^[\w.|-]+[:={ \t]").expect("a valid pattern"));
 
 /// Returns every value of the field. A metric has one value for each series.
@@ -155,13 +155,13 @@ impl<'t> MetricSeries<'t> {
 
 /// Judges a field that was not found in the text. Returns [`Truth::No`] if it is really absent, or
 /// else the reason to doubt its name.
-pub(super) fn presence(text: &str, name: &str) -> Truth {
+pub(super) fn judge_missing_field(text: &str, name: &str) -> Truth {
     let Some(wanted) = MetricSeries::parse(name) else {
         return Truth::unknown("write each label as name=\"value\"; no other matcher works");
     };
     let asks_for_labels = !wanted.labels.is_empty();
     if asks_for_labels && has_field(text, wanted.metric) {
-        return presence_of_series(text, &wanted);
+        return judge_missing_series(text, &wanted);
     }
 
     // A name without braces is parsed as a metric without labels, so this works for any field.
@@ -181,7 +181,7 @@ pub(super) fn presence(text: &str, name: &str) -> Truth {
         return Truth::Vacuous(doubt);
     }
 
-    if content_lines(text).any(|line| FIELD.is_match(line)) {
+    if content_lines(text).any(|line| FIELD_LINE.is_match(line)) {
         Truth::No
     } else {
         Truth::vacuous("it has no fields; write: does not contain")
@@ -194,7 +194,7 @@ fn has_field(text: &str, name: &str) -> bool {
 
 /// Judges a metric that exists, but not with the wanted labels. `up{job="b"}` is really absent if
 /// other series of `up` have the label `job`. If none has it, the label is probably mistyped.
-fn presence_of_series(text: &str, wanted: &MetricSeries<'_>) -> Truth {
+fn judge_missing_series(text: &str, wanted: &MetricSeries<'_>) -> Truth {
     let metric = wanted.metric;
     let known_labels: Vec<&str> = content_lines(text)
         .filter_map(MetricSeries::parse)
@@ -266,11 +266,11 @@ fn matches_pattern(pattern: &str, name: &str) -> bool {
 
 /// Judges a field that was not found in a reply to `INFO`. Only one of the [`OPTIONAL_FIELDS`] can
 /// be really absent, and only if the reply has its section. For any other name, the step is wrong.
-pub(super) fn presence_in_info(text: &str, name: &str) -> Truth {
+pub(super) fn judge_missing_info_field(text: &str, name: &str) -> Truth {
     // The general advice for a mistyped name comes first. But a reply without any field, such as
     // that to `INFO keyspace` without keys, is normal, and is judged by its section below.
     let has_content = content_lines(text).next().is_some();
-    match presence(text, name) {
+    match judge_missing_field(text, name) {
         Truth::Unknown(doubt) => return Truth::Unknown(doubt),
         Truth::Vacuous(doubt) if has_content => return Truth::Unknown(doubt),
         _ => {}

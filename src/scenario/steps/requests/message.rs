@@ -47,7 +47,7 @@ pub(super) fn describe_actual(
     let actual_text = actual_text.as_deref();
 
     // Some kinds of answer have a wording of their own. The last function covers all others.
-    describe_by_kind(check, answer, actual_text, redactor)
+    describe_special_kind(check, answer, actual_text, redactor)
         .or_else(|| describe_file_or_object(check, &answer.source, actual_text))
         .unwrap_or_else(|| describe_part(check, answer, actual_text, redactor))
 }
@@ -57,7 +57,7 @@ pub(super) fn describe_actual(
 ///
 /// Here and below, `actual_text` is the compared value, redacted and shortened. It is `None` if the
 /// answer lacks the part that the check is about.
-fn describe_by_kind(
+fn describe_special_kind(
     check: &StepCheck,
     answer: &RequestAnswer,
     actual_text: Option<&str>,

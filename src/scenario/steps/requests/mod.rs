@@ -94,7 +94,7 @@ const MAX_RECORDED_ANSWERS: usize = 50;
 /// The state that the request and check steps of one scenario share: the last request with its
 /// answers.
 #[derive(Default)]
-struct Requests {
+struct RequestState {
     last: Option<Exchange>,
 }
 
@@ -157,7 +157,7 @@ async fn a_request_is_sent(
     repetition: Repetition,
 ) -> StepResult {
     form::require_method(&method)?;
-    let headers = read_headers(world, step)?;
+    let headers = read_headers_and_register_secrets(world, step)?;
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
 
@@ -169,7 +169,7 @@ async fn a_request_is_sent(
     let request =
         HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
     let call = RequestCall::Http(client, request, Cookies::for_scenario(world));
-    exchange(world, RequestAction::fixed(source, call, workloads), repetition).await
+    exchange(world, RequestAction::prepared(source, call, workloads), repetition).await
 }
 
 declare!(a_tool_is_called: SendsRequest, NeedsApplications, Names(3, "Service"));
@@ -189,7 +189,7 @@ async fn a_tool_is_called(
     let arguments = serde_json::from_str(arguments_json).map(Value::Object).map_err(|error| {
         Failure::broken(format!("the arguments of {name} are not a JSON object: {error}"))
     })?;
-    let headers = read_headers(world, step)?.into_iter().collect();
+    let headers = read_headers_and_register_secrets(world, step)?.into_iter().collect();
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
 
@@ -200,7 +200,7 @@ async fn a_tool_is_called(
     };
     let call =
         RequestCall::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
-    exchange(world, RequestAction::fixed(source, call, workloads), repetition).await
+    exchange(world, RequestAction::prepared(source, call, workloads), repetition).await
 }
 
 declare!(a_command_is_run: SendsRequest);
@@ -229,7 +229,7 @@ async fn a_command_is_run_here(
     repetition: Repetition,
 ) -> StepResult {
     // The step is skipped if this run is not allowed to run scripts outside a pod.
-    world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
+    world.stage.trust().check_script(&step.value).map_err(Failure::skipped)?;
 
     let script = unescaped(&command);
     let source = AnswerSource {
@@ -239,9 +239,9 @@ async fn a_command_is_run_here(
     };
     // The prelude is shell code that watches each call of `redis-cli` in the script for errors.
     let prelude = shell::prelude(&script);
-    let local_command = Box::pin(command::local_command(world, &prelude, &script)).await?;
+    let local_command = Box::pin(command::prepare_local_command(world, &prelude, &script)).await?;
     let call = RequestCall::Local(Box::new(local_command));
-    exchange(world, RequestAction::fixed(source, call, Vec::new()), repetition).await
+    exchange(world, RequestAction::prepared(source, call, Vec::new()), repetition).await
 }
 
 declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
@@ -262,11 +262,11 @@ async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -
         kind: AnswerKind::Other,
     };
     let call = RequestCall::Job(Box::new(job));
-    exchange(world, RequestAction::fixed(source, call, Vec::new()), repetition).await?;
+    exchange(world, RequestAction::prepared(source, call, Vec::new()), repetition).await?;
 
     // A Job can exit with 0 although it has done nothing useful. So the report gets a caveat if the
     // Job logged an error, or else if Redis refused its commands or ran none of them.
-    let answers = match &world.state.get::<Requests>().last {
+    let answers = match &world.state.get::<RequestState>().last {
         Some(last) => last.answers.clone(),
         None => Vec::new(),
     };
@@ -274,7 +274,7 @@ async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -
     if let Some(redis_commands) = redis_commands
         && answers.iter().all(logged_errors::is_clean)
     {
-        Box::pin(redis_commands.qualify_success(world)).await?;
+        Box::pin(redis_commands.add_caveat_about_commands(world)).await?;
     }
     Ok(())
 }
@@ -305,7 +305,7 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     let slow_snapshots = Box::pin(SlowSnapshots::start_if_backup(world, &step_text)).await?;
 
     // If this request fails, the user's code must not get the answers to an earlier one.
-    world.state.get_mut::<Requests>().last = None;
+    world.state.get_mut::<RequestState>().last = None;
     let request = StepRequest { action, repetition };
     let answers = Box::pin(request.send(world, timeout)).await?;
     let exchange = Exchange {
@@ -323,7 +323,7 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
         exchange.require_answers()?;
         require_no_errors(world, &exchange.answers, is_operation).await?;
     }
-    world.state.get_mut::<Requests>().last = Some(exchange);
+    world.state.get_mut::<RequestState>().last = Some(exchange);
     Ok(())
 }
 
@@ -417,7 +417,10 @@ fn body(step: &gherkin::Step) -> &str {
 
 /// Returns the headers in the table below a step. Registers the passwords in the headers and in
 /// the body, so that they are redacted.
-fn read_headers(world: &World, step: &gherkin::Step) -> StepResult<Vec<(String, String)>> {
+fn read_headers_and_register_secrets(
+    world: &World,
+    step: &gherkin::Step,
+) -> StepResult<Vec<(String, String)>> {
     let evidence = world.evidence();
     evidence.secrets_of(&json!(body(step)));
 
@@ -436,7 +439,7 @@ fn read_headers(world: &World, step: &gherkin::Step) -> StepResult<Vec<(String, 
 
 /// Returns the answers to the last request, for the user's own Rust code.
 pub(super) fn last_answers(world: &World) -> StepResult<Vec<RecordedAnswer>> {
-    let last = match &world.state.get::<Requests>().last {
+    let last = match &world.state.get::<RequestState>().last {
         Some(last) if !last.answers.is_empty() => last,
         _ => return Err(Failure::broken("there is no answer: send a request first")),
     };

@@ -41,7 +41,7 @@ pub(super) struct SelectedValue {
     /// How to read the value: its unit, and which numbers are special.
     pub(super) meaning: ValueMeaning,
     /// Whose rules apply to suffixes such as `m` or `Mi`.
-    pub(super) units: SuffixConvention,
+    pub(super) suffix_convention: SuffixConvention,
     /// The name of its field or setting; empty if it has none.
     pub(super) name: String,
     /// Whether the value stands for the whole answer.
@@ -103,7 +103,7 @@ fn unnamed_value(
     SelectedValue {
         value,
         meaning,
-        units: answer.source.kind.units(),
+        suffix_convention: answer.source.kind.suffix_convention(),
         name: String::new(),
         is_whole: false,
     }
@@ -251,7 +251,7 @@ fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> Sel
     let kind = &answer.source.kind;
     // In the reply to a report command, such as `INFO`, Redis itself names the fields, so their
     // units are known.
-    let report_command = kind.command().filter(StepCommand::is_report);
+    let report_command = kind.command().filter(StepCommand::has_fields_named_by_redis);
     let is_redis_field = REDIS_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
     let meaning = match (&report_command, kind) {
         (Some(command), _) => ValueMeaning::for_report_field(&command.name(), name),
@@ -273,8 +273,9 @@ fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> Sel
         value = TypedValue::from_reported(&value.text);
     }
     // In a field such as `used_memory_human`, `1M` means 1024 * 1024 bytes, as it does in Compose.
-    let units = if name.ends_with("_human") { SuffixConvention::Compose } else { kind.units() };
-    SelectedValue { value, meaning, units, name: name.into(), is_whole: false }
+    let units =
+        if name.ends_with("_human") { SuffixConvention::Compose } else { kind.suffix_convention() };
+    SelectedValue { value, meaning, suffix_convention: units, name: name.into(), is_whole: false }
 }
 
 /// Adds the meaning to the value that a JSON pointer has led to.
@@ -319,7 +320,7 @@ fn select_by_pointer(answer: &RequestAnswer, pointer: &str) -> SelectedValues {
     }
     // Only Kubernetes objects have a schema.
     let is_in_schema = false;
-    Err(dead_end.presence(is_in_schema))
+    Err(dead_end.judge_absence(is_in_schema))
 }
 
 /// Whether the command has read a key that does not exist.
@@ -341,7 +342,8 @@ fn select_in_document(
         Ok(target) => {
             let is_null = matches!(target.value.shape, Shape::Nothing);
             if is_null && *comparison == CheckComparison::Present {
-                let is_compose_file = answer.source.kind.units() == SuffixConvention::Compose;
+                let is_compose_file =
+                    answer.source.kind.suffix_convention() == SuffixConvention::Compose;
                 return Err(presence_of_null(&pointer, is_compose_file));
             }
             let selected = pointer_value(answer, target);
@@ -380,7 +382,7 @@ fn select_in_document(
             document.kind()
         )));
     }
-    Err(dead_end.presence(is_in_schema))
+    Err(dead_end.judge_absence(is_in_schema))
 }
 
 /// Looks for a field in the object as the API server would store it, with its defaults.
@@ -458,7 +460,7 @@ fn select_by_name(
     let embedded_json = answer.value.embedded_json();
     let root = embedded_json.as_ref().unwrap_or(&answer.value);
     let values = if root.has_parts() {
-        field::named(root, name)
+        field::find_by_name(root, name)
     } else {
         find_in_lines(answer, name, comparison)
     };
@@ -486,11 +488,11 @@ fn find_in_lines(
         return Ok(values.into_iter().map(TypedValue::text).collect());
     }
     if !answer.source.kind.is_command("INFO") {
-        return Err(lines::presence(text, name));
+        return Err(lines::judge_missing_field(text, name));
     }
 
     // A counter that `INFO` leaves out is compared as 0, although it does not count as present.
-    let presence = lines::presence_in_info(text, name);
+    let presence = lines::judge_missing_info_field(text, name);
     let is_counter = COUNTERS.iter().any(|counter| name.ends_with(counter));
     if is_counter && presence == Truth::No && *comparison != CheckComparison::Present {
         return Ok(vec![TypedValue::text("0")]);

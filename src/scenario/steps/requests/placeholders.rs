@@ -92,7 +92,7 @@ fn fill_step(
     filled.value = fill(&step.value, values, Position::for_step_text(step))?;
     if let Some(text) = &mut filled.docstring {
         let position = if Property::RunsDocString.applies_to(step) {
-            Position::Command
+            Position::ShellCommand
         } else {
             Position::Data
         };
@@ -117,7 +117,7 @@ fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> St
             }
             // An unknown name is a mistake, except in a shell command: `${host}` may be a variable
             // of the shell there.
-            Some((name, _)) if position != Position::Command => {
+            Some((name, _)) if position != Position::ShellCommand => {
                 return Err(Failure::broken(format!(
                     "no earlier step keeps ${{{name}}}; write: the answer is kept as \"{name}\""
                 )));
@@ -140,7 +140,7 @@ enum Position {
     Path,
     RedisCommand,
     /// The text of any other step. It may be for a shell, which must not run an answer as code.
-    Command,
+    ShellCommand,
 }
 
 impl Position {
@@ -154,7 +154,7 @@ impl Position {
         {
             Self::Check
         } else {
-            Self::Command
+            Self::ShellCommand
         }
     }
 
@@ -171,7 +171,7 @@ impl Position {
             Self::RedisCommand => {
                 value.chars().find(|letter| letter.is_whitespace() || "\"'\\".contains(*letter))
             }
-            Self::Command => value
+            Self::ShellCommand => value
                 .chars()
                 .find(|letter| !letter.is_alphanumeric() && !"_-.,:/@+=%".contains(*letter)),
         };
@@ -216,8 +216,8 @@ mod tests {
     #[case(Position::Data, "${di}", "1", "no earlier step keeps ${di}")]
     #[case(Position::RedisCommand, "GET {${id}}:a", "s:1", "GET {s:1}:a")]
     #[case(Position::RedisCommand, "DEL ${id}", "a b", "${id} contains ' '")]
-    #[case(Position::Command, "echo ${id} ${own}", "a-1", "echo a-1 ${own}")]
-    #[case(Position::Command, "echo ${id}", "a;b", "${id} contains ';'")]
+    #[case(Position::ShellCommand, "echo ${id} ${own}", "a-1", "echo a-1 ${own}")]
+    #[case(Position::ShellCommand, "echo ${id}", "a;b", "${id} contains ';'")]
     fn a_value_is_written_as_its_position_needs(
         #[case] position: Position,
         #[case] text: &str,

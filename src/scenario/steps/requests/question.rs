@@ -78,12 +78,12 @@ impl<'q> ServerQuestion<'q> {
         };
         let runs_kernel_tool =
             self.commands.iter().any(|command| KERNEL_TOOLS.contains(&command.program()));
-        reads_kernel_file || runs_kernel_tool || self.selects(&KERNEL_LIMITS)
+        reads_kernel_file || runs_kernel_tool || self.asks_for_any_of(&KERNEL_LIMITS)
     }
 
     /// Returns how exactly the version is compared, or `None` if the result does not depend on the
     /// version in this answer.
-    pub(super) fn version(&self, answer: &str) -> Option<VersionPrecision> {
+    pub(super) fn version_precision(&self, answer: &str) -> Option<VersionPrecision> {
         let numbers_in_check = self
             .compared_texts()
             .into_iter()
@@ -121,8 +121,8 @@ impl<'q> ServerQuestion<'q> {
         let searches_log_for_number =
             matches!(self.request, AnswerKind::Log) && numbers_in_check > 0;
         let uses_short_name = self.request.is_command("HELLO") || searches_log_for_number;
-        let is_named =
-            self.selects(&VERSION_FIELDS) || (uses_short_name && self.selects(&["version"]));
+        let is_named = self.asks_for_any_of(&VERSION_FIELDS)
+            || (uses_short_name && self.asks_for_any_of(&["version"]));
 
         // After `INFO`, `the answer contains "7.4"` asks for the version without naming its field.
         let searches_whole_answer = numbers_in_check > 1 && self.checked_field().is_none();
@@ -143,7 +143,7 @@ impl<'q> ServerQuestion<'q> {
 
     /// Whether the request or the check asks the server for one of these names, as
     /// `CONFIG GET maxclients` and `the field "maxclients" of the answer` do.
-    pub(super) fn selects(&self, names: &[&str]) -> bool {
+    pub(super) fn asks_for_any_of(&self, names: &[&str]) -> bool {
         if !self.is_about_server() {
             return false;
         }
@@ -241,7 +241,7 @@ mod tests {
         let check = StepCheck::from_step_text(check).expect("a check");
         let question = ServerQuestion::new(&request, Some(&check));
         assert_eq!(
-            question.version("redis_version:7.0.15").map(|version| version.numbers),
+            question.version_precision("redis_version:7.0.15").map(|version| version.numbers),
             numbers
         );
         assert_eq!(question.is_about_kernel(), is_of_kernel);

@@ -6,7 +6,7 @@
 //! as `each replica`. A *run* of a container lasts from one of its starts to its end.
 
 use super::{
-    addressee::{Receivers, receivers},
+    addressee::{ReceivingInstances, await_receivers},
     answer::{AnswerKind, AnswerSource, AnswerStatus, RequestAnswer},
     object::{doubt_about_name, value_as_written},
     spelling,
@@ -71,7 +71,8 @@ async fn read_setting(
     addressee: &Addressee,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
-    let Receivers { instances, missing_message } = receivers(world, addressee, timeout).await?;
+    let ReceivingInstances { instances, missing_message } =
+        await_receivers(world, addressee, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
@@ -102,7 +103,8 @@ async fn read_redis_logs(
     needs_earlier_logs: bool,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
-    let Receivers { instances, missing_message } = receivers(world, addressee, timeout).await?;
+    let ReceivingInstances { instances, missing_message } =
+        await_receivers(world, addressee, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
@@ -170,7 +172,7 @@ pub(super) fn answer_for_object(object: &Object) -> RequestAnswer {
 /// Reads a file below the repository's root. The check is skipped if the run tests an untrusted
 /// change that may not use this path.
 async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult<RequestAnswer> {
-    let path = world.stage.case.subject.config.root().join(name);
+    let path = world.stage.case.subject.config.repository_root().join(name);
     if !world.stage.trust().admits_path(&path) {
         return Err(Failure::skipped(world.stage.trust().refuse_path(&path)));
     }
@@ -350,7 +352,7 @@ async fn live_or_written_setting(
     name: &str,
 ) -> StepResult<String> {
     if instance.is_responsive {
-        let reply = world.reply(&instance.endpoint, &["CONFIG", "GET", name]).await?;
+        let reply = world.send_with_retries(&instance.endpoint, &["CONFIG", "GET", name]).await?;
         if let traffic::Answer::Value(name_and_value) = reply.answer
             && let Some(value) = name_and_value.to_json()[1].as_str()
         {

@@ -9,7 +9,7 @@
 //! so the connection of a write stays open if a later step sends `WAIT`.
 
 use super::{
-    addressee::{Receivers, receivers, service_endpoint},
+    addressee::{ReceivingInstances, await_receivers, service_endpoint},
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     form::{KEY_PLACEHOLDER, no_write_before, require_key},
 };
@@ -178,7 +178,7 @@ impl RedisRequest {
             self.find_receivers(world, key_pattern.is_some(), timeout).await?
         };
 
-        let client = world.client().await?;
+        let client = world.get_or_start_client().await?;
         let connection = if is_wait {
             ConnectionUse::ResumeLastWrite
         } else {
@@ -265,8 +265,8 @@ impl RedisRequest {
             return Ok(ReceiverSet { running: vec![receiver], missing_message: None });
         }
 
-        let Receivers { instances, missing_message } =
-            receivers(world, &self.addressee, timeout).await?;
+        let ReceivingInstances { instances, missing_message } =
+            await_receivers(world, &self.addressee, timeout).await?;
         let mut running: Vec<Receiver> =
             instances.into_iter().map(|instance| self.instance_receiver(instance)).collect();
         // In a Cluster, `the master` stands for one master in each shard. A command that acts on a
@@ -284,7 +284,7 @@ impl RedisRequest {
         let other_masters = running.split_off(1);
         if !other_masters.is_empty() {
             let first = &running[0];
-            let client = world.client().await?;
+            let client = world.get_or_start_client().await?;
             if self.differs_between_shards(&client, first).await? {
                 for other in other_masters {
                     world.record_not_checked(
@@ -384,7 +384,7 @@ impl RedisRequest {
         let flags_allow_write =
             flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
         let is_script = self.command.is_one_of(SCRIPT_COMMANDS);
-        Ok(is_script || (flags_allow_write && !self.command.is_report()))
+        Ok(is_script || (flags_allow_write && !self.command.has_fields_named_by_redis()))
     }
 
     /// Adds this write to the current series, or starts a new series. Returns the servers of the

@@ -230,7 +230,7 @@ fn judge_failed_search(wanted: &str, actual: &SelectedValue, answer: &RequestAns
     let names_a_field = wanted.contains([':', '_']) || lines::section_of(field_name).is_some();
     let is_whole_info = actual.is_whole && kind.is_command("INFO");
     if is_whole_info && names_a_field && !text.lines().any(|line| line.starts_with(field_name)) {
-        return lines::presence_in_info(text, field_name);
+        return lines::judge_missing_info_field(text, field_name);
     }
 
     let role = wanted.trim_start_matches("role:");

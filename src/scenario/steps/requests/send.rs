@@ -6,7 +6,7 @@
 //! connection or the time is up.
 
 use super::{
-    addressee::{Receivers, receivers},
+    addressee::{ReceivingInstances, await_receivers},
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     body,
     cookies::{self, Cookies},
@@ -68,7 +68,7 @@ pub(super) enum RequestAction {
     /// An HTTP request, a call of a tool, a script on this machine or a Job. Its one receiver is
     /// already known, so its leg is ready to be sent. The list has the workloads that must run for
     /// it.
-    Fixed(Box<Leg>, Vec<ObjectKey>),
+    Prepared(Box<Leg>, Vec<ObjectKey>),
     Redis(RedisRequest),
     /// A script to run in the containers that the addressee stands for.
     Shell {
@@ -119,12 +119,12 @@ struct ResolvedRequest {
 }
 
 impl RequestAction {
-    pub(super) fn fixed(
+    pub(super) fn prepared(
         source: AnswerSource,
         call: RequestCall,
         workloads: Vec<ObjectKey>,
     ) -> Self {
-        Self::Fixed(Box::new(Leg { source, call }), workloads)
+        Self::Prepared(Box::new(Leg { source, call }), workloads)
     }
 }
 
@@ -140,7 +140,7 @@ impl StepRequest {
             RequestAction::Reading { reading, check } => {
                 return Box::pin(read(world, reading, check, timeout)).await;
             }
-            RequestAction::Fixed(leg, workloads) => {
+            RequestAction::Prepared(leg, workloads) => {
                 ResolvedRequest { legs: vec![Leg::clone(leg)], workloads: workloads.clone() }
             }
             RequestAction::Redis(request) => {
@@ -164,7 +164,7 @@ impl StepRequest {
             }
         }
         let target = world.stage.target().await?;
-        self.watch_effect(world, &legs).await;
+        self.begin_watching_effect(world, &legs).await;
         record_requested_workloads(world, &workloads);
         self.record_stale_read(world);
 
@@ -180,7 +180,7 @@ impl StepRequest {
         // Record why these answers may prove less than they seem to: a key may be mistyped, a
         // cookie was not sent, or a program of this machine has answered in place of an image.
         keys::mark_empty_answers(world, &mut answers);
-        cookies::qualify_pass(world);
+        cookies::add_caveat_for_withheld_cookie(world);
         let no_check_yet = None;
         stand_in::record_assumptions(world, &answers, no_check_yet);
 
@@ -199,7 +199,7 @@ impl StepRequest {
     /// Starts to watch Redis, because any command or program may turn out to be a fault, as
     /// `SHUTDOWN` is. Does nothing for a request to an application, or for a check that repeats an
     /// earlier request.
-    async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
+    async fn begin_watching_effect(&self, world: &mut World, legs: &[Leg]) {
         let Some(step) = world.stage.case.scenario.steps.get(world.step_index) else {
             return;
         };
@@ -302,7 +302,8 @@ impl StepRequest {
                 } else {
                     (copies, 1)
                 };
-                let deliveries = (0..batches).map(|_| leg.deliver(batch_size, target, deadline));
+                let deliveries =
+                    (0..batches).map(|_| leg.send_until_connected(batch_size, target, deadline));
                 answers.extend(try_join_all(deliveries).await?.into_iter().flatten());
             }
         }
@@ -344,7 +345,8 @@ async fn resolve_script(
         return Ok(ResolvedRequest { legs: vec![leg], workloads: vec![workload.object.key()] });
     }
 
-    let Receivers { instances, missing_message } = receivers(world, addressee, timeout).await?;
+    let ReceivingInstances { instances, missing_message } =
+        await_receivers(world, addressee, timeout).await?;
     let mut legs = Vec::new();
     for instance in instances {
         legs.push(Leg::for_script(script, instance.container, instance.server.id.place));
@@ -431,14 +433,14 @@ impl Leg {
     }
 
     /// Sends the request again and again, until a copy gets a connection or the deadline passes.
-    async fn deliver(
+    async fn send_until_connected(
         &self,
         copies: usize,
         target: &dyn Target,
         deadline: Instant,
     ) -> StepResult<Vec<RequestAnswer>> {
         poll(RETRY_INTERVAL, async || {
-            let answers = self.attempt(copies, target).await?;
+            let answers = self.send_once(copies, target).await?;
             let time_left = deadline.saturating_duration_since(Instant::now());
             let was_sent = answers.iter().any(|answer| answer.status != AnswerStatus::NotSent);
             if was_sent || time_left.is_zero() {
@@ -451,7 +453,11 @@ impl Leg {
     }
 
     /// Makes one attempt to send the request. Only a Redis command has several `copies` here.
-    async fn attempt(&self, copies: usize, target: &dyn Target) -> StepResult<Vec<RequestAnswer>> {
+    async fn send_once(
+        &self,
+        copies: usize,
+        target: &dyn Target,
+    ) -> StepResult<Vec<RequestAnswer>> {
         let started_at = Instant::now();
         let source = &self.source;
 

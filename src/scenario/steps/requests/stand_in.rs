@@ -95,7 +95,7 @@ impl ReplacedImage {
     /// Returns an assumption if the image might have answered differently.
     fn assumption_for_answer(&self, answer: &RequestAnswer) -> Option<Assumption> {
         if let Some(name) = unknown_command_name(&answer.text) {
-            if !self.image.may_add_command(&name, StepCommand::is_known_name(&name)) {
+            if !self.image.may_have_command_after_7_0(&name, StepCommand::is_known_name(&name)) {
                 return None;
             }
             let difference = format!("lacks {name}, which the image may have");
@@ -103,7 +103,7 @@ impl ReplacedImage {
         }
 
         if let Some(setting) = answer.source.kind.setting() {
-            if self.image.may_add_setting(&setting) {
+            if self.image.may_have_setting_after_7_0(&setting) {
                 let is_unknown_to_stand_in =
                     ["", NIL].contains(&answer.text.as_str()) || answer.status.is_error();
                 return is_unknown_to_stand_in
@@ -193,7 +193,7 @@ pub(super) fn record_assumptions(
     };
     let mut assumptions: Vec<Assumption> =
         answers.iter().filter_map(|answer| image.assumption_for_answer(answer)).collect();
-    if let Some(precision) = question.version(&first_answer.text) {
+    if let Some(precision) = question.version_precision(&first_answer.text) {
         assumptions.push(image.assumption_for_version(precision));
     }
     if !assumptions.is_empty() {

@@ -41,7 +41,9 @@ pub(super) fn add_caveats(world: &mut World, answers: &[RequestAnswer], check: &
     for answer in answers.iter().filter(|answer| answer.source.kind.is_command("INFO")) {
         let question = ServerQuestion::new(&answer.source.kind, Some(check));
         for StatusField { name, counter, meaning_of_zero } in STATUS_FIELDS {
-            if question.selects(&[name]) && replies::field(&answer.text, counter) == Some("0") {
+            if question.asks_for_any_of(&[name])
+                && replies::field(&answer.text, counter) == Some("0")
+            {
                 let label = format!("although {meaning_of_zero}");
                 let reason = format!("{name} proves nothing while {counter} is 0");
                 caveat::add(world, label, reason);

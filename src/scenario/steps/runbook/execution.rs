@@ -84,7 +84,7 @@ pub(in crate::scenario::steps) async fn run_block(
     record_changed_files(world, name, &files_before);
     save_transcript(world, name, block, &output);
     let location = failure_location(world, block, &output);
-    require_fair_run(world, name, &output, &location, &user_data_folders)?;
+    require_unhindered_by_test(world, name, &output, &location, &user_data_folders)?;
     record_effects(world, &output.calls).await;
     if !output.succeeded() {
         let failure = explain_failure(world, name, &output, location).await?;
@@ -93,7 +93,7 @@ pub(in crate::scenario::steps) async fn run_block(
 
     adopt_applied_folders(&mut world.stage, &output.calls, directory).await?;
     if was_redis_stopped && !is_redis_stopped(world).await? {
-        faults::record_healing_of_redis(world, started_at);
+        faults::restart_recovery_clock(world, started_at);
     }
     Ok(())
 }
@@ -147,7 +147,7 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
     watch::begin_watched_action(world, name);
 
     // A block may lose data without ending a process, so the whole run is judged as after a fault.
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     tracker::count_as_fault(&run);
     world.record_faults(&run);
     Ok(slow_snapshots)
@@ -177,7 +177,7 @@ fn has_word(script: &str, candidates: &[&str]) -> bool {
 /// master notices the end of the snapshot later than the replicas do, and refuses `BGSAVE` until
 /// then.
 async fn await_first_sync(world: &mut World) -> StepResult {
-    let run = world.steady_run().await?;
+    let run = world.await_steady_run().await?;
     if run.has_faults() || run.view().replicas().next().is_none() {
         return Ok(());
     }
@@ -230,7 +230,7 @@ fn block_environment(world: &World, variables: &[(&str, &str)]) -> BTreeMap<Stri
     for &(name, value) in variables {
         environment.insert(name.to_owned(), value.to_owned());
     }
-    let root = world.stage.case.subject.config.root();
+    let root = world.stage.case.subject.config.repository_root();
     environment.insert("REPOSITORY_ROOT".to_owned(), root.display().to_string());
     environment
 }
@@ -241,7 +241,7 @@ async fn is_redis_stopped(world: &mut World) -> StepResult<bool> {
     if world.engine.run.is_none() {
         return Ok(false);
     }
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let workload = run.target().get(&run.plan.redis.server.id.workload).await?;
     Ok(run.has_stopped_pods() || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
 }
@@ -309,7 +309,7 @@ async fn unless_known_fault_returns<T>(
     running: impl Future<Output = StepResult<T>>,
 ) -> StepResult<T> {
     let stage = &mut world.stage;
-    let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty()
+    let has_known_fault = !stage.case.subject.start_history.repaired_faults().is_empty()
         || !stage.left_out_exporters().is_empty();
     // A block that applies no files cannot bring the mistake back, and may let Redis crash for a
     // while on purpose. With a mutant, which is a deliberate mistake of the run, a crash need not
@@ -324,7 +324,7 @@ async fn unless_known_fault_returns<T>(
     {
         let result = stage.await_unless_start_fails(&[redis.workload], running).await;
         return result.map_err(|failure| {
-            let start_history = &stage.case.subject.starts;
+            let start_history = &stage.case.subject.start_history;
             let faults = failure.cause().map(|crash| start_history.repaired_faults_causing(crash));
             failure.with_findings(faults.unwrap_or_default())
         });
@@ -335,7 +335,7 @@ async fn unless_known_fault_returns<T>(
     let subject = Arc::clone(&stage.case.subject);
     tokio::select! {
         result = running => result,
-        () = subject.starts.wait_for_new_repair() => Err(stage.leave_to_repaired_copy()),
+        () = subject.start_history.wait_for_new_repair() => Err(stage.skip_until_next_round()),
     }
 }
 
@@ -374,7 +374,7 @@ fn failure_location(world: &World, block: &Block, output: &RunbookOutput) -> Pla
 
 /// Fails if a limit of the test, and not the runbook, has kept the block from working.
 /// `user_data_folders` hold the data of the user's own Redis.
-fn require_fair_run(
+fn require_unhindered_by_test(
     world: &World,
     name: &str,
     output: &RunbookOutput,

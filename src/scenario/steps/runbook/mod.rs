@@ -42,7 +42,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     let (path, text) = world.stage.read_system_file("README.md").await?;
     let block = find_block(&Document::parse(&text, &path), &id)?;
     // A run that tests an untrusted change may not execute every script.
-    world.stage.trust().admit_script(&block.text).map_err(Failure::skipped)?;
+    world.stage.trust().check_script(&block.text).map_err(Failure::skipped)?;
     let block = apply_mutant(world, &id, block)?;
 
     // Files that the runbook makes stay with the evidence of this scenario and out of the user's
@@ -130,7 +130,7 @@ fn master_password(world: &World) -> StepResult<Option<String>> {
 fn quoted_block(world: &World, step: &gherkin::Step) -> StepResult<Block> {
     let text =
         step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
-    world.stage.trust().admit_script(&text).map_err(Failure::skipped)?;
+    world.stage.trust().check_script(&text).map_err(Failure::skipped)?;
 
     let line_of_step = u64::try_from(step.position.line).unwrap_or_default();
     let place =
@@ -169,8 +169,8 @@ declare!(the_dump_is_laid_into_the_data_directory: InjectsFault);
 #[when("the data is backed up and deleted, and the dump is copied into the data directory")]
 async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> StepResult {
     let container: ContainerRef = world.stage.redis_container().await?;
-    let directory = world.setting("dir").await?;
-    let file = world.setting("dbfilename").await?;
+    let directory = world.first_master_setting("dir").await?;
+    let file = world.first_master_setting("dbfilename").await?;
 
     save_dump(world, &container).await?;
     require_complete_dump(world, &container).await?;
@@ -221,7 +221,7 @@ async fn save_dump(world: &mut World, container: &ContainerRef) -> StepResult {
 /// would seem to ignore the file.
 async fn require_complete_dump(world: &mut World, container: &ContainerRef) -> StepResult {
     // The ledger lists the writes of the test's clients.
-    let acknowledged_writes = world.ledger().await?.acknowledged();
+    let acknowledged_writes = world.stop_clients_and_get_ledger().await?.acknowledged();
     let report = world.stage.exec_stdout(container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;
 
     let saved_keys = match report.lines().find_map(parse_key_count) {

@@ -62,7 +62,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     let mut block = quoted_block(world, step)?;
     let redis = world.stage.redis()?;
     // Poll first, so that the variables name the current master.
-    let run = world.steady_run().await?;
+    let run = world.await_steady_run().await?;
     run.poll().await?;
     let master = ServerInstance::from_member(&run, &run.master())?;
     // `World` can reload the run only while nothing else holds it.
@@ -99,7 +99,7 @@ async fn add_sentinel_variables(
     block: &mut Block,
     variables: &mut Vec<(&'static str, String)>,
 ) -> StepResult {
-    variables.push(("SENTINEL_MASTER", sentinels::first_monitor(world).await?.name));
+    variables.push(("SENTINEL_MASTER", sentinels::require_monitored_master(world).await?.name));
 
     let roles = world.stage.roles()?;
     let instances = world.every_sentinel().await?;
@@ -143,8 +143,8 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> StepRes
     })?;
 
     let endpoint = start_redis_from_backup(world, &file, &backup).await?;
-    let client = world.client().await?;
-    let ledger = world.ledger().await?;
+    let client = world.get_or_start_client().await?;
+    let ledger = world.stop_clients_and_get_ledger().await?;
     let wait_until_loaded = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(
         format!("a new Redis to load {file}"),
         || async {
@@ -191,7 +191,7 @@ async fn start_redis_from_backup(
         standalone_pod(&namespace, "restored-backup", &labels, UNPRIVILEGED_USER, container_spec);
     pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
     target.apply(std::slice::from_ref(&pod)).await?;
-    let address = world.stage.address_of(&pod.key()).await.map_err(backup_not_tested)?;
+    let address = world.stage.await_pod_address(&pod.key()).await.map_err(backup_not_tested)?;
 
     // The backup arrives on standard input. It gets its final name only when it is complete,
     // because the start script waits for that name.
@@ -258,7 +258,7 @@ impl World {
 /// Fails unless all acknowledged writes are back. If no write at all is back, `failure_if_ignored`
 /// is returned instead of the violation.
 async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -> StepResult {
-    let (_ledger, comparison) = world.comparison().await?;
+    let (_ledger, comparison) = world.await_recovery_and_compare().await?;
     if comparison.is_whole() {
         return qualify_complete_restore(world).await;
     }
@@ -284,7 +284,7 @@ async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -
 /// nothing gives the same result, so the scenario may pass only if the data was deleted or replaced
 /// before.
 async fn qualify_complete_restore(world: &mut World) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let has_flushed = world.premises.commands_may_flush;
     let lost_later_writes = run
         .observation
@@ -293,7 +293,7 @@ async fn qualify_complete_restore(world: &mut World) -> StepResult {
         .iter()
         .all(|shard| shows_replaced_data(&shard.writes, has_flushed));
     world.require_premise(Premise::DataGone, world.premises.data_was_deleted || lost_later_writes);
-    backup::qualify_restore(world);
+    backup::add_caveat_for_old_snapshot(world);
     // A restore is meant to lose the writes that came after the backup.
     world.premises.allows_loss = true;
     // `World` can reload the run only while nothing else holds it.

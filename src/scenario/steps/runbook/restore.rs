@@ -55,10 +55,12 @@ pub(super) fn record_procedure(world: &mut World, commands: &str) {
 /// they are known.
 pub(super) async fn nothing_restored_failure(world: &mut World) -> Failure {
     // The violation stands even if the settings cannot be read.
-    let is_append_only = world.setting("appendonly").await.is_ok_and(|value| value == "yes");
-    let has_save_points = world.setting("save").await.is_ok_and(|value| !value.is_empty());
-    let directory = world.setting("dir").await.unwrap_or_default();
-    let file = world.setting("dbfilename").await.unwrap_or_default();
+    let is_append_only =
+        world.first_master_setting("appendonly").await.is_ok_and(|value| value == "yes");
+    let has_save_points =
+        world.first_master_setting("save").await.is_ok_and(|value| !value.is_empty());
+    let directory = world.first_master_setting("dir").await.unwrap_or_default();
+    let file = world.first_master_setting("dbfilename").await.unwrap_or_default();
     let snapshot_path = format!("{directory}/{file}").to_lowercase();
 
     let commands = &world.state.get::<Procedures>().0;

@@ -27,7 +27,7 @@ impl ScenarioStage {
     pub(crate) async fn apply(&mut self, objects: &[Object]) -> StepResult {
         // Skip the scenario if Redis would start with settings that the run has made up.
         if self.set.is_some() {
-            self.require_real_configuration()?;
+            self.require_real_server_config()?;
         }
         let objects: Vec<Object> =
             objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect();
@@ -96,7 +96,7 @@ impl ScenarioStage {
         objects: &[Object],
         required: &ObjectKey,
     ) -> StepResult {
-        self.require_real_configuration()?;
+        self.require_real_server_config()?;
         let target = self.target().await?;
         let mut to_apply = self.missing_namespaces(objects).await?;
         to_apply.extend_from_slice(objects);

@@ -412,7 +412,7 @@ fn has_server_image(stage: &ScenarioStage, container: &Container<'_>) -> bool {
 /// Returns the assumption for a locally built image, which may be older than its sources.
 fn stale_image_assumption(image: &str) -> Assumption {
     let name = match BuiltImage::from_reference(image) {
-        Some(built) => built.name(),
+        Some(built) => built.docker_name(),
         None => image.to_owned(),
     };
     let text = format!(

@@ -81,7 +81,7 @@ impl ScenarioStage {
             roles: self.roles()?,
             applied: self.applied().cloned().unwrap_or_default(),
             workloads,
-            started: RefCell::default(),
+            started_containers: RefCell::default(),
         };
         // `drop` discards the progress of this wait, so that the display shows the caller's own.
         Ok(watched(drop, watch.run()))
@@ -132,11 +132,11 @@ impl ScenarioStage {
         let applied = self.applied().cloned().unwrap_or_default();
         let failed =
             FailedPod { workload: object, roles: &roles, applied: &applied, obstacle, log };
-        self.diagnosed_start_failure(&failed, &container.container).await
+        self.failure_for_pod(&failed, &container.container).await
     }
 
     /// Turns the diagnosis of a failed pod into the failure of a step.
-    async fn diagnosed_start_failure(&self, failed: &FailedPod<'_>, container: &str) -> Failure {
+    async fn failure_for_pod(&self, failed: &FailedPod<'_>, container: &str) -> Failure {
         let object = failed.workload;
         let obstacle = failed.obstacle;
         let obstacle_message = &obstacle.words;
@@ -259,7 +259,7 @@ struct MissingToolWatch {
     applied: Applied,
     workloads: BTreeSet<ObjectKey>,
     /// The containers whose log shows that they have started. They are not read again.
-    started: RefCell<BTreeSet<ContainerRef>>,
+    started_containers: RefCell<BTreeSet<ContainerRef>>,
 }
 
 impl MissingToolWatch {
@@ -288,7 +288,7 @@ impl MissingToolWatch {
     async fn check_log(&self, workload: &Object, container: ContainerRef) -> Option<Failure> {
         let (image, place) = image_of(workload, &container.container)?;
         let stand_in = ImageStandIn::for_applied_image(&self.applied, &image)?;
-        if self.started.borrow().contains(&container) {
+        if self.started_containers.borrow().contains(&container) {
             return None;
         }
 
@@ -297,7 +297,7 @@ impl MissingToolWatch {
         let log = self.target.logs(&container, previous_run).await.ok()?;
         let log = String::from_utf8_lossy(&log);
         if Logged::Started.is_in(&log) {
-            self.started.borrow_mut().insert(container);
+            self.started_containers.borrow_mut().insert(container);
             return None;
         }
 
@@ -361,7 +361,7 @@ async fn starting_containers(
 /// the image may have.
 fn repeatedly_missing_tool(stand_in: ImageStandIn<'_>, log: &str) -> Option<StandInGap> {
     for line in log.lines().rev() {
-        if let Some(gap) = stand_in.find_missing_program([line]) {
+        if let Some(gap) = stand_in.find_missing_start_command([line]) {
             let count = log.lines().filter(|other| *other == line).count();
             return if count >= REPEATS_UNTIL_LOOP { Some(gap) } else { None };
         }

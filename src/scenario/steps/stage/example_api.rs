@@ -30,7 +30,7 @@ pub(crate) struct ExampleApi {
     /// A description of the requests that the steps send, for messages.
     pub(crate) requests: &'static str,
     /// The paths at which the example answers a probe.
-    pub(crate) probes: &'static [&'static str],
+    pub(crate) probe_paths: &'static [&'static str],
 }
 
 impl ExampleApi {
@@ -116,7 +116,7 @@ impl ExampleApi {
 
         for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
             if let Some(path) = container.json[probe]["httpGet"]["path"].as_str()
-                && !self.probes.contains(&path)
+                && !self.probe_paths.contains(&path)
             {
                 return Some(format!("has a probe of {path}"));
             }

@@ -54,7 +54,9 @@ impl ScenarioStage {
 
     /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another
     /// attempt would leave out an exporter that ran in this one.
-    pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> StepResult<bool> {
+    pub(in crate::scenario::steps) async fn record_crashing_exporters(
+        &mut self,
+    ) -> StepResult<bool> {
         // Crashes are recorded only for the user's whole manifests, and not for a reduced set or
         // for a mutant, which is a deliberate mistake that the run has put into them.
         let runs_whole_manifests = !self.has_only_needed_objects && self.case.mutant.is_none();

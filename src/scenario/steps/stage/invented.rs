@@ -172,7 +172,7 @@ impl ScenarioStage {
     /// Skips the scenario if the configuration of a Redis or a Sentinel is invented: its config
     /// file, or any variable of its container but a credential. For any other invented ConfigMap
     /// that it reads, this records an assumption.
-    pub(super) fn require_real_configuration(&mut self) -> StepResult {
+    pub(super) fn require_real_server_config(&mut self) -> StepResult {
         let written_roles = Roles::of(self.written_manifests()?.as_ref());
         for server in self.roles()?.servers() {
             if let Some(reason) = invented_config(&written_roles, server) {
@@ -186,7 +186,7 @@ impl ScenarioStage {
             self.require_real_variables(&id.workload, |container, name| {
                 container == id.name && !is_credential(name)
             })?;
-            self.record_settings_of(&id.workload)?;
+            self.record_invented_config_map(&id.workload)?;
         }
         Ok(())
     }
@@ -194,15 +194,18 @@ impl ScenarioStage {
     /// Skips the scenario if an application's settings for Redis are invented, other than its
     /// address and its credentials. Otherwise it records assumptions for an invented certificate or
     /// ConfigMap.
-    pub(super) fn require_real_settings(&mut self, application: &ObjectKey) -> StepResult {
+    pub(super) fn require_real_application_settings(
+        &mut self,
+        application: &ObjectKey,
+    ) -> StepResult {
         self.require_real_variables(application, |_, name| is_redis_setting(name))?;
-        self.record_certificate(self.set()?.as_ref());
-        self.record_settings_of(application)
+        self.record_generated_certificate(self.set()?.as_ref());
+        self.record_invented_config_map(application)
     }
 
     /// Records an assumption if the run generated a certificate, because an application may trust
     /// only the real CA.
-    pub(super) fn record_certificate(&mut self, set: &ManifestSet) {
+    pub(super) fn record_generated_certificate(&mut self, set: &ManifestSet) {
         if let Some(object_with_certificate) = set.generated_certificate() {
             self.assumptions.add(stand_in_assumption(&object_with_certificate));
         }
@@ -210,7 +213,7 @@ impl ScenarioStage {
 
     /// Records an assumption if a workload runs without its real ConfigMap, because it may fail for
     /// that reason.
-    fn record_settings_of(&mut self, workload: &ObjectKey) -> StepResult {
+    fn record_invented_config_map(&mut self, workload: &ObjectKey) -> StepResult {
         let stand_ins = self.stand_ins_of(workload)?;
         if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
             self.assumptions.add(stand_in_assumption(config_map));

@@ -77,7 +77,7 @@ pub(in crate::scenario::steps) fn find<'s>(
 fn can_run_as_job(workload: &Workload<'_>) -> bool {
     let object = workload.object;
     let is_long_running = workload.lasts();
-    !is_long_running || (object.is_of_compose() && object.restart() != Restart::Always)
+    !is_long_running || (object.is_of_compose() && object.restart_policy() != Restart::Always)
 }
 
 /// Finds the job, and checks that the target can run it. The objects that the job refers to were
@@ -159,7 +159,7 @@ impl RunnableJob {
     }
 
     /// Returns a copy of the template with a name that no other run has.
-    fn instance(&self) -> Object {
+    fn with_unique_name(&self) -> Object {
         static NEXT_RUN: AtomicU64 = AtomicU64::new(1);
 
         let prefix: String = self.key.name.chars().take(NAME_PREFIX_LENGTH).collect();
@@ -174,7 +174,7 @@ impl RunnableJob {
     /// Applies and deletes a suspended copy of the job. It starts no pod, but the target's report
     /// shows which programs are missing for it.
     async fn apply_suspended(&self, target: &dyn Target) -> StepResult<Applied> {
-        let mut suspended_copy = self.instance();
+        let mut suspended_copy = self.with_unique_name();
         suspended_copy.json["spec"]["suspend"] = json!(true);
         let mut applied = target.apply(std::slice::from_ref(&suspended_copy)).await?;
         let default_grace_period = None;
@@ -196,7 +196,7 @@ impl RunnableJob {
         &self,
         target: &dyn Target,
     ) -> StepResult<(i32, String)> {
-        let job = self.instance();
+        let job = self.with_unique_name();
         target.apply(std::slice::from_ref(&job)).await?;
         late_policies::wait(target, &job).await?;
         let pods = self.await_end(target, &job.key()).await?;
@@ -365,7 +365,7 @@ spec:
     fn each_run_is_a_valid_job_of_its_own_that_is_tried_once_and_stays() {
         let set = ManifestSet::parse(SET, "a.yaml").expect("manifests");
         let job = RunnableJob::new(&set.workloads().next().expect("a CronJob"));
-        let (first, second) = (job.instance(), job.instance());
+        let (first, second) = (job.with_unique_name(), job.with_unique_name());
         assert!(
             first.key() != second.key() && first.refusals().is_empty(),
             "{:?}",

@@ -46,7 +46,7 @@ impl ScenarioStage {
         let target = self.target().await?;
         let mut timeout = self.default_timeout();
         if let Some(workload) = self.set()?.get(key).and_then(Workload::of) {
-            timeout += start_time(&workload);
+            timeout += allowed_start_duration(&workload);
         }
 
         // Each poll updates this flag, so after a timeout it describes the last state.
@@ -70,7 +70,7 @@ impl ScenarioStage {
     }
 
     /// Waits until the workload has all its pods, and each is ready and passes `is_acceptable`.
-    pub(crate) async fn ready_pods(
+    pub(crate) async fn await_ready_pods(
         &mut self,
         key: &ObjectKey,
         is_acceptable: impl Fn(&Value) -> StepResult<bool>,
@@ -243,7 +243,7 @@ pub(crate) fn container_in(pod: &Value, container: &str) -> ContainerRef {
 }
 
 /// Returns how long the manifests allow a workload to take until its pods are ready.
-pub(in crate::scenario::steps) fn start_time(workload: &Workload<'_>) -> Duration {
+pub(in crate::scenario::steps) fn allowed_start_duration(workload: &Workload<'_>) -> Duration {
     let spec = &workload.object.json["spec"];
     let slowest_container =
         workload.containers().map(|container| seconds_until_ready(container.json)).max();

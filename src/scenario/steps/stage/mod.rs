@@ -289,8 +289,11 @@ impl ScenarioStage {
         // Wrap the bare target again, with a function that edits the objects before each apply.
         let recorded =
             Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
-        Ok(Arc::new(recorded.preparing(move |objects| {
-            exporters::remove_from(stand_ins.fit(&written.objects, objects), &crashing_exporters)
+        Ok(Arc::new(recorded.with_object_editor(move |objects| {
+            exporters::remove_from(
+                stand_ins.fit_runbook_objects(&written.objects, objects),
+                &crashing_exporters,
+            )
         })))
     }
 

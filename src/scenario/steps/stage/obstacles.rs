@@ -149,7 +149,7 @@ impl ScenarioStage {
                 && BuiltImage::from_reference(&left_out.image).is_none()
             {
                 let advice = format!("run `docker compose build {}`", service.written_name());
-                failure = failure.within(&advice);
+                failure = failure.prefixed_by(&advice);
             }
             return Err(failure);
         }
@@ -165,7 +165,7 @@ impl ScenarioStage {
 
         // From now on, the verdict depends on how the applications differ from production.
         self.assumptions.mark_topic(VerdictTopic::Applications);
-        self.require_real_settings(workload)
+        self.require_real_application_settings(workload)
     }
 }
 

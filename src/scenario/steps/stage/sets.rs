@@ -51,13 +51,13 @@ impl ScenarioStage {
     /// Loads the variant of this name, or the system's own manifests for `.`. Applies the case's
     /// mutant, adds the stand-ins, and makes the result the current set.
     pub(crate) async fn load_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
-        let rendered = self.rendered(name).await?;
+        let rendered = self.render_variant(name).await?;
         // If these manifests failed to start earlier and a rule knows an edit that fixes them, the
         // scenario runs with that edit.
-        let repaired = self.case.subject.starts.repaired(rendered);
-        let mutated = self.mutate(repaired)?;
+        let repaired = self.case.subject.start_history.repaired(rendered);
+        let mutated = self.apply_mutant(repaired)?;
         let without_stand_ins = self.with_image_volumes(mutated).await?;
-        let completed = self.with_stand_ins(&without_stand_ins).await?;
+        let completed = self.complete_with_stand_ins(&without_stand_ins).await?;
 
         self.assumptions.extend(changes::for_generated_objects(&without_stand_ins, &completed));
         if name == "." {
@@ -68,12 +68,12 @@ impl ScenarioStage {
 
     /// Like [`Self::load_set`], but without stand-ins and without a cluster, for checks of the
     /// manifests alone.
-    pub(in crate::scenario::steps) async fn read_set(
+    pub(in crate::scenario::steps) async fn load_set_without_cluster(
         &mut self,
         name: &str,
     ) -> StepResult<Arc<ManifestSet>> {
-        let set = self.rendered(name).await?;
-        let set = self.mutate(set)?;
+        let set = self.render_variant(name).await?;
+        let set = self.apply_mutant(set)?;
         self.stand_ins = SetStandIns::default();
         self.record_set(set)
     }
@@ -87,7 +87,7 @@ impl ScenarioStage {
             .add_supplied_objects(set)
             .await
             .map_err(|error| Failure::from(error.as_ref()))?;
-        let set = self.with_stand_ins(&without_stand_ins).await?;
+        let set = self.complete_with_stand_ins(&without_stand_ins).await?;
         self.set_as_loaded = Some(Arc::clone(&set));
         self.replace_set(set);
         Ok(())
@@ -106,7 +106,7 @@ impl ScenarioStage {
 
     /// Renders the variant of this name, or the system's own manifests for `.`. A mutant may put
     /// another variant in its place.
-    pub(in crate::scenario::steps) async fn rendered(
+    pub(in crate::scenario::steps) async fn render_variant(
         &mut self,
         mut name: &str,
     ) -> StepResult<Arc<ManifestSet>> {
@@ -201,20 +201,20 @@ impl ScenarioStage {
             set = Arc::new(workers.set.clone());
         }
 
-        let set = self.mutate(self.without_excluded_workloads(set))?;
+        let set = self.apply_mutant(self.without_excluded_workloads(set))?;
         // The subject's shared analysis describes the original manifests, so a mutant needs its
         // own.
         let applications = if self.is_mutated {
-            Arc::new(ApplicationAnalysis::from_set(self.mutate(all_manifests)?.as_ref()))
+            Arc::new(ApplicationAnalysis::from_set(self.apply_mutant(all_manifests)?.as_ref()))
         } else {
             self.case.subject.applications().await
         };
         self.applications = Some(applications);
 
         let set = self.with_image_volumes(set).await?;
-        let completed = self.completed(&set).await?;
+        let completed = self.complete_for_cluster(&set).await?;
         if self.case.runs_applications() {
-            self.record_certificate(&completed.set);
+            self.record_generated_certificate(&completed.set);
         }
 
         if workers.is_empty()
@@ -239,7 +239,7 @@ impl ScenarioStage {
         }
 
         let rendered = own_manifests(&self.case.subject).await?;
-        let mut whole = Arc::unwrap_or_clone(self.mutate(rendered)?);
+        let mut whole = Arc::unwrap_or_clone(self.apply_mutant(rendered)?);
         // The current objects take precedence, because a later step may have applied a variant.
         whole.objects.retain(|object| current.get(&object.key()).is_none());
         whole.objects.extend(current.objects.iter().cloned());
@@ -269,7 +269,7 @@ impl ScenarioStage {
     }
 
     /// Returns the set with stand-ins that fit the cluster.
-    pub(in crate::scenario::steps) async fn completed(
+    pub(in crate::scenario::steps) async fn complete_for_cluster(
         &mut self,
         set: &ManifestSet,
     ) -> StepResult<Completed> {
@@ -286,7 +286,7 @@ impl ScenarioStage {
 
     /// Returns the set as changed by the case's mutant. It is unchanged if there is no mutant, or
     /// if the mutant does not edit objects.
-    fn mutate(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
+    fn apply_mutant(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
         let Some(mutant) = self.case.mutant else { return Ok(set) };
         // Both kinds of change edit the objects, and return whether there was anything to edit.
         let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
@@ -362,7 +362,7 @@ impl ScenarioStage {
         copy_folder(&source, &destination).map_err(copy_failure)?;
         // If file access is limited to the repository, the copy is allowed like its original.
         if self.trust().is_inside_repository(&source) {
-            self.trust().admit_copy(&destination);
+            self.trust().record_copy(&destination);
         }
 
         if let Some(mutant) = self.case.mutant

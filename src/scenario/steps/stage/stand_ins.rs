@@ -72,7 +72,11 @@ impl SetStandIns {
     ///
     /// `written` only supplies the context, such as a Secret that the runbook's objects refer to.
     /// None of its objects is returned, and neither is any stand-in.
-    pub(super) fn fit(&self, written: &[Object], runbook_objects: &[Object]) -> Vec<Object> {
+    pub(super) fn fit_runbook_objects(
+        &self,
+        written: &[Object],
+        runbook_objects: &[Object],
+    ) -> Vec<Object> {
         let mut merged = by_key(written.iter().chain(runbook_objects).cloned());
         merged.retain(|key, _| !self.unapplied.contains(key));
         let completed = self.complete(merged.into_values().collect());
@@ -87,7 +91,7 @@ impl SetStandIns {
 
     /// Builds the scenario's set: the `completed` form of each written object, followed by the new
     /// stand-ins. Remembers how that set differs from `written`.
-    fn merge(
+    fn build_set(
         &mut self,
         written: &ManifestSet,
         mut completed: BTreeMap<ObjectKey, Object>,
@@ -176,7 +180,7 @@ fn before_location(remark: &str) -> &str {
 impl ScenarioStage {
     /// Returns the whole set with its stand-ins. Unrelated objects stay in it for checks to read,
     /// and `apply` leaves them out.
-    pub(super) async fn with_stand_ins(
+    pub(super) async fn complete_with_stand_ins(
         &mut self,
         written: &Arc<ManifestSet>,
     ) -> StepResult<Arc<ManifestSet>> {
@@ -203,7 +207,7 @@ impl ScenarioStage {
         let mut completed = by_key(completed.set.objects);
         completed.retain(|key, _| !existing.contains_key(key));
 
-        let set = stand_ins.merge(written, completed, &self.case);
+        let set = stand_ins.build_set(written, completed, &self.case);
         self.stand_ins = stand_ins;
         Ok(Arc::new(set))
     }
@@ -338,7 +342,9 @@ mod tests {
         let nodes = vec![json!({ "metadata": { "name": "one" } })];
         let stand_ins =
             SetStandIns { nodes, unapplied: [objects[1].key()].into(), ..SetStandIns::default() };
-        let [pod] = &stand_ins.fit(&[], &objects)[..] else { panic!("only the pod is applied") };
+        let [pod] = &stand_ins.fit_runbook_objects(&[], &objects)[..] else {
+            panic!("only the pod is applied")
+        };
         assert_eq!(pod.json["spec"]["nodeSelector"], json!({}));
     }
 }

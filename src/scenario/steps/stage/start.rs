@@ -46,7 +46,7 @@ impl World {
         let key = self.stage.start_key();
         let failure_elsewhere = async {
             match &key {
-                Some(key) => subject.starts.wait_for_certain_failure(key).await,
+                Some(key) => subject.start_history.wait_for_certain_failure(key).await,
                 // Without a key no other scenario has the same start, so this never completes.
                 None => std::future::pending().await,
             }
@@ -56,8 +56,8 @@ impl World {
         let result = tokio::select! {
             biased;
             failed = failure_elsewhere => return Err(self.stage.adopt_failed_start(failed)),
-            () = subject.starts.wait_for_new_repair(), if may_be_repaired => {
-                return Err(self.stage.leave_to_repaired_copy());
+            () = subject.start_history.wait_for_new_repair(), if may_be_repaired => {
+                return Err(self.stage.skip_until_next_round());
             }
             result = start(self) => result,
         };
@@ -65,7 +65,7 @@ impl World {
         match result {
             Ok(()) => {
                 if let Some(key) = key {
-                    subject.starts.record_success(key);
+                    subject.start_history.record_success(key);
                 }
                 Ok(())
             }
@@ -81,7 +81,7 @@ impl World {
     /// Whether the scenario's start failed, and the next round has a repaired copy of the
     /// manifests.
     pub(crate) fn awaits_repair(&self) -> bool {
-        self.stage.has_failed_to_start && self.stage.case.subject.starts.has_new_repairs()
+        self.stage.has_failed_to_start && self.stage.case.subject.start_history.has_new_repairs()
     }
 
     /// Whether the start failed and no Redis runs, so that later steps can only read the manifests.
@@ -100,7 +100,7 @@ impl ScenarioStage {
     /// Ends this scenario's attempt, because another scenario has confirmed a fault in the same
     /// manifests and found a repair. The scenario runs again in the next round, on the repaired
     /// copy.
-    pub(in crate::scenario::steps) fn leave_to_repaired_copy(&mut self) -> Failure {
+    pub(in crate::scenario::steps) fn skip_until_next_round(&mut self) -> Failure {
         self.has_failed_to_start = true;
         Failure::skipped("the manifests did not start for another scenario")
     }
@@ -158,11 +158,11 @@ impl ScenarioStage {
         // original manifests. The repairs of earlier rounds do not count as a change.
         let is_unchanged = key.is_some()
             && started_manifests.hashes()
-                == subject.starts.repaired(Arc::clone(&original_manifests)).hashes();
+                == subject.start_history.repaired(Arc::clone(&original_manifests)).hashes();
         let predictions = subject.predictions().await;
         for finding in failure.findings() {
             if is_unchanged || is_predicted(finding, predictions) {
-                subject.starts.propose_repair(&original_manifests, finding);
+                subject.start_history.propose_repair(&original_manifests, finding);
             }
         }
 
@@ -171,7 +171,7 @@ impl ScenarioStage {
         }
         // This call records the exporters that crash. The scenarios that adopt this failure must
         // know which exporter to leave out next time.
-        self.find_crashing_exporters().await?;
+        self.record_crashing_exporters().await?;
 
         // Get the message as a report would show it. The name of the step is not needed.
         let no_step = String::new();
@@ -188,7 +188,7 @@ impl ScenarioStage {
         };
         // No start has the default key, so no scenario adopts a failure that is recorded under it.
         // Such a record only links the crash to its findings.
-        subject.starts.record_failure(key.unwrap_or_default(), failed);
+        subject.start_history.record_failure(key.unwrap_or_default(), failed);
         Ok(())
     }
 
@@ -213,7 +213,7 @@ impl ScenarioStage {
                 {
                     let place = failure.places().first().cloned();
                     let error = rules::crash_loop_finding(id.workload.to_string(), cause, place);
-                    self.case.subject.starts.record_error(error, Some(cause.clone()));
+                    self.case.subject.start_history.record_error(error, Some(cause.clone()));
                 }
             }
         }

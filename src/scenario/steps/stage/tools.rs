@@ -16,7 +16,7 @@ use crate::{
         roles::{Script, ScriptCommand},
     },
     rules::push_new,
-    targets::image::shell::{self, is_on_machine},
+    targets::image::shell::{self, is_installed_on_host},
 };
 
 /// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options
@@ -146,7 +146,7 @@ fn missing_at_start(
         }
         // A missing `sysctl` does not stop a start, because scripts go on if they cannot tune the
         // kernel.
-        if tool != "sysctl" && is_listed(tool, tools_not_in_image) && is_on_machine(tool) {
+        if tool != "sysctl" && is_listed(tool, tools_not_in_image) && is_installed_on_host(tool) {
             return Some(tool.to_owned());
         }
     }
@@ -155,7 +155,7 @@ fn missing_at_start(
 
 /// Whether a command runs a tool that this machine has, and that an image on Debian may lack.
 fn differs_from_debian(command: &ScriptCommand) -> bool {
-    !is_in_debian(command.program()) && is_on_machine(command.program())
+    !is_in_debian(command.program()) && is_installed_on_host(command.program())
 }
 
 /// Whether a command may behave differently on the stand-in than on Alpine. `is_applet` says
@@ -169,7 +169,7 @@ fn differs_from_alpine(command: &ScriptCommand, is_applet: impl Fn(&str) -> bool
         tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
         tool => {
             // A name that neither this machine nor BusyBox knows is no tool that could differ.
-            let exists = is_on_machine(tool) || shell::applets().contains_key(tool);
+            let exists = is_installed_on_host(tool) || shell::applets().contains_key(tool);
             exists && !is_portable(command)
         }
     }

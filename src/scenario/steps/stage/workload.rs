@@ -12,7 +12,7 @@ use crate::{
         Failure, StepResult,
         stage::{
             ScenarioStage,
-            live::{container_in, is_terminating, pods_of, start_time},
+            live::{allowed_start_duration, container_in, is_terminating, pods_of},
         },
     },
     survival::run::peers,
@@ -207,7 +207,8 @@ impl ScenarioStage {
     /// default timeout.
     pub(in crate::scenario::steps) fn start_timeout(&self) -> StepResult<Duration> {
         let object = self.redis_object()?;
-        let allowed = Workload::of(&object).as_ref().map(start_time).unwrap_or_default();
+        let allowed =
+            Workload::of(&object).as_ref().map(allowed_start_duration).unwrap_or_default();
         Ok(allowed + self.default_timeout())
     }
 

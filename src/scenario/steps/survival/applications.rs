@@ -54,7 +54,7 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     }
 
     // After a disruption, the report notes that this pass shows less than the step's text claims.
-    if run.has_faults() || world.fault_timeline.has_acted_before(world.step_index) {
+    if run.has_faults() || world.fault_timeline.has_when_or_fault_before(world.step_index) {
         let reason = "a test client connected with the settings of each application, which does \
                       not show that the application reconnects";
         caveat::add(world, "if the applications reconnect", reason);

@@ -63,7 +63,7 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
     let DeploymentTurn { first_start, mut lock } = await_turn(world).await;
     world.stage.load_needed_objects().await?;
     // If the event cannot happen to these manifests, there is nothing to deploy.
-    let Some(objects) = objects_to_apply(world).await? else { return Ok(()) };
+    let Some(objects) = prepare_objects_to_apply(world).await? else { return Ok(()) };
     // An upgrade starts from the old manifests.
     if world.stage.case.injected_events().any(Event::changes_manifests) {
         return world.deploy_old().await;
@@ -88,7 +88,8 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
     let deploy_result = {
         let mut deployment = pin!(deploy(world, objects));
         let replicas = redis.role.server.replicas.unwrap_or(1);
-        let pods_ready = pods_are_ready(target.as_ref(), &redis.workload, replicas);
+        let pods_ready =
+            await_head_start_and_ready_pods(target.as_ref(), &redis.workload, replicas);
         tokio::select! {
             deploy_result = &mut deployment => deploy_result,
             // Once the pods are ready, the other events may deploy. If the rest of the start is
@@ -180,7 +181,7 @@ fn certain_refusal(workload: &Object) -> Option<Failure> {
 ///
 /// If the scenario's event cannot happen, such as a failover without replicas, records the reason
 /// in `world.engine` and returns `None`.
-pub(super) async fn objects_to_apply(world: &mut World) -> StepResult<Option<Vec<Object>>> {
+pub(super) async fn prepare_objects_to_apply(world: &mut World) -> StepResult<Option<Vec<Object>>> {
     let set = world.stage.set()?;
     let (needed_as_written, _remark_on_unrelated) =
         world.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
@@ -333,7 +334,7 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResul
     world.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
     world.engine.applied_objects = objects;
     // The first call of `run` starts the engine. Its result is returned only after the reset below.
-    let start_result = world.run().await.map(drop);
+    let start_result = world.get_or_start_run().await.map(drop);
 
     // Outside of an event's scenario, any later step may measure time. So the waits must have their
     // real length again.
@@ -366,7 +367,11 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> StepResult<SurvivalPlan
 
 /// Returns once [`HEAD_START`] is over and the workload has `replicas` ready pods, which may be
 /// never.
-async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, replicas: u64) -> StepResult {
+async fn await_head_start_and_ready_pods(
+    target: &dyn Target,
+    workload: &ObjectKey,
+    replicas: u64,
+) -> StepResult {
     let poll = wait::poll(POLL_INTERVAL, async || {
         let pods = pods_of(target, workload).await?;
         let ready = pods.iter().filter(|pod| holds(pod, "Ready")).count();

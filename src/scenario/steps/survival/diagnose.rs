@@ -24,13 +24,15 @@ use crate::{
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {
-    failure.inconclusive_if_stalled(run.stall().map(|stall| format!("{MACHINE_STALLED} ({stall})")))
+    failure.inconclusive_if_stalled(
+        run.evidence_of_stall().map(|stall| format!("{MACHINE_STALLED} ({stall})")),
+    )
 }
 
 /// Whether a Redis without replicas lost writes that were made before the fault, in a scenario
 /// whose only writes come from clients that keep writing. All their writes count as made during the
 /// event, even those that were acknowledged long before the fault.
-fn lost_earlier_writes(observation: &EventObservation, shard: usize) -> bool {
+fn has_lost_writes_from_before_fault(observation: &EventObservation, shard: usize) -> bool {
     let shard = &observation.shards[shard];
     let has_test_data_from_before_event = shard.acknowledged != 0;
     if has_replicas_at_start(observation) || has_test_data_from_before_event {
@@ -86,7 +88,7 @@ impl World {
         }
 
         if let Some(releases) = self.stage.case.subject.releases()
-            && !releases.is_empty()
+            && !releases.has_no_rendered_chart()
             && !diagnosis.findings.is_empty()
         {
             let addresses = values::diagnose_by_address(plan, observation, symptoms);
@@ -150,7 +152,7 @@ pub(in crate::scenario::steps) async fn lost_writes_failure(
     // stored data was lost, so the symptom is corrected.
     for symptom in &mut symptoms {
         if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
-            && lost_earlier_writes(&run.observation.borrow(), shard)
+            && has_lost_writes_from_before_fault(&run.observation.borrow(), shard)
         {
             symptom.kind = SymptomKind::Lost { shard };
         }
@@ -242,7 +244,7 @@ fn keys_around_restart(
 
 /// Records the engine's last view of the deployment as its final state, and returns the symptoms of
 /// that state.
-fn current_symptoms(run: &SurvivalRun) -> Vec<Symptom> {
+fn record_current_symptoms(run: &SurvivalRun) -> Vec<Symptom> {
     run.record_problems(SettledState { view: run.view(), problems: Vec::new(), waited_ms: 0 })
 }
 
@@ -252,7 +254,7 @@ pub(in crate::scenario::steps) async fn explain_lagging_replica(
     run: &SurvivalRun,
     failure: Failure,
 ) -> Failure {
-    let symptoms = current_symptoms(run);
+    let symptoms = record_current_symptoms(run);
     let failure = failure.titled("a replica does not catch up with its master");
     world.with_findings(run, failure, symptoms).await
 }
@@ -282,7 +284,7 @@ pub(in crate::scenario::steps) async fn explain_wrong_member_count(
     run: &SurvivalRun,
     failure: Failure,
 ) -> Failure {
-    let mut symptoms = current_symptoms(run);
+    let mut symptoms = record_current_symptoms(run);
     symptoms.push(Symptom {
         kind: SymptomKind::Miscounts,
         severity: Severity::Error,
@@ -300,7 +302,7 @@ async fn try_findings(
     mut symptoms: Vec<Symptom>,
 ) -> StepResult<Failure> {
     run.collect_evidence().await?;
-    let crash = judge::explain_crashes(world, run).await?;
+    let crash = judge::record_crash_causes(world, run).await?;
     let observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
 

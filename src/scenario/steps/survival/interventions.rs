@@ -48,7 +48,7 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Survival
     let case = &world.stage.case;
 
     let stand_in_assumptions = settings_of_later_versions(world, run);
-    let follows_when_step = world.fault_timeline.has_acted_before(world.step_index);
+    let follows_when_step = world.fault_timeline.has_when_or_fault_before(world.step_index);
     let mut assumptions = start_assumptions(case, &observation, follows_when_step);
     assumptions.extend(stand_in_assumptions);
     world.stage.assumptions.extend(assumptions);
@@ -72,7 +72,7 @@ async fn record_start_errors(world: &World, run: &SurvivalRun, observation: &Eve
         is_system_wide_error(symptom) || is_failed_setup
     });
 
-    let start_history = &world.stage.case.subject.starts;
+    let start_history = &world.stage.case.subject.start_history;
     for finding in world.diagnose(&run.plan, observation, &symptoms).await.findings {
         if finding.severity == Severity::Error {
             start_history.record_error(finding, None);

@@ -41,7 +41,7 @@ impl World {
     /// Takes the scenario's row for the table of events, and completes its findings. Returns `None`
     /// if the scenario is not tagged with an event.
     #[must_use]
-    pub(crate) fn event_row(&mut self, result: &ScenarioResult) -> Option<Survival> {
+    pub(crate) fn take_event_row(&mut self, result: &ScenarioResult) -> Option<Survival> {
         let mut row = take_or_build_row(self, result)?;
         if matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Unsupported { .. }) {
             add_image_tag_findings(self, &mut row.details.findings);
@@ -67,7 +67,7 @@ impl World {
         let compose_names = self
             .stage
             .applications()
-            .map(|applications| applications.names.clone())
+            .map(|applications| applications.compose_names.clone())
             .unwrap_or_default();
         let case = &self.stage.case;
         // The report may list the failover of this Redis under another workload.
@@ -160,7 +160,7 @@ impl World {
 /// Records in the observation why containers do not start, and returns the first of these failures.
 ///
 /// Returns an error if a server is down because of a stand-in, and not because of the manifests.
-pub(in crate::scenario::steps) async fn explain_crashes(
+pub(in crate::scenario::steps) async fn record_crash_causes(
     world: &mut World,
     run: &SurvivalRun,
 ) -> StepResult<Option<Failure>> {
@@ -225,7 +225,7 @@ async fn finish_observation(
 
     // `after` is the state at the end of the wait for recovery, if there was such a wait.
     if run.observation.borrow().after.is_some() {
-        explain_crashes(world, run).await?;
+        record_crash_causes(world, run).await?;
     }
 
     // After an upgrade, also test the way back. For any other event this does nothing.
@@ -262,10 +262,10 @@ fn ended_healthy(run: &SurvivalRun) -> bool {
 
 /// Ends the faults that still last, waits for recovery, and returns all findings for the faults so
 /// far, warnings included.
-pub(in crate::scenario::steps) async fn observed_findings(
+pub(in crate::scenario::steps) async fn finish_and_diagnose(
     world: &mut World,
 ) -> StepResult<Vec<Finding>> {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let (observation, event_verdict) = finish_observation(world, &run).await?;
     Ok(world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await.findings)
 }
@@ -536,7 +536,7 @@ pub(super) fn skip_if_tool_is_missing(
                 log.container == container.name() && log.pod.starts_with(&server.id.workload.name)
             });
             let lines = logs.flat_map(|log| &log.lines).map(String::as_str);
-            if let Some(missing_tool) = stand_in.find_missing_program(lines) {
+            if let Some(missing_tool) = stand_in.find_missing_start_command(lines) {
                 let place = container.workload.object.place_of(&container.pointer);
                 return Err(Failure::skipped(missing_tool.message_at(&place))
                     .skipped_if_explained_by(Some(missing_tool.assumption)));

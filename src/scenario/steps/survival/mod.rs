@@ -92,9 +92,9 @@ impl SurvivalState {
 
 /// Returns the run. After an event, fails unless the deployment has recovered from that event.
 pub(super) async fn recovered_run(world: &mut World) -> StepResult<Rc<SurvivalRun>> {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     if world.engine.is_after_event
-        && let Some(symptom) = run.recovery_error().await?
+        && let Some(symptom) = run.await_recovery_and_find_error().await?
     {
         let failure = Failure::violated(&symptom.text);
         return Err(world.with_findings(&run, failure, vec![symptom]).await);
@@ -208,9 +208,9 @@ async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
         return Err(Failure::broken("no earlier step ended Redis"));
     }
 
-    // `World::run` can reload the run only while there is no other reference to it.
+    // `World::get_or_start_run` can reload the run only while there is no other reference to it.
     drop(run);
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     judge::judge(world, &run).await
 }
 

@@ -45,7 +45,7 @@ impl World {
         // `completed` adds placeholders for what the manifests need but do not define.
         let old = self.stage.with_image_volumes(old).await?;
         let old = with_matching_volumes(&old, old_index, &new, new_index);
-        let mut old = self.stage.completed(&old).await?.set;
+        let mut old = self.stage.complete_for_cluster(&old).await?.set;
         share_known_values(self, &mut old, &mut new);
 
         // Switch the stage to the old version, and deploy it.
@@ -53,7 +53,7 @@ impl World {
         self.stage.replace_set(Arc::new(old));
         self.stage.case.redis = Some(old_index);
         self.engine.redis_before_upgrade = self.stage.roles()?.redis.get(old_index).cloned();
-        let deploy_result = match deploy::objects_to_apply(self).await {
+        let deploy_result = match deploy::prepare_objects_to_apply(self).await {
             Ok(objects) => deploy::deploy(self, objects.unwrap_or_default()).await,
             Err(failure) => Err(failure),
         };
@@ -124,7 +124,7 @@ async fn load_new_manifests(
     };
 
     let redis_objects = new.relevant(&Roles::of(&new)).set;
-    let needed = world.stage.completed(&redis_objects).await?.set;
+    let needed = world.stage.complete_for_cluster(&redis_objects).await?.set;
     needed.register_secrets(world.stage.evidence().redactor());
     Ok((Arc::new(needed), Arc::new(ApplicationAnalysis::for_upgrade(old, &new))))
 }
@@ -198,7 +198,7 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> Ste
         return Ok(());
     }
 
-    let objects = deploy::objects_to_apply(world).await?.unwrap_or_default();
+    let objects = deploy::prepare_objects_to_apply(world).await?.unwrap_or_default();
     let namespaces = world.stage.missing_namespaces(&objects).await?;
     world.engine.applied_objects = [namespaces, objects].concat();
 

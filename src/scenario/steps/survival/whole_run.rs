@@ -1,7 +1,7 @@
 //! Judges everything that was observed during a scenario, beyond the checks that its steps make.
 //!
-//! [`warnings_of_run`] applies the checks and rules of `verify PATH` and returns warnings.
-//! [`check_writes`] decides whether a scenario that ended early has lost writes.
+//! [`conclude_and_collect_warnings`] applies the checks and rules of `verify PATH` and returns
+//! warnings. [`check_writes`] decides whether a scenario that ended early has lost writes.
 //!
 //! A symptom is a problem in the observation, such as lost writes, and a finding explains its
 //! cause. An event is a predefined disruption, such as a deleted pod. A [`Property`] says what a
@@ -29,19 +29,19 @@ use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are
 /// all warnings, because none of them has made a step fail.
-pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding>> {
+pub(crate) async fn conclude_and_collect_warnings(world: &mut World) -> StepResult<Vec<Finding>> {
     // A scenario that is tagged with an event makes this judgement in its last step.
     let is_judged = world.stage.case.tagged_event().is_some();
     if is_judged || world.engine.run.is_none() {
         return Ok(Vec::new());
     }
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let allows_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     let reads_writes_back = !allows_loss;
     Box::pin(run.conclude(reads_writes_back)).await?;
     // This adds the reasons for any crashes to the observation, where the rules read them.
-    judge::explain_crashes(world, &run).await?;
+    judge::record_crash_causes(world, &run).await?;
     let mut observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
 
@@ -127,16 +127,16 @@ pub(crate) async fn check_writes(
     if is_event {
         // The remaining check of an event is known after all: it allows every loss that the
         // settings allow.
-        remaining.has_unknown_check = false;
+        remaining.may_fail_on_any_loss = false;
     } else if world.has_inserted_steps() {
         // A step that the user wrote in Rust may have further checks, which the feature does not
         // list.
-        remaining.has_unknown_check = true;
+        remaining.may_fail_on_any_loss = true;
     }
     remaining.follows_allowed_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     remaining.tighten(max_loss(&run.plan.redis.server.id.workload.to_string()));
 
-    let may_forbid_loss = remaining.bound.is_some() || remaining.has_unknown_check;
+    let may_forbid_loss = remaining.bound.is_some() || remaining.may_fail_on_any_loss;
     if remaining.follows_allowed_loss && !may_forbid_loss {
         return WritesOutcome::Kept;
     }
@@ -172,13 +172,13 @@ struct RemainingChecks {
     bound: Option<Duration>,
     /// Whether one of the checks sets no bound, but might still fail on a loss.
     /// `the answer is "42"` is such a check, because the key that it reads may be lost.
-    has_unknown_check: bool,
+    may_fail_on_any_loss: bool,
     /// Whether a step that ran has caused or allowed a loss, for example by deleting the data. A
     /// later loss looks the same as that one.
     follows_allowed_loss: bool,
     /// Whether a step that ran may have written data of its own, for example with `SET`. The test
     /// clients have no record of that data, so only the remaining checks could have read it back.
-    follows_own_writes: bool,
+    follows_unrecorded_writes: bool,
 }
 
 impl RemainingChecks {
@@ -186,7 +186,7 @@ impl RemainingChecks {
     /// recommended are left out.
     fn from_steps(steps: &[gherkin::Step], first_remaining: usize) -> Self {
         let mut remaining = Self {
-            follows_own_writes: steps.iter().take(first_remaining).any(may_write_own_data),
+            follows_unrecorded_writes: steps.iter().take(first_remaining).any(may_write_own_data),
             ..Self::default()
         };
         let required_steps =
@@ -201,7 +201,7 @@ impl RemainingChecks {
             // After "all acknowledged writes are lost", later checks cannot forbid a loss. But that
             // step covers only the test clients. If the scenario has written data of its own, a
             // later check may still need that data.
-            if expects_total_loss && !remaining.follows_own_writes {
+            if expects_total_loss && !remaining.follows_unrecorded_writes {
                 break;
             }
 
@@ -213,7 +213,7 @@ impl RemainingChecks {
             let ignores_loss =
                 Property::IgnoresData.applies_to(step) || Property::OnlyReads.applies_to(step);
             if bound.is_none() && !ignores_loss {
-                remaining.has_unknown_check = true;
+                remaining.may_fail_on_any_loss = true;
             }
         }
         remaining
@@ -282,13 +282,14 @@ fn judge_writes(mut observation: EventObservation, remaining: &RemainingChecks) 
         return WritesOutcome::Lost(loss);
     }
 
-    if remaining.has_unknown_check && loss_beyond(&observation, Duration::ZERO).is_some() {
+    if remaining.may_fail_on_any_loss && loss_beyond(&observation, Duration::ZERO).is_some() {
         return WritesOutcome::Unknown(Doubt::UnjudgedLoss);
     }
 
     let has_unread_shard =
         observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none());
-    let has_unread_own_writes = remaining.has_unknown_check && remaining.follows_own_writes;
+    let has_unread_own_writes =
+        remaining.may_fail_on_any_loss && remaining.follows_unrecorded_writes;
     if has_unread_shard || has_unread_own_writes {
         return WritesOutcome::Unknown(Doubt::UnreadAttempt);
     }

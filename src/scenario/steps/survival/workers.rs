@@ -185,7 +185,7 @@ pub(crate) async fn watch_listeners(world: &mut World) -> StepResult {
     if keys.is_empty() {
         return Ok(());
     }
-    let is_recorded = world.run().await?.observation.borrow().listening.is_some();
+    let is_recorded = world.get_or_start_run().await?.observation.borrow().listening.is_some();
     if is_recorded {
         return Ok(());
     }
@@ -198,13 +198,13 @@ pub(crate) async fn watch_listeners(world: &mut World) -> StepResult {
         listeners.push(ListeningWorkload::for_workload(&workload, obstacle));
     }
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     Ok(Box::pin(run.await_listeners(listeners)).await?)
 }
 
 /// Waits until Redis has recovered, and then until the workloads listen again. Without a `limit`,
 /// their probes and restarts decide how long that may take.
-async fn watch_listeners_again(
+async fn await_recovery_and_listeners(
     world: &mut World,
     run: &SurvivalRun,
     limit: Option<Duration>,
@@ -341,7 +341,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     if let Some(problem) = run.observation.borrow().before.problems.first() {
         return Err(Failure::skipped(format!(
             "Redis is not healthy before the fault: {}",
@@ -410,7 +410,7 @@ async fn the_workload_listens_again(
     name: String,
     limit: words::Duration,
 ) -> StepResult {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let key = listener_named(world, &name)?;
 
     let is_watched = find_listener(run.observation.borrow().listening.as_ref(), &key).is_some();
@@ -421,7 +421,7 @@ async fn the_workload_listens_again(
         return Err(Failure::unprepared_by("the When of the first fault"));
     }
 
-    watch_listeners_again(world, &run, Some(limit.0)).await?;
+    await_recovery_and_listeners(world, &run, Some(limit.0)).await?;
     qualify_lone_database(world, &run, &key)?;
     judge_listeners(world, &run, Some(&key))
 }
@@ -470,7 +470,7 @@ async fn every_worker_listens_again(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let is_failover = world.stage.case.tagged_event() == Some(Event::Failover);
     // Without a new master, the failover did not happen. The event's row says so, and no worker is
     // judged.
@@ -479,7 +479,7 @@ async fn every_worker_listens_again(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    watch_listeners_again(world, &run, None).await?;
+    await_recovery_and_listeners(world, &run, None).await?;
     judge_listeners(world, &run, None)
 }
 

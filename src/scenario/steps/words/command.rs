@@ -182,7 +182,7 @@ impl StepCommand {
     }
 
     /// Returns the word at this index in upper case; empty beyond the last word.
-    fn word(&self, index: usize) -> String {
+    fn upper_case_word(&self, index: usize) -> String {
         self.0
             .get(index)
             .map(|word| String::from_utf8_lossy(word).to_uppercase())
@@ -190,12 +190,12 @@ impl StepCommand {
     }
 
     pub(in crate::scenario::steps) fn name(&self) -> String {
-        self.word(0)
+        self.upper_case_word(0)
     }
 
     /// Returns the first two words as the tables write them, such as `CONFIG|GET`.
     fn with_subcommand(&self) -> String {
-        format!("{}|{}", self.word(0), self.word(1))
+        format!("{}|{}", self.upper_case_word(0), self.upper_case_word(1))
     }
 
     /// Whether the command is in this space-separated list of commands and subcommands.
@@ -206,7 +206,7 @@ impl StepCommand {
     /// Whether the command has one of these space-separated options. The first two arguments are
     /// skipped, because they are a key and a value or the like: `SET key GET` has no option `GET`.
     pub(in crate::scenario::steps) fn has_option(&self, options: &str) -> bool {
-        (3..self.0.len()).any(|index| is_among(options, &self.word(index)))
+        (3..self.0.len()).any(|index| is_among(options, &self.upper_case_word(index)))
     }
 
     /// Looks the command up in a table, first with its subcommand and then without.
@@ -268,11 +268,11 @@ impl StepCommand {
 
     /// Whether the command is a `SCAN` or the like with the cursor 0.
     pub(in crate::scenario::steps) fn begins_at_first_page(&self) -> bool {
-        self.cursor_position().is_some_and(|cursor| self.word(cursor) == "0")
+        self.cursor_position().is_some_and(|cursor| self.upper_case_word(cursor) == "0")
     }
 
     /// Whether Redis itself names the fields of the reply.
-    pub(in crate::scenario::steps) fn is_report(&self) -> bool {
+    pub(in crate::scenario::steps) fn has_fields_named_by_redis(&self) -> bool {
         self.is_one_of(REPORT_COMMANDS)
     }
 
@@ -291,10 +291,10 @@ impl StepCommand {
             .is_one_of("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
             && !self.has_option("BYLEX BYSCORE MATCH");
         // The word after the key is the cursor or the start of the range, if there is one.
-        let is_from_start = ["", "0", "-", "+"].contains(&self.word(2).as_str());
+        let is_from_start = ["", "0", "-", "+"].contains(&self.upper_case_word(2).as_str());
         let has_all_scores = self.is_one_of("ZRANGE ZRANGEBYSCORE")
-            && is_among("-INF 0", &self.word(2))
-            && is_among("+INF INF", &self.word(3));
+            && is_among("-INF 0", &self.upper_case_word(2))
+            && is_among("+INF INF", &self.upper_case_word(3));
 
         if (is_listing && is_from_start) || has_all_scores {
             self.words().into_iter().nth(1)
@@ -332,7 +332,7 @@ impl StepCommand {
     fn has_too_few_acknowledgements(&self, reply: &str) -> bool {
         for (index, count) in reply.split_whitespace().enumerate() {
             let reached = count.parse::<u64>().ok();
-            let requested = self.word(index + 1).parse::<u64>().ok();
+            let requested = self.upper_case_word(index + 1).parse::<u64>().ok();
             // A count that is not a number is `None`, which is less than any requested number.
             if reached < requested {
                 return true;
@@ -347,7 +347,7 @@ impl StepCommand {
             return None;
         }
 
-        let name = self.word(2).to_lowercase();
+        let name = self.upper_case_word(2).to_lowercase();
         let is_pattern = name.contains(['*', '?', '[']);
         if is_pattern { None } else { Some(name) }
     }

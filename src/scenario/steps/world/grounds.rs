@@ -34,7 +34,7 @@ pub(crate) enum Premise {
     AtLeastOne(&'static str),
     /// The user's own code, a shell command or a step written in Rust, used the deployment and not
     /// some other Redis.
-    Reached,
+    OwnCodeConnected,
 }
 
 impl Premise {
@@ -57,9 +57,11 @@ impl Premise {
                                       one that succeeds before the check"
                 .into(),
             Self::AtLeastOne(item) => format!("there was no {item} to check"),
-            Self::Reached => "your own code never reached the deployment; connect to REDIS_URL in \
+            Self::OwnCodeConnected => {
+                "your own code never reached the deployment; connect to REDIS_URL in \
                               a command, or to deployment.redis() in Rust"
-                .into(),
+                    .into()
+            }
         }
     }
 }
@@ -101,7 +103,10 @@ impl World {
         // That proves nothing if a shell command ran too, which may have connected elsewhere.
         let has_used_only_steps =
             premises.rust_step_used_scenario && !premises.has_run_local_command;
-        self.require_premise(Premise::Reached, has_connected_if_any || has_used_only_steps);
+        self.require_premise(
+            Premise::OwnCodeConnected,
+            has_connected_if_any || has_used_only_steps,
+        );
     }
 
     /// States a premise of a check. If it is not met, the scenario goes on and may still fail, but
@@ -121,7 +126,7 @@ impl World {
     pub(in crate::scenario::steps) fn require_earlier_change(&mut self) {
         self.require_premise(
             Premise::Change,
-            self.fault_timeline.has_acted_before(self.step_index),
+            self.fault_timeline.has_when_or_fault_before(self.step_index),
         );
         self.require_premise(
             Premise::ActionSucceeded,

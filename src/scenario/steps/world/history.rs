@@ -36,7 +36,7 @@ const MAX_LISTED: usize = 24;
 const MIN_MARGIN: Duration = Duration::from_millis(500);
 
 /// Everything that a scenario has recorded about its faults.
-struct FaultRecords<'s> {
+struct HistorySources<'s> {
     clock: Clock,
     /// The faults and their healing.
     events: &'s [Event],
@@ -48,7 +48,7 @@ struct FaultRecords<'s> {
     /// The result of reading the writes back.
     comparison: Option<&'s Comparison>,
     /// The roles of the servers over time.
-    observed: Option<&'s Observation>,
+    polled_roles: Option<&'s Observation>,
 }
 
 /// A time span in nanoseconds of Unix time.
@@ -82,14 +82,14 @@ impl World {
     /// Returns the timeline of the scenario; `None` if it had no fault.
     #[must_use]
     pub fn history(&self) -> Option<History> {
-        let records = FaultRecords {
+        let records = HistorySources {
             clock: self.stage.evidence().clock(),
             events: &self.fault_timeline.events,
             limit: self.fault_timeline.recovery_limit.as_ref(),
             ledger: &self.engine.ledger,
             outages: &self.engine.outages,
             comparison: self.engine.last_comparison.as_ref(),
-            observed: self.engine.observed.as_ref(),
+            polled_roles: self.engine.observed.as_ref(),
         };
         Some(History {
             contents: self.fault_timeline.application_contents.clone(),
@@ -112,7 +112,7 @@ impl World {
         run: &SurvivalRun,
         faults_unix_ns: &[u64],
     ) -> Option<Outage> {
-        longest_of_outages(&outages_since(self, run, faults_unix_ns)).cloned()
+        longest_of_outages(&outages_of_faults(self, run, faults_unix_ns)).cloned()
     }
 
     /// Adds a note with the longest outage (RTO) and the longest span of lost writes (RPO).
@@ -153,12 +153,12 @@ impl World {
 
 /// Returns the outage of each fault that interrupted the clients. Call it after they have stopped.
 pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &SurvivalRun) -> Vec<Outage> {
-    outages_since(world, run, &world.faults_unix_ns())
+    outages_of_faults(world, run, &world.faults_unix_ns())
 }
 
 /// Returns the outage of each fault that began at one of these times, if it interrupted the
 /// clients. An outage belongs to the last fault before it.
-fn outages_since(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Vec<Outage> {
+fn outages_of_faults(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Vec<Outage> {
     let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
 
     let mut outages = Vec::new();
@@ -168,7 +168,7 @@ fn outages_since(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Ve
         let Some(measured) = measured else { continue };
 
         if measured.down_ms > 0 || measured.is_ongoing {
-            let from = from_observation_ms(world, run, measured.from_ms);
+            let from = from_run_ms(world, run, measured.from_ms);
             let until = from + Duration::from_millis(measured.down_ms);
             outages.push(Outage { span: Span { from, until }, recovered: !measured.is_ongoing });
         }
@@ -184,7 +184,7 @@ pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
     world.engine.outages = outages_of_run(world, run);
 
     let Some(probe_due_ms) = run.observation.borrow().skipped_until_ms else { return };
-    let probe_due = from_observation_ms(world, run, probe_due_ms);
+    let probe_due = from_run_ms(world, run, probe_due_ms);
     let mut events = world.fault_timeline.events.iter_mut();
     let early_ready = events.rfind(|event| event.kind == EventKind::Ready && event.at < probe_due);
     if let Some(ready) = early_ready {
@@ -195,9 +195,9 @@ pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
 }
 
 /// Converts milliseconds since the start of `run` to a time of the history.
-fn from_observation_ms(world: &World, run: &SurvivalRun, at_ms: u64) -> Duration {
+fn from_run_ms(world: &World, run: &SurvivalRun, at_ms: u64) -> Duration {
     let test_run_began = world.stage.evidence().clock().began();
-    let offset = run.began.duration_since(test_run_began).unwrap_or_default();
+    let offset = run.clock_origin.duration_since(test_run_began).unwrap_or_default();
     offset + Duration::from_millis(at_ms)
 }
 
@@ -249,7 +249,7 @@ fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -
     comparison.is_lost() || (lost > 0 && lost == acknowledged)
 }
 
-impl FaultRecords<'_> {
+impl HistorySources<'_> {
     /// Builds the history; `None` if there was no fault.
     fn history(&self) -> Option<History> {
         let first_fault = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
@@ -259,8 +259,9 @@ impl FaultRecords<'_> {
         let outage = longest_of_outages(self.outages).cloned();
         let loss = self.loss(first_fault);
         let two_masters =
-            self.observed.and_then(Observation::two_writable).map(|writable_pair| TwoMasters {
-                span: self.span(writable_pair.from_unix_ns, writable_pair.until_unix_ns),
+            self.polled_roles.and_then(Observation::two_writable).map(|writable_pair| TwoMasters {
+                span: self
+                    .span_from_unix_ns(writable_pair.from_unix_ns, writable_pair.until_unix_ns),
                 servers: writable_pair.servers.map(ToOwned::to_owned),
             });
 
@@ -338,18 +339,18 @@ impl FaultRecords<'_> {
     /// Returns the span from the first write or poll to the last.
     fn recorded_span(&self) -> Span {
         let mut spans: Vec<UnixSpan> = self.ledger.writes.iter().map(UnixSpan::for_write).collect();
-        if let Some(observed) = self.observed {
+        if let Some(observed) = self.polled_roles {
             for polled in &observed.spans {
                 spans.push(UnixSpan { from: polled.from_unix_ns, until: polled.until_unix_ns });
             }
         }
 
         let covering_span = spans.into_iter().reduce(UnixSpan::union);
-        covering_span.map(|span| self.span(span.from, span.until)).unwrap_or_default()
+        covering_span.map(|span| self.span_from_unix_ns(span.from, span.until)).unwrap_or_default()
     }
 
     /// Converts two Unix times to a span of the history.
-    fn span(&self, from_ns: u64, until_ns: u64) -> Span {
+    fn span_from_unix_ns(&self, from_ns: u64, until_ns: u64) -> Span {
         Span {
             from: from_unix_ns(&self.clock, from_ns),
             until: from_unix_ns(&self.clock, until_ns),
@@ -414,7 +415,7 @@ impl FaultRecords<'_> {
 
         let mut periods: Vec<Span> = by_seed
             .into_values()
-            .filter_map(|period| self.span(period.from, period.until).within(shown))
+            .filter_map(|period| self.span_from_unix_ns(period.from, period.until).within(shown))
             .take(MAX_LISTED)
             .collect();
         periods.sort_by_key(|period| period.from);
@@ -444,7 +445,7 @@ impl FaultRecords<'_> {
 
     /// Returns the states of each Redis over time, from polls or else from the clients' writes.
     fn servers(&self) -> Vec<Server> {
-        match self.observed {
+        match self.polled_roles {
             Some(observed) => self.servers_from_polls(observed),
             None => self.servers_from_writes(),
         }
@@ -463,7 +464,7 @@ impl FaultRecords<'_> {
                 ServerState::Silent => State::Silent,
                 ServerState::Sentinel { .. } => continue,
             };
-            let span = self.span(polled.from_unix_ns, polled.until_unix_ns);
+            let span = self.span_from_unix_ns(polled.from_unix_ns, polled.until_unix_ns);
             states_by_server.entry(&polled.server).or_default().push(Stood { span, state });
         }
 
@@ -488,7 +489,7 @@ impl FaultRecords<'_> {
 
         let mut servers = Vec::new();
         for (index, lifetime) in lifetimes.into_iter().enumerate() {
-            let span = self.span(lifetime.from, lifetime.until);
+            let span = self.span_from_unix_ns(lifetime.from, lifetime.until);
             let periods = vec![Stood { span, state: State::Writable }];
             servers.push(Server { name: name_of_process(index), stood: periods });
         }
@@ -497,7 +498,7 @@ impl FaultRecords<'_> {
 
     /// Returns the first `+sdown`, `+odown` and `+switch-master` for each master.
     fn sentinel_events(&self) -> Vec<Event> {
-        let Some(observed) = self.observed else { return Vec::new() };
+        let Some(observed) = self.polled_roles else { return Vec::new() };
 
         let mut already_listed = BTreeSet::new();
         let mut events = Vec::new();
@@ -526,7 +527,7 @@ impl FaultRecords<'_> {
     fn became_writable(&self, server: &Server, first_fault: Duration) -> Option<Event> {
         // With polls, a server's first state is how the first poll found it, and not a change.
         // Without polls, each server is a process, and its only state begins with its first write.
-        let initial_state_count = usize::from(self.observed.is_some());
+        let initial_state_count = usize::from(self.polled_roles.is_some());
         let mut changes = server.stood.iter().skip(initial_state_count);
         let writable = changes
             .find(|period| period.state == State::Writable && period.span.from > first_fault)?;
@@ -691,14 +692,14 @@ mod tests {
         };
         let ledger = ledger(clock, 10);
         let outages = [Outage { span: Span { from: ms(2000), until: ms(2500) }, recovered: true }];
-        let seen = FaultRecords {
+        let seen = HistorySources {
             clock,
             events: &events,
             limit: None,
             ledger: &ledger,
             outages: &outages,
             comparison: Some(&lost),
-            observed: None,
+            polled_roles: None,
         };
         let history = seen.history().expect("something was broken");
         let outage = history.outage.expect("an outage");
@@ -734,14 +735,14 @@ mod tests {
         let (clock, events) = (Clock::start(), [killed(1990)]);
         let size = |every| {
             let ledger = ledger(clock, every);
-            let seen = FaultRecords {
+            let seen = HistorySources {
                 clock,
                 events: &events,
                 limit: None,
                 ledger: &ledger,
                 outages: &[],
                 comparison: None,
-                observed: None,
+                polled_roles: None,
             };
             serde_json::to_vec(&seen.history()).expect("JSON").len()
         };
@@ -755,14 +756,14 @@ mod tests {
 
     #[test]
     fn where_nothing_was_broken_there_is_nothing_to_tell() {
-        let seen = FaultRecords {
+        let seen = HistorySources {
             clock: Clock::start(),
             events: &[],
             limit: None,
             ledger: &NOBODY,
             outages: &[],
             comparison: None,
-            observed: None,
+            polled_roles: None,
         };
         assert_eq!(seen.history(), None);
     }
@@ -813,14 +814,14 @@ mod tests {
             spans: seen.into_iter().map(span).collect(),
             published: published.into(),
         };
-        let seen = FaultRecords {
+        let seen = HistorySources {
             clock,
             events: &events,
             limit: None,
             ledger: &NOBODY,
             outages: &[],
             comparison: None,
-            observed: Some(&observed),
+            polled_roles: Some(&observed),
         };
         let history = seen.history().expect("something was broken");
         let stood = |server: &Server| {

@@ -125,8 +125,8 @@ impl World {
     /// the scenario would leave out an exporter that ran in this one.
     ///
     /// An error of that search only goes to the timeline, and counts as no crash.
-    pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
-        match self.stage.find_crashing_exporters().await {
+    pub(crate) async fn check_for_crashing_exporter(&mut self) -> bool {
+        match self.stage.record_crashing_exporters().await {
             Ok(is_crashing) => is_crashing,
             Err(failure) => {
                 let details = serde_json::json!({ "error": failure.to_string() });

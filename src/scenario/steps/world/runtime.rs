@@ -80,7 +80,9 @@ impl ServerInstance {
 impl World {
     /// Returns the run for the applied manifests. The first call starts it, and fails if no master
     /// accepts writes in time. Later calls reload it if the manifests or the client have changed.
-    pub(in crate::scenario::steps) async fn run(&mut self) -> StepResult<Rc<SurvivalRun>> {
+    pub(in crate::scenario::steps) async fn get_or_start_run(
+        &mut self,
+    ) -> StepResult<Rc<SurvivalRun>> {
         let Some(mut run) = self.engine.run.clone() else {
             // A scenario that deploys only one Redis sets no timeout of its own; see `start_run`.
             let timeout = if self.stage.case.tests_one_redis() {
@@ -100,7 +102,7 @@ impl World {
 
         // The client pod may have ended, for example when the whole cluster was restarted.
         let keeps_client = is_plan_current && self.data.has_client(&run.deployment.client);
-        let new_client = if keeps_client { None } else { Some(self.client().await?) };
+        let new_client = if keeps_client { None } else { Some(self.get_or_start_client().await?) };
 
         // Reloading needs the only reference to the run, so the world's own is taken out. While a
         // step still holds another one, the run is not reloaded.
@@ -153,8 +155,10 @@ impl World {
 
     /// Returns the run once the servers of a Sentinel or Cluster deployment know each other. A
     /// fault before that would say nothing about failover.
-    pub(in crate::scenario::steps) async fn steady_run(&mut self) -> StepResult<Rc<SurvivalRun>> {
-        let run = self.run().await?;
+    pub(in crate::scenario::steps) async fn await_steady_run(
+        &mut self,
+    ) -> StepResult<Rc<SurvivalRun>> {
+        let run = self.get_or_start_run().await?;
         if run.has_faults() {
             return Ok(run);
         }
@@ -166,7 +170,9 @@ impl World {
 
         let final_state = run.await_steady_state().await?;
         let message = "the deployment is not healthy before any fault";
-        self.ensure_settled(&run, message, final_state).await.map_err(Failure::blocked)?;
+        self.ensure_settled(&run, message, final_state)
+            .await
+            .map_err(Failure::marked_as_blocked)?;
         Ok(run)
     }
 
@@ -189,7 +195,7 @@ impl World {
     pub(crate) async fn endpoint(&mut self, database: u64) -> StepResult<Endpoint> {
         let database = u32::try_from(database)
             .map_err(|_| Failure::broken(format!("{database} is no database number")))?;
-        let run = self.run().await?;
+        let run = self.get_or_start_run().await?;
         // The master may have changed since the last poll.
         if run.has_faults() {
             run.poll().await?;
@@ -201,7 +207,7 @@ impl World {
     pub(in crate::scenario::steps) async fn every_master(
         &mut self,
     ) -> StepResult<Vec<ServerInstance>> {
-        let run = self.run().await?;
+        let run = self.get_or_start_run().await?;
         // The masters may have changed since the last poll.
         if run.has_faults() {
             run.poll().await?;
@@ -258,11 +264,11 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
     // `until nslookup redis; do sleep 1; done`.
     let missing_tool = world.stage.watch_for_missing_tool(workloads).await?;
     let target = world.stage.target().await?;
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
 
     // The run may restart workloads that failed because they started too early. It must not do so
     // for a scenario that applies the manifests in a `When` step, which tests its own order.
-    let may_correct_order = !world.fault_timeline.has_acted_before(world.step_index);
+    let may_correct_order = !world.fault_timeline.has_when_or_fault_before(world.step_index);
     let starting = async move {
         let run = SurvivalRun::start(plan, target, client, timeout).await?;
         if may_correct_order { run.start_in_order(timeout).await } else { Ok(run) }
@@ -280,7 +286,7 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
     if tests_one_redis {
         // This records why containers do not start, for the findings. It fails only if a stand-in
         // is to blame, and not the manifests.
-        judge::explain_crashes(world, &run).await?;
+        judge::record_crash_causes(world, &run).await?;
         if !run.is_writable() {
             // This fails with the findings that explain the failed start, if there are any.
             Box::pin(judge::judge(world, &run)).await?;
@@ -316,7 +322,7 @@ async fn await_ready(world: &mut World, timeout: Option<Duration>) -> StepResult
     let time_left = || timeout.saturating_sub(began.elapsed());
 
     let run = if world.engine.run.is_some() {
-        world.run().await?
+        world.get_or_start_run().await?
     } else {
         Box::pin(start_run(world, Some(timeout))).await?
     };
@@ -361,7 +367,7 @@ async fn await_sidecars(world: &mut World, run: &SurvivalRun) -> StepResult {
         }
     }
 
-    match judge::explain_crashes(world, run).await? {
+    match judge::record_crash_causes(world, run).await? {
         Some(crash) => Err(crash),
         None => Ok(()),
     }
@@ -372,7 +378,7 @@ async fn running_instances(
     world: &mut World,
     are_sentinels: bool,
 ) -> StepResult<Vec<ServerInstance>> {
-    let run = world.run().await?;
+    let run = world.get_or_start_run().await?;
     let mut members = run.poll().await?.members;
     members.retain(|member| {
         let is_running = !member.terminating && !member.ip.is_empty();

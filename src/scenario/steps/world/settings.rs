@@ -61,7 +61,7 @@ impl World {
             return value.map_err(|failure| failure.undecided_if(Some(unknown_message)));
         }
 
-        let reply = self.reply(&instance.endpoint, &["CONFIG", "GET", name]).await;
+        let reply = self.send_with_retries(&instance.endpoint, &["CONFIG", "GET", name]).await;
         let reply = reply.map_err(|failure| failure.undecided_if(Some(unknown_message.clone())))?;
         let refusal = match reply.answer {
             Answer::Value(value) => return only_value(&value.to_json(), name),
@@ -94,7 +94,7 @@ async fn setting_from_info(
     name: &str,
 ) -> StepResult<Option<String>> {
     let Some(field) = look_up(&INFO_FIELD_BY_SETTING, name) else { return Ok(None) };
-    let reply = world.reply(&instance.endpoint, &["INFO"]).await?;
+    let reply = world.send_with_retries(&instance.endpoint, &["INFO"]).await?;
     let Some(info) = reply.text() else { return Ok(None) };
     let Some(value) = replies::field(&info, field) else { return Ok(None) };
 

@@ -179,7 +179,7 @@ impl ListeningWorkload {
             return None;
         }
 
-        match self.final_result()? {
+        match self.result_if_final()? {
             ListeningResult::Exits { exit_code } if exit_code != 0 => {
                 Some(ListeningResult::Exits { exit_code })
             }
@@ -188,7 +188,7 @@ impl ListeningWorkload {
     }
 
     /// Returns the result if more samples cannot change it, and `None` otherwise.
-    pub(in crate::survival) fn final_result(&self) -> Option<ListeningResult> {
+    pub(in crate::survival) fn result_if_final(&self) -> Option<ListeningResult> {
         let latest = self.after.last()?;
         let restarts = self.restarts();
         let has_exited_since_fault = restarts > 0 || latest.pods < SlowestPodState::Running;
@@ -214,7 +214,7 @@ impl ListeningRecord {
         let certain_result = workload
             .fatal_exit()
             .or_else(|| self.result_if_untestable(workload))
-            .or_else(|| workload.final_result());
+            .or_else(|| workload.result_if_final());
         if let Some(result) = certain_result {
             return result;
         }

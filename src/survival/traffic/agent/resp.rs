@@ -9,7 +9,7 @@ use super::wire::{Bytes, ReplyTree, Value};
 
 /// The maximum nesting of a `Value`, the reply to one of the agent's own commands. `XPENDING` and
 /// `XRANGE` need four levels.
-const MAX_DEPTH: usize = 8;
+const MAX_VALUE_DEPTH: usize = 8;
 /// The maximum nesting of a `ReplyTree`, the reply to a command that a user wrote in a feature
 /// file. That may be any command, and `COMMAND DOCS` needs about twelve levels.
 const MAX_TREE_DEPTH: usize = 24;
@@ -157,7 +157,7 @@ fn parse_array(bytes: &[u8], line: RespLine<'_>, depth: usize) -> Parsed {
     let Some(length) = parse_length(line.text, MAX_ARRAY_LENGTH, bytes)? else {
         return Ok(Some((Value::Nil, line.end)));
     };
-    if depth == MAX_DEPTH {
+    if depth == MAX_VALUE_DEPTH {
         return Err(not_resp(bytes));
     }
 

@@ -113,7 +113,7 @@ impl AnyHostNameVerifier {
     }
 
     /// Whether this very certificate is in the trusted bundle.
-    fn is_trusted(&self, certificate: &CertificateDer<'_>) -> bool {
+    fn is_in_trusted_bundle(&self, certificate: &CertificateDer<'_>) -> bool {
         self.trusted_certificates.iter().any(|trusted| trusted[..] == certificate[..])
     }
 }
@@ -139,7 +139,7 @@ impl ServerCertVerifier for AnyHostNameVerifier {
             }
             // Unlike OpenSSL, rustls refuses a server certificate that is X.509 v1 or has
             // `CA:TRUE`. Such a certificate passes if it is itself in the trusted bundle.
-            Err(_) if self.is_trusted(certificate) => Ok(ServerCertVerified::assertion()),
+            Err(_) if self.is_in_trusted_bundle(certificate) => Ok(ServerCertVerified::assertion()),
             Err(error) => Err(error),
         }
     }

@@ -109,7 +109,7 @@ struct NumberedConnection {
 }
 
 /// A command that is about to be sent, with the description of it that goes into its record.
-struct PendingWrite {
+struct PreparedWrite {
     kind: WriteKind,
     args: Vec<Vec<u8>>,
 }
@@ -202,10 +202,10 @@ impl WorkloadWriter {
         );
         let is_stream = self.is_stream_round(round);
         let prepared = if is_stream {
-            self.stream_progress(db, &key).next_write(&key, value)
+            self.stream_progress(db, &key).advance_to_next_write(&key, value)
         } else {
             let kind = WriteKind::Set { content: Content::of(&value) };
-            PendingWrite { kind, args: vec![b"SET".to_vec(), key.as_bytes().to_vec(), value] }
+            PreparedWrite { kind, args: vec![b"SET".to_vec(), key.as_bytes().to_vec(), value] }
         };
 
         let sent_ns = self.clock.now_ns();
@@ -348,11 +348,11 @@ impl StreamProgress {
     /// The first write creates the consumer group. After that, each cycle adds four entries,
     /// delivers three and acknowledges two. So at any time, some entries are pending and some are
     /// not yet delivered.
-    fn next_write(&mut self, key: &str, value: Vec<u8>) -> PendingWrite {
+    fn advance_to_next_write(&mut self, key: &str, value: Vec<u8>) -> PreparedWrite {
         let group = CONSUMER_GROUP.to_owned();
         if !self.has_group {
             let args = to_args(&["XGROUP", "CREATE", key, CONSUMER_GROUP, "0", "MKSTREAM"]);
-            return PendingWrite { kind: WriteKind::Group { group }, args };
+            return PreparedWrite { kind: WriteKind::Group { group }, args };
         }
 
         let step = self.step;
@@ -372,20 +372,20 @@ impl StreamProgress {
                 ];
                 // `interpret_answer` fills in the delivered entries from the reply.
                 let kind = WriteKind::Deliver { group, entries: Vec::new() };
-                PendingWrite { kind, args: to_args(&command) }
+                PreparedWrite { kind, args: to_args(&command) }
             }
             ACKNOWLEDGE_STEP if !self.delivered.is_empty() => {
                 let entries: Vec<EntryId> = self.delivered.drain(..).take(2).collect();
                 let mut args = to_args(&["XACK", key, CONSUMER_GROUP]);
                 args.extend(entries.iter().map(|entry| entry.to_string().into_bytes()));
-                PendingWrite { kind: WriteKind::Acknowledge { group, entries }, args }
+                PreparedWrite { kind: WriteKind::Acknowledge { group, entries }, args }
             }
             // This also replaces the `XACK` if no entry was delivered.
             _ => {
                 let kind = WriteKind::Add { content: Content::of(&value), entry: None };
                 let mut args = to_args(&["XADD", key, "*", "value"]);
                 args.push(value);
-                PendingWrite { kind, args }
+                PreparedWrite { kind, args }
             }
         }
     }

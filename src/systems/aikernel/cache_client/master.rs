@@ -40,7 +40,7 @@ pub(crate) struct MasterConnection {
 struct MasterState {
     /// `None` while the client is disconnected.
     live: Option<LiveConnection>,
-    history: ConnectionAttempts,
+    attempt_statistics: ConnectionAttempts,
 }
 
 #[derive(Clone)]
@@ -77,7 +77,7 @@ impl MasterConnection {
 
     /// Returns the current statistics about the attempts to connect.
     pub(crate) fn connection_attempts(&self) -> ConnectionAttempts {
-        self.state().history.clone()
+        self.state().attempt_statistics.clone()
     }
 
     /// Returns the age of the current connection, or `None` while disconnected.
@@ -128,8 +128,8 @@ impl MasterConnection {
             let began = Instant::now();
             let result = find_master(&self.servers).await;
             let mut state = self.state();
-            state.history.attempts += 1;
-            let attempts = state.history.attempts;
+            state.attempt_statistics.attempts += 1;
+            let attempts = state.attempt_statistics.attempts;
 
             let error = match result {
                 Ok(connection) => {
@@ -140,15 +140,15 @@ impl MasterConnection {
                 }
                 Err(error) => error,
             };
-            state.history.last_failure_ms = Some(began.elapsed().as_millis());
-            state.history.reason = Some(error_with_causes(&error));
+            state.attempt_statistics.last_failure_ms = Some(began.elapsed().as_millis());
+            state.attempt_statistics.reason = Some(error_with_causes(&error));
 
             let startup_has_failed = !has_connected && attempts == self.servers.connect_retry;
             if startup_has_failed {
                 if self.servers.abort_on_connect_fail {
                     return error;
                 }
-                state.history.gave_up_after = attempts;
+                state.attempt_statistics.gave_up_after = attempts;
                 let reason = error_with_causes(&error);
                 println!("{}", json!({ "redis": "away", "attempts": attempts, "reason": reason }));
             }

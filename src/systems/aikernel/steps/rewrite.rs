@@ -28,7 +28,7 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> StepResult {
     for _ in 0..WRITES_PER_KEY {
         // One `SET` for each key. Redis must acknowledge all of them.
         let writes = Load::set("aikernel_{}", 0..KEY_COUNT, VALUE_BYTES);
-        data::load(world, DATABASE, writes, KEY_COUNT).await?;
+        data::send_unrecorded_load(world, DATABASE, writes, KEY_COUNT).await?;
     }
     *world.state.get_mut::<AofHasGrown>() = AofHasGrown(true);
     Ok(())

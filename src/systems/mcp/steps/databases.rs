@@ -245,7 +245,7 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
     for server in &servers {
         let Some(database) = server.database else { continue };
         let name = server.workload.name();
-        let endpoint = redis_endpoint(world, server, database)?;
+        let endpoint = prepare_redis_endpoint(world, server, database)?;
         for tenant in 0..KEYS_PER_SERVER {
             world.command(&endpoint, &["SET", &format!("{name}:tenant:{tenant}"), name]).await?;
         }
@@ -258,7 +258,11 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
 
 /// Returns the endpoint that the server itself would connect to, from its own namespace. Also marks
 /// its password as a secret, so that the evidence does not show it.
-fn redis_endpoint(world: &World, server: &ConfiguredServer, database: u64) -> StepResult<Endpoint> {
+fn prepare_redis_endpoint(
+    world: &World,
+    server: &ConfiguredServer,
+    database: u64,
+) -> StepResult<Endpoint> {
     let mut endpoint = server.redis.clone();
     // A server without `REDIS_HOST` connects to `redis`.
     if endpoint.host.is_empty() {

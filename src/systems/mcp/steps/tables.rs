@@ -273,7 +273,7 @@ struct NextDatabase {
 /// Reads the next available database from a Markdown file beside the manifests. If the file states
 /// none, it is the number after the highest in the table. Fails if a server or a row of the table
 /// already has that number.
-async fn next_database(world: &mut World, file_name: &str) -> StepResult<NextDatabase> {
+async fn check_next_database(world: &mut World, file_name: &str) -> StepResult<NextDatabase> {
     let (path, text) = world.stage.read_system_file(file_name).await?;
     let page = Document::parse(&text, &path);
     let table = page.tables.iter().find(|table| find_column(table, DATABASE_HEADING).is_some());
@@ -329,14 +329,14 @@ async fn the_table_reads(world: &mut World, step: &gherkin::Step, file_name: Str
 /// after its table's last. Fix: Name a number in {1} that no server uses.
 #[then(expr = "the next available database in {string} is not in use")]
 async fn the_next_available_is_not_in_use(world: &mut World, file_name: String) -> StepResult {
-    next_database(world, &file_name).await.map(drop)
+    check_next_database(world, &file_name).await.map(drop)
 }
 
 /// This Markdown file must name this number as the next free database, and no server may use it
 /// yet. Fix: Name {2} as the next database in {1}.
 #[then(expr = "the next available database in {string} is {int}")]
 async fn the_next_available_is(world: &mut World, file_name: String, expected: u64) -> StepResult {
-    let NextDatabase { number, place } = next_database(world, &file_name).await?;
+    let NextDatabase { number, place } = check_next_database(world, &file_name).await?;
     if number == expected {
         return Ok(());
     }

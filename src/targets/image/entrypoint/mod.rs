@@ -104,7 +104,7 @@ fn is_option_or_config_file(argument: &OsStr) -> bool {
 /// official entry point does so for this command.
 fn drop_root(command: &[OsString]) -> io::Result<()> {
     if Path::new(SINCE_8_MARKER).exists() {
-        let drops_root = since_8::prepare(command)?;
+        let drops_root = since_8::prepare_user_switch(command)?;
         return if drops_root { become_redis() } else { Ok(()) };
     }
 

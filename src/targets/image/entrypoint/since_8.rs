@@ -39,15 +39,15 @@ const SKIP_FIX_HINT: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 ///
 /// As in the official image, the variable `SKIP_DROP_PRIVS` turns off both, and `SKIP_FIX_PERMS`
 /// only the changes to files.
-pub(super) fn prepare(command: &[OsString]) -> io::Result<bool> {
+pub(super) fn prepare_user_switch(command: &[OsString]) -> io::Result<bool> {
     let Some((program, arguments)) = command.split_first() else { return Ok(false) };
     let Some(is_sentinel) = starts_sentinel(Path::new(program), arguments) else {
         return Ok(false);
     };
-    if is_set("SKIP_DROP_PRIVS") || !can_drop_root()? {
+    if is_variable_set("SKIP_DROP_PRIVS") || !can_drop_root()? {
         return Ok(false);
     }
-    if is_set("SKIP_FIX_PERMS") {
+    if is_variable_set("SKIP_FIX_PERMS") {
         return Ok(true);
     }
 
@@ -75,7 +75,7 @@ fn starts_sentinel(program: &Path, arguments: &[OsString]) -> Option<bool> {
     }
 }
 
-fn is_set(variable: &str) -> bool {
+fn is_variable_set(variable: &str) -> bool {
     env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 

@@ -148,7 +148,9 @@ impl NameTranslator {
         if kind == NAMESPACE {
             return self.namespace(name);
         }
-        self.table().name(NameDirection::ToCluster, kind, name).unwrap_or_else(|| name.to_owned())
+        self.table()
+            .translate_name(NameDirection::ToCluster, kind, name)
+            .unwrap_or_else(|| name.to_owned())
     }
 
     /// Translates an object of the manifests for the cluster. The object must have a `kind`, and
@@ -167,7 +169,7 @@ impl NameTranslator {
         }
 
         let table = self.table();
-        for metadata in self.labelled_metadata(&table, &key, namespaced, &object) {
+        for metadata in self.metadata_to_label(&table, &key, namespaced, &object) {
             for (label, value) in self.labels() {
                 pointer::set(&mut object, &label_pointer(&metadata, label), json!(value));
             }
@@ -183,17 +185,19 @@ impl NameTranslator {
     pub(super) fn to_manifest_names(&self, mut object: Value) -> Value {
         let mut key = key(&object);
         let table = self.table();
-        if let Some(namespace) = table.name(NameDirection::ToManifest, NAMESPACE, &key.namespace) {
+        if let Some(namespace) =
+            table.translate_name(NameDirection::ToManifest, NAMESPACE, &key.namespace)
+        {
             object["metadata"]["namespace"] = namespace.into();
         }
-        if let Some(name) = table.name(NameDirection::ToManifest, &key.kind, &key.name) {
+        if let Some(name) = table.translate_name(NameDirection::ToManifest, &key.kind, &key.name) {
             object["metadata"]["name"] = name.as_str().into();
             key.name = name;
         }
 
         // A live object has a namespace exactly if its kind is namespaced.
         let namespaced = !key.namespace.is_empty();
-        for metadata in self.labelled_metadata(&table, &key, namespaced, &object) {
+        for metadata in self.metadata_to_label(&table, &key, namespaced, &object) {
             self.remove_labels(&mut object, &metadata);
         }
 
@@ -209,7 +213,8 @@ impl NameTranslator {
     pub(super) fn is_visible(&self, object: &Value) -> bool {
         let ObjectKey { kind, name, .. } = key(object);
         let belongs_to_cluster = object["metadata"]["labels"][SCENARIO_LABEL].is_null();
-        belongs_to_cluster || self.table().name(NameDirection::ToManifest, &kind, &name).is_some()
+        belongs_to_cluster
+            || self.table().translate_name(NameDirection::ToManifest, &kind, &name).is_some()
     }
 
     /// Whether an object has this scenario's labels.
@@ -231,12 +236,12 @@ impl NameTranslator {
 
     /// Translates a message from the cluster, such as an API error, back to the names in the
     /// manifests.
-    pub(super) fn incoming_message(&self, message: &str) -> String {
+    pub(super) fn to_manifest_message(&self, message: &str) -> String {
         self.table().translate_message(message).unwrap_or_else(|| message.to_owned())
     }
 
     /// Returns pointers to the `metadata` fields of an object that get the scenario's labels.
-    fn labelled_metadata(
+    fn metadata_to_label(
         &self,
         table: &NameTable,
         key: &ObjectKey,
@@ -260,7 +265,7 @@ impl NameTranslator {
         } else {
             // This finds only the cluster-scoped objects that the scenario has declared. A
             // namespaced object needs no labels, because its namespace has them.
-            table.name(NameDirection::ToCluster, &key.kind, &key.name).is_some()
+            table.translate_name(NameDirection::ToCluster, &key.kind, &key.name).is_some()
         };
         if gets_labels { pointers } else { Vec::new() }
     }
@@ -303,7 +308,7 @@ impl NameTranslator {
             _ => name.to_owned(),
         };
         let is_unique = self.fixed_namespace.as_ref() != Some(&cluster_name);
-        NameEntry { cluster_name, is_declared: false, is_unique }
+        NameEntry { cluster_name, is_declared: false, is_unambiguous: is_unique }
     }
 }
 
@@ -337,13 +342,13 @@ struct NameEntry {
     /// Whether the cluster name may be replaced wherever a message has it. `mcp-121f-7` cannot mean
     /// anything else. But with `--namespace redis`, the word `redis` in a message may just as well
     /// be a container.
-    is_unique: bool,
+    is_unambiguous: bool,
 }
 
 impl NameTable {
     /// Translates the name of an object. Returns `None` if the name is unknown. Towards the
     /// cluster, it also returns `None` for a name that is not declared.
-    fn name(&self, direction: NameDirection, kind: &str, name: &str) -> Option<String> {
+    fn translate_name(&self, direction: NameDirection, kind: &str, name: &str) -> Option<String> {
         let names = self.by_kind.get(kind)?;
         match direction {
             NameDirection::ToCluster => {
@@ -369,7 +374,7 @@ impl NameTable {
             return None;
         }
 
-        let namespace = self.name(NameDirection::ToCluster, NAMESPACE, namespace)?;
+        let namespace = self.translate_name(NameDirection::ToCluster, NAMESPACE, namespace)?;
         Some(format!("{service}.{namespace}"))
     }
 
@@ -388,7 +393,7 @@ impl NameTable {
 
             let label = &text[start..end];
             if is_namespace_of_host(&text[..start], &text[end..])
-                && let Some(namespace) = self.name(direction, NAMESPACE, label)
+                && let Some(namespace) = self.translate_name(direction, NAMESPACE, label)
                 && namespace != label
             {
                 translated.push_str(&text[copied_until..start]);
@@ -413,7 +418,7 @@ impl NameTable {
         let mut candidates = Vec::new();
         for (manifest_name, entry) in self.by_kind.values().flatten() {
             let is_renamed = entry.cluster_name != *manifest_name;
-            if entry.is_unique && is_renamed && message.contains(&entry.cluster_name) {
+            if entry.is_unambiguous && is_renamed && message.contains(&entry.cluster_name) {
                 candidates.push((entry.cluster_name.as_str(), manifest_name.as_str()));
             }
         }
@@ -445,7 +450,7 @@ impl NameTable {
         let ["system", "serviceaccounts" | "serviceaccount", namespace, ..] = parts[..] else {
             return None;
         };
-        let namespace = self.name(direction, NAMESPACE, namespace)?;
+        let namespace = self.translate_name(direction, NAMESPACE, namespace)?;
         // The namespace is the third part, as in the pattern above.
         parts[2] = &namespace;
         Some(parts.join(":"))
@@ -499,7 +504,7 @@ impl<'a> Translation<'a> {
     fn translate_field(&mut self, value: &mut Value, path: &str, field: NameField) {
         let table = self.table;
         let direction = self.direction;
-        let translate_namespace = |name: &str| table.name(direction, NAMESPACE, name);
+        let translate_namespace = |name: &str| table.translate_name(direction, NAMESPACE, name);
 
         match field {
             NameField::Nested(nested) => {
@@ -507,10 +512,12 @@ impl<'a> Translation<'a> {
                     self.translate_matches(value, path, pattern, *field);
                 }
             }
-            NameField::Name(kind) => rewrite(Some(value), |name| table.name(direction, kind, name)),
+            NameField::Name(kind) => {
+                rewrite(Some(value), |name| table.translate_name(direction, kind, name))
+            }
             NameField::Reference => {
                 let kind = json::text(value, "/kind").to_owned();
-                rewrite(value.get_mut("name"), |name| table.name(direction, &kind, name));
+                rewrite(value.get_mut("name"), |name| table.translate_name(direction, &kind, name));
                 rewrite(value.get_mut("namespace"), translate_namespace);
             }
             NameField::Subject => {

@@ -64,7 +64,7 @@ fn sent(names: &NameTranslator, object: &Value) -> Outgoing {
 
 /// The manifests' name for a namespace on the cluster.
 fn manifest_namespace(names: &NameTranslator, cluster_name: &str) -> Option<String> {
-    names.table().name(NameDirection::ToManifest, NAMESPACE, cluster_name)
+    names.table().translate_name(NameDirection::ToManifest, NAMESPACE, cluster_name)
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn in_a_namespace_that_was_lent_everything_bears_the_labels_and_words_are_left_a
     for not_ours in [object("Namespace", "", "mcp"), object("Node", "", "worker")] {
         assert_eq!(sent(&names, &not_ours).object["metadata"].get("labels"), None, "{not_ours}");
     }
-    assert_eq!(names.incoming_message("pod redis-0 of redis"), "pod redis-0 of redis");
+    assert_eq!(names.to_manifest_message("pod redis-0 of redis"), "pod redis-0 of redis");
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn any_text_comes_back_as_it_was() {
         let outgoing = sent(&names, &with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text })));
         prop_assert_eq!(outgoing.rewritten.is_empty(), outgoing.object["data"]["a"] == text.as_str());
         changed.update(|count| count + usize::from(!outgoing.rewritten.is_empty()));
-        prop_assert_eq!(names.incoming_message(&text), text);
+        prop_assert_eq!(names.to_manifest_message(&text), text);
     });
     assert!(changed.get() > 500, "{changed:?}");
 }
@@ -583,7 +583,7 @@ fn events_speak_the_manifests_names() {
         event("mcp", "fast.ssd", meant)
     );
     sent(&names, &event("mcp", "fast.ssd", meant));
-    assert_eq!(names.incoming_message(said), meant);
+    assert_eq!(names.to_manifest_message(said), meant);
 }
 
 #[test]

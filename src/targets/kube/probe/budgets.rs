@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 impl Cluster {
     /// Returns whether the cluster enforces PodDisruptionBudgets. The probe runs once per run.
     pub(in crate::targets::kube) async fn check_disruption_budgets(&self) -> EnforcementCheck {
-        self.budgets
+        self.disruption_budget_check
             .get_or_init(|| async { self.probe_budget().await.map_err(failure_message) })
             .await
             .clone()

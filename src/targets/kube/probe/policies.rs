@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 impl Cluster {
     /// Returns whether the cluster enforces NetworkPolicies. The probe runs once per run.
     pub(in crate::targets::kube) async fn check_network_policies(&self) -> EnforcementCheck {
-        self.policies
+        self.network_policy_check
             .get_or_init(|| async { self.probe_policy().await.map_err(failure_message) })
             .await
             .clone()

@@ -82,7 +82,7 @@ impl ManagedCluster {
             let folder = tempfile::tempdir()?;
             let archive = folder.path().join("image.tar").display().to_string();
             self.save(&docker_name, platform, &archive).await?;
-            self.import(&archive).await?;
+            self.import_on_all_nodes(&archive).await?;
         }
         Ok(Ok(()))
     }
@@ -115,14 +115,14 @@ impl ManagedCluster {
 
         let program_layer = contents.shared_layer.as_ref().map(DigestedLayer::digest);
         // Leave the layer out if the nodes have it already.
-        if self.tool.takes_partial_archives && program_layer == self.images().own_layer {
+        if self.tool.takes_partial_archives && program_layer == self.images().program_layer {
             contents.shared_layer = None;
         }
         let archived = spawn_blocking(move || contents.write()).await??;
 
-        self.load(&archive, &archived).await?;
+        self.import_unless_present(&archive, &archived).await?;
         if program_layer.is_some() {
-            self.images().own_layer = program_layer;
+            self.images().program_layer = program_layer;
         }
         Ok(())
     }
@@ -183,12 +183,16 @@ impl ManagedCluster {
     }
 
     /// Imports an archive on all nodes, unless they all have its image already.
-    pub(super) async fn load(&self, archive: &Path, image: &Archived) -> anyhow::Result<()> {
+    pub(super) async fn import_unless_present(
+        &self,
+        archive: &Path,
+        image: &Archived,
+    ) -> anyhow::Result<()> {
         if self.is_on_all_nodes(&image.name, &image.id).await {
             return Ok(());
         }
         let archive = archive.to_str().context("the archive has a name that is no text")?;
-        self.import(archive).await
+        self.import_on_all_nodes(archive).await
     }
 
     /// Whether an earlier run has left an image with this full name and ID on every node. A node
@@ -197,7 +201,7 @@ impl ManagedCluster {
         if self.images().is_new_cluster {
             return false;
         }
-        let nodes = self.nodes().await.unwrap_or_default();
+        let nodes = self.list_nodes().await.unwrap_or_default();
         let answers = join_all(nodes.iter().map(|node| self.is_on_node(node, name, id))).await;
         let has_nodes = !answers.is_empty();
         has_nodes && answers.into_iter().all(|has_image| has_image)
@@ -215,10 +219,10 @@ impl ManagedCluster {
     ///
     /// Only one archive is imported at a time, and on only as many nodes at once as this machine
     /// has cores. More imports would stall the API server, and with it the running scenarios.
-    async fn import(&self, archive: &str) -> anyhow::Result<()> {
+    async fn import_on_all_nodes(&self, archive: &str) -> anyhow::Result<()> {
         static IMPORT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         let _guard = IMPORT_LOCK.lock().await;
-        for nodes in self.nodes().await?.chunks(self.cores) {
+        for nodes in self.list_nodes().await?.chunks(self.cores) {
             try_join_all(nodes.iter().map(|node| self.import_on(node, archive))).await?;
         }
         Ok(())

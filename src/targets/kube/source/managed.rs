@@ -63,7 +63,7 @@ impl ClusterTool {
         // Nothing is created or written, so neither `keep` nor the folder matters.
         let keep = false;
         let cluster = ManagedCluster::named(self, name.into(), keep, PathBuf::new())?;
-        cluster.check_host_and_find().await.map(drop)
+        cluster.check_host_and_cluster_exists().await.map(drop)
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) struct LoadedImages {
     /// Whether this run has created the cluster, so that no earlier run has left an image.
     pub(super) is_new_cluster: bool,
     /// The digest of the layer with this program, once all nodes have it.
-    pub(super) own_layer: Option<String>,
+    pub(super) program_layer: Option<String>,
 }
 
 /// The name under which [`ManagedCluster`] was first released. It stays for compatibility.
@@ -163,7 +163,7 @@ impl ManagedCluster {
 
     /// Returns whether the cluster exists. Fails if the host cannot run it, or if it does not exist
     /// and the host cannot create it.
-    async fn check_host_and_find(&self) -> anyhow::Result<bool> {
+    async fn check_host_and_cluster_exists(&self) -> anyhow::Result<bool> {
         self.require(self.tool.needs).await?;
 
         let clusters = self.run_tool(self.tool.list, QUERY_TIMEOUT).await?;
@@ -192,7 +192,7 @@ impl ManagedCluster {
 
     /// Returns the image for the nodes, or `None` if kind should use its default. Prints a note if
     /// the registry settings force another image.
-    async fn node_image(&self) -> anyhow::Result<Option<String>> {
+    async fn choose_node_image(&self) -> anyhow::Result<Option<String>> {
         // The configuration of k3d names the image. The rest of this function is for kind.
         let configured = self.tool.config.lines().find_map(|line| line.strip_prefix("image: "));
         if let Some(image) = configured {
@@ -201,7 +201,7 @@ impl ManagedCluster {
         if let Some(image) = self.host.variable(NODE_IMAGE_VARIABLE) {
             return Ok(Some(image));
         }
-        let may_ask_docker_hub = !self.supplier.is_redirected(KIND_NODE_REPOSITORY);
+        let may_ask_docker_hub = !self.supplier.is_own_registry_forbidden(KIND_NODE_REPOSITORY);
         if may_ask_docker_hub {
             return Ok(None);
         }
@@ -235,7 +235,7 @@ impl ManagedCluster {
 
     /// Creates the cluster. Unless it is to be kept, its deletion is first recorded in the journal.
     async fn create(&self, journal: &Journal, kubeconfig: &Path) -> anyhow::Result<()> {
-        let node_image = self.node_image().await?;
+        let node_image = self.choose_node_image().await?;
         if let Some(image) = &node_image
             && let Err(reason) = self.pull_if_missing(image).await?
         {
@@ -262,7 +262,7 @@ impl ManagedCluster {
             // With the locked journal as its stdin, the tool makes `clean` wait until it has ended.
             self.program.run_with_stdin(journal.share_lock()?, &arguments, CREATE_TIMEOUT).await
         } else {
-            self.create_after_pull(journal, &arguments).await
+            self.create_with_default_image(journal, &arguments).await
         };
         if let Err(error) = created {
             return Err(self.clean_up_failed_creation(error).await);
@@ -274,7 +274,7 @@ impl ManagedCluster {
 
     /// Runs kind with its default node image. kind pulls that first, which may take hours, so
     /// [`CREATE_TIMEOUT`] starts only when the pull is over.
-    async fn create_after_pull(
+    async fn create_with_default_image(
         &self,
         journal: &Journal,
         arguments: &[&str],
@@ -282,9 +282,10 @@ impl ManagedCluster {
         let is_first_pull = !self.docker_has_image(KIND_NODE_REPOSITORY).await?;
         let creation_deadline = async {
             // The user sees the pull as in progress until this guard is dropped.
-            let pull_progress = is_first_pull.then(|| self.supplier.announce(KIND_NODE_REPOSITORY));
+            let pull_progress =
+                is_first_pull.then(|| self.supplier.report_pull(KIND_NODE_REPOSITORY));
             // The pull is over when the first node container appears. Until then, listing fails.
-            while self.nodes().await.is_err() {
+            while self.list_nodes().await.is_err() {
                 pause(NODE_POLL_INTERVAL).await;
             }
             drop(pull_progress);
@@ -325,7 +326,7 @@ impl ManagedCluster {
 
     /// Returns the names of the nodes, including stopped ones but not paused ones. Fails if there
     /// are none.
-    pub(super) async fn nodes(&self) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn list_nodes(&self) -> anyhow::Result<Vec<String>> {
         let cluster_filter = format!("{}={}", self.tool.cluster_filter, self.name);
         let mut arguments = vec!["ps", "--all", "--format", "{{.Names}}"];
         arguments.extend(["--filter", cluster_filter.as_str(), "--filter", self.tool.node_filter]);
@@ -370,7 +371,7 @@ impl Source for ManagedCluster {
     /// Creates the cluster unless it exists, and writes its kubeconfig.
     async fn get(&self, journal: &Journal) -> anyhow::Result<ClusterInfo> {
         let kubeconfig = self.kubeconfig();
-        let exists = self.check_host_and_find().await?;
+        let exists = self.check_host_and_cluster_exists().await?;
         if !exists {
             self.create(journal, &kubeconfig).await?;
         }
@@ -446,7 +447,7 @@ impl Source for ManagedCluster {
         // the run's results, which users publish. It stays only if the user keeps the cluster, or
         // if the journal still has repairs for which `clean` must connect.
         let kubeconfig = self.kubeconfig();
-        let is_still_needed = self.keep || !journal.is_settled()?;
+        let is_still_needed = self.keep || !journal.has_no_pending_repairs()?;
         if !is_still_needed && kubeconfig.exists() {
             tokio::fs::remove_file(&kubeconfig)
                 .await
@@ -566,7 +567,10 @@ esac
             .expect("written");
         let image =
             Archived { name: "docker.io/library/a:1".into(), id: "sha256:1a".into(), length: 9 };
-        source(&K3D, "macos", folder.path()).load(&archive, &image).await.expect("loaded");
+        source(&K3D, "macos", folder.path())
+            .import_unless_present(&archive, &image)
+            .await
+            .expect("loaded");
         for node in ["node-1", "node-2"] {
             let imported =
                 fs::read_to_string(folder.path().join(format!("imported-on-{node}"))).ok();

@@ -56,7 +56,7 @@ pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applie
         check_support(cluster, objects, object, &mut applied)?;
     }
 
-    for object in known_in_apply_order(objects) {
+    for object in known_objects_in_apply_order(objects) {
         let outgoing = adapt_to_this_machine(cluster, &programs, objects, object, &mut applied);
         api::server_side_apply(&cluster.store, &outgoing, cluster.options.toleration)
             .map_err(|refusal| refusal_error(object, &refusal))?;
@@ -89,7 +89,7 @@ fn refusal_error(object: &Object, refusal: &ApiRefusal) -> TargetError {
 
 /// Returns the objects of known kinds: namespaces first, then their limits, then the rest. As on a
 /// cluster, the order of the rest does not matter.
-fn known_in_apply_order(objects: &[Object]) -> Vec<&Object> {
+fn known_objects_in_apply_order(objects: &[Object]) -> Vec<&Object> {
     let mut known: Vec<&Object> =
         objects.iter().filter(|object| kinds::handling_of(&object.json).is_some()).collect();
     known.sort_by_key(|object| match object.kind() {

@@ -46,7 +46,7 @@ pub(super) struct LocalCluster {
     /// Whether new volumes are created in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
     /// The kinds of waits that kubelets may shorten to make a test faster.
-    pub(super) skipped_waits: Mutex<Skip>,
+    pub(super) skippable_waits: Mutex<Skip>,
     /// For each pod that became ready early because waits were shortened, the time at which a real
     /// cluster would have reported it ready. See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
@@ -79,7 +79,7 @@ impl LocalCluster {
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
             resizable_volumes: AtomicBool::default(),
-            skipped_waits: Mutex::default(),
+            skippable_waits: Mutex::default(),
             skipped_until: Mutex::default(),
             orders: sync::watch::Sender::default(),
             removed_pods: RemovedPods::default(),
@@ -123,7 +123,7 @@ impl LocalCluster {
     }
 
     pub(super) fn waits_to_skip(&self) -> Skip {
-        *self.skipped_waits.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.skippable_waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Pulls the images of a pod concurrently, each by its pull policy, if this run uses

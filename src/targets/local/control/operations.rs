@@ -425,7 +425,7 @@ impl Target for LocalTarget {
 
     /// Chooses the waits that the kubelets shorten from now on, such as probe delays.
     fn skip_waits(&self, skip: Skip) {
-        *self.cluster.skipped_waits.lock().unwrap_or_else(PoisonError::into_inner) = skip;
+        *self.cluster.skippable_waits.lock().unwrap_or_else(PoisonError::into_inner) = skip;
         self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
@@ -554,7 +554,7 @@ impl LocalTarget {
             return Vec::new();
         };
         runtime
-            .running()
+            .main_processes()
             .into_iter()
             .filter(|container| can_write_to(container, source))
             .flat_map(|container| container.processes())

@@ -44,7 +44,7 @@ pub(super) fn is_ready(pod: &Value) -> bool {
 /// * `Ok(false)`: it is not ready.
 /// * `Err(remaining)`: it is ready, and becomes available after that time. This is no failure. It
 ///   tells a controller when to check again.
-pub(super) fn is_available(pod: &Value, min_ready_seconds: i64) -> Result<bool, Duration> {
+pub(super) fn availability(pod: &Value, min_ready_seconds: i64) -> Result<bool, Duration> {
     if !is_ready(pod) {
         return Ok(false);
     }

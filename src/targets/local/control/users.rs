@@ -51,7 +51,7 @@ pub(super) fn requested_user(
         }
 
         let scripts = container_scripts(&container, spec, objects);
-        if let Some(command) = scripts.iter().find_map(|script| changes_user(script)) {
+        if let Some(command) = scripts.iter().find_map(|script| find_user_change(script)) {
             return Some(format!(
                 "another user by `{command}` in container {} ({})",
                 container.name(),
@@ -100,7 +100,7 @@ fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]
 /// Returns the first command of a script that names a user other than root, such as `chown` in
 /// `chown redis /data`. Checking the log is not enough, because a script may hide the command's
 /// failure with `2>/dev/null`.
-fn changes_user(script: &str) -> Option<&'static str> {
+fn find_user_change(script: &str) -> Option<&'static str> {
     for line in script.lines() {
         for pair in words_without_options(line).windows(2) {
             if let [program, operand] = pair
@@ -195,7 +195,7 @@ mod tests {
     #[case("chown -R 0:root /data", None)]
     #[case("# chown redis /data\nredis-server --supervised no", None)]
     fn a_script_names_another_user(#[case] script: &str, #[case] expected: Option<&str>) {
-        assert_eq!(changes_user(script), expected);
+        assert_eq!(find_user_change(script), expected);
     }
 
     #[rstest]

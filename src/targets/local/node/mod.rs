@@ -391,7 +391,7 @@ fn run_as_node(
     run: fn(Vec<OsString>) -> ExitCode,
 ) -> ExitCode {
     name_process(c"conform-node");
-    open_files::raise();
+    open_files::raise_limit();
     let for_writing = true;
     let keep_open = false;
     let mut status_writer =

@@ -31,7 +31,7 @@ enum HierarchyVersion {
 }
 
 /// Returns the base cgroup of this run, or the reason why there is none. The first call creates it.
-pub(super) fn base() -> Result<&'static Cgroup, &'static str> {
+pub(super) fn get_or_create_base() -> Result<&'static Cgroup, &'static str> {
     static BASE: OnceLock<Result<Cgroup, String>> = OnceLock::new();
     BASE.get_or_init(create_base).as_ref().map_err(String::as_str)
 }
@@ -51,7 +51,7 @@ fn create_base() -> Result<Cgroup, String> {
     for (mount_point, own_cgroup, version) in hierarchies(&mountinfo, &memberships) {
         for parent in own_cgroup.ancestors().take_while(|path| path.starts_with(&mount_point)) {
             let path = parent.join(format!("redis-conformance-{run_name}"));
-            match try_create_base(&path, version) {
+            match create_base_at(&path, version) {
                 Ok(()) => return Ok(Cgroup { path, version }),
                 Err(error) => errors.push(format!("{}: {error}", path.display())),
             }
@@ -66,7 +66,7 @@ fn create_base() -> Result<Cgroup, String> {
 }
 
 /// Creates a cgroup at `path`, and removes it again if memory limits do not work below it.
-fn try_create_base(path: &Path, version: HierarchyVersion) -> Result<(), String> {
+fn create_base_at(path: &Path, version: HierarchyVersion) -> Result<(), String> {
     // Record the path first, so that the keeper process finds it whenever this process ends.
     record_for_cleanup(path).map_err(|error| format!("writing it down: {error}"))?;
     fs::create_dir(path).map_err(|error| error.to_string())?;
@@ -165,7 +165,7 @@ fn lists_memory(comma_separated: &str) -> bool {
 impl Cgroup {
     /// Creates a cgroup below the run's base, with a memory limit in bytes.
     pub(super) fn create(name: &str, limit: u64) -> io::Result<Self> {
-        let base = base().map_err(io::Error::other)?;
+        let base = get_or_create_base().map_err(io::Error::other)?;
         let cgroup = Self { path: base.path.join(name), version: base.version };
         fs::create_dir(&cgroup.path)?;
         cgroup.set_limit(limit)?;

@@ -202,7 +202,7 @@ impl Running {
 
     /// Whether the container's main process is gone or a zombie.
     fn main_process_is_dead(&self) -> bool {
-        processes::process(self.inner.pid).is_none_or(|process| process.state == 'Z')
+        processes::read_process(self.inner.pid).is_none_or(|process| process.state == 'Z')
     }
 }
 

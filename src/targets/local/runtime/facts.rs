@@ -46,12 +46,12 @@ pub fn facts() -> &'static Facts {
 pub(in crate::targets::local) fn trial() -> pods::NamespaceTrial {
     pods::NamespaceTrial::Entered {
         no_other_users: try_other_user().err(),
-        no_memory_limits: cgroup::base().err().map(str::to_owned),
+        no_memory_limits: cgroup::get_or_create_base().err().map(str::to_owned),
     }
 }
 
 fn try_memory_limit() -> Result<(), String> {
-    match cgroup::base() {
+    match cgroup::get_or_create_base() {
         Ok(_) => Ok(()),
         Err(reason) => Err(format!("{reason}; `redis-conformance doctor` shows the fix")),
     }

@@ -15,7 +15,7 @@ use rtnetlink::{
 use std::{io, net::Ipv4Addr, os::fd::AsRawFd};
 
 /// The gateway of every pod. No interface needs to have this address.
-const NEXT_HOP: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
+const POD_GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// The prefix length of a single address.
 const HOST_PREFIX: u8 = 32;
 /// The metric of a route that is used only if there is no other.
@@ -67,7 +67,7 @@ fn io_error(error: rtnetlink::Error) -> io::Error {
 }
 
 /// Opens a netlink socket in this thread's network namespace. Its task ends with the last handle.
-pub(super) fn connect() -> io::Result<Handle> {
+pub(super) fn open_netlink() -> io::Result<Handle> {
     let (connection, handle, _) = new_connection()?;
     tokio::spawn(connection);
     Ok(handle)
@@ -179,9 +179,9 @@ async fn configure_pod_end(pod: &Handle, address: Ipv4Addr, hub_mac: &[u8]) -> i
 
     // The gateway's address only stands for the hub's MAC address. `onlink` makes the kernel accept
     // a gateway that is in no subnet of the pod.
-    add_neighbour(pod, ETH0, NEXT_HOP, hub_mac).await?;
+    add_neighbour(pod, ETH0, POD_GATEWAY, hub_mac).await?;
     let default_route = RouteMessageBuilder::<Ipv4Addr>::new()
-        .gateway(NEXT_HOP)
+        .gateway(POD_GATEWAY)
         .output_interface(ETH0)
         .pref_source(address)
         .onlink()

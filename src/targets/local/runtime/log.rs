@@ -36,7 +36,7 @@ pub(super) fn spawn_writer(
     pipe: OwnedFd,
     log: &Path,
 ) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
-    let pages = stream::try_unfold(Receiver::from_owned_fd(pipe)?, next_page).fuse();
+    let pages = stream::try_unfold(Receiver::from_owned_fd(pipe)?, read_page_throttled).fuse();
     let mut output = Box::pin(StreamReader::new(pages));
     let log = log.to_owned();
     let (write_notifier, changes) = watch::channel(());
@@ -53,7 +53,9 @@ pub(super) fn spawn_writer(
 }
 
 /// Reads the next page from the pipe. Returns `None` at the end of the output.
-async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>, Receiver)>> {
+async fn read_page_throttled(
+    mut pipe: Receiver,
+) -> io::Result<Option<(io::Cursor<Vec<u8>>, Receiver)>> {
     let mut page = Vec::with_capacity(PAGE_BYTES);
     let is_full = pipe.read_buf(&mut page).await? == PAGE_BYTES;
     if page.is_empty() {

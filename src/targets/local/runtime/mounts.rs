@@ -33,7 +33,7 @@ const PROC_READ_ONLY: [&str; 5] = ["sys", "bus", "fs", "irq", "sysrq-trigger"];
 const PROC_MASKED: [&str; 5] = ["kcore", "keys", "timer_list", "sched_debug", "kmsg"];
 
 /// Returns a function for `map_err` that prefixes the error with `action` and keeps its kind.
-fn context<E: Into<io::Error>>(action: impl Into<String>) -> impl FnOnce(E) -> io::Error {
+fn with_action<E: Into<io::Error>>(action: impl Into<String>) -> impl FnOnce(E) -> io::Error {
     let action = action.into();
     move |error| {
         let error = error.into();
@@ -126,11 +126,11 @@ fn mount_image(overlay: &OverlayLayers, root: &Path, is_kept: bool) -> io::Resul
     // Second choice: the same overlay with its upper layer in memory.
     tracing::debug!(%error, "a container's files are kept in memory");
     mount_tmpfs(upper, MsFlags::MS_NOSUID | MsFlags::MS_NODEV, "mode=755")
-        .map_err(context("mounting memory for a container's files"))?;
+        .map_err(with_action("mounting memory for a container's files"))?;
     let Err(error) = mount_overlay(lower, upper, root) else { return Ok(()) };
 
     tracing::debug!(%error, "a container's files are a copy of its image");
-    umount2(upper, MntFlags::MNT_DETACH).map_err(context("letting go of memory"))?;
+    umount2(upper, MntFlags::MNT_DETACH).map_err(with_action("letting go of memory"))?;
     mount_copy(lower, root)
 }
 
@@ -139,7 +139,7 @@ fn mount_overlay(image: &Path, writable: &Path, root: &Path) -> io::Result<()> {
     let upper = writable.join("files");
     let work = writable.join("work");
     for path in [&upper, &work] {
-        fs::create_dir_all(path).map_err(context("making the container's files"))?;
+        fs::create_dir_all(path).map_err(with_action("making the container's files"))?;
     }
     // The merged root has the owner and the mode of the upper one.
     fs::set_permissions(&upper, fs::metadata(image)?.permissions())?;
@@ -152,7 +152,7 @@ fn mount_overlay(image: &Path, writable: &Path, root: &Path) -> io::Result<()> {
     );
     let action = format!("laying a container's files over the image {}", image.display());
     mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
-        .map_err(context(action))
+        .map_err(with_action(action))
 }
 
 /// Escapes the characters that are separators in the options of an overlay mount.
@@ -167,7 +167,7 @@ fn mount_copy(image: &Path, root: &Path) -> io::Result<()> {
         .args(["--archive", "--reflink=auto", "--no-target-directory"])
         .args([image, root])
         .output()
-        .map_err(context("copying the image for a container"))?;
+        .map_err(with_action("copying the image for a container"))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         return Err(io::Error::other(format!("copying the image for a container: {stderr}")));
@@ -179,7 +179,7 @@ fn mount_copy(image: &Path, root: &Path) -> io::Result<()> {
 fn create_system_directories(root: &Path) -> io::Result<()> {
     // An image may link `/var/run` to a `/run` that it lacks.
     if fs::symlink_metadata(root.join("run")).is_err() {
-        fs::create_dir(root.join("run")).map_err(context("making /run"))?;
+        fs::create_dir(root.join("run")).map_err(with_action("making /run"))?;
     }
 
     for name in ["dev", "proc", "sys"] {
@@ -188,7 +188,7 @@ fn create_system_directories(root: &Path) -> io::Result<()> {
         if fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_dir()) {
             continue;
         }
-        replace_with_directory(&path).map_err(context(format!("making /{name}")))?;
+        replace_with_directory(&path).map_err(with_action(format!("making /{name}")))?;
     }
     Ok(())
 }
@@ -209,7 +209,7 @@ fn restore_directories(overlay: &OverlayLayers, root: &Path) -> io::Result<()> {
         let directory = root.join(below_root(path));
         let restored = lchown(&directory, Some(*uid), Some(*gid))
             .and_then(|()| fs::set_permissions(&directory, fs::Permissions::from_mode(*mode)));
-        restored.map_err(context(format!("giving {} its owner", path.display())))?;
+        restored.map_err(with_action(format!("giving {} its owner", path.display())))?;
     }
     Ok(())
 }
@@ -230,31 +230,31 @@ fn stage_volumes(volumes: &[Mount], root: &Path) -> io::Result<()> {
 
 /// Makes `root` the `/` of this mount namespace, and unmounts the old one.
 fn switch_root(root: &Path) -> io::Result<()> {
-    chdir(root).map_err(context("entering the root"))?;
+    chdir(root).map_err(with_action("entering the root"))?;
     // With "." twice, the old root is mounted over the new one. The unmount then uncovers that.
-    pivot_root(".", ".").map_err(context("changing the root"))?;
-    umount2(".", MntFlags::MNT_DETACH).map_err(context("letting go of the old root"))
+    pivot_root(".", ".").map_err(with_action("changing the root"))?;
+    umount2(".", MntFlags::MNT_DETACH).map_err(with_action("letting go of the old root"))
 }
 
 /// Moves the staged volumes from `/dev` to their targets.
 fn move_volumes_into_place(volumes: &[Mount]) -> io::Result<()> {
     // A volume may be mounted at /dev itself, and hide the other staged ones. They can still be
     // reached from the working directory.
-    chdir("/dev").map_err(context("entering /dev"))?;
+    chdir("/dev").map_err(with_action("entering /dev"))?;
 
     for (index, volume) in volumes.iter().enumerate() {
         let staged = staging_name(index);
         let target = Path::new("/").join(&volume.target);
         create_mount_point(&target, &staged)?;
         mount(Some(&staged), &target, NONE, MsFlags::MS_MOVE, NONE)
-            .map_err(context(format!("mounting a volume at {}", target.display())))?;
+            .map_err(with_action(format!("mounting a volume at {}", target.display())))?;
 
         let removed =
             if staged.is_dir() { fs::remove_dir(&staged) } else { fs::remove_file(&staged) };
-        removed.map_err(context("removing a mount point from /dev"))?;
+        removed.map_err(with_action("removing a mount point from /dev"))?;
     }
 
-    chdir("/").map_err(context("entering /"))
+    chdir("/").map_err(with_action("entering /"))
 }
 
 /// Gives each directory a mount of its own, which stays writable when the root becomes read-only.
@@ -271,7 +271,7 @@ fn create_working_directory(directory: &Path) -> io::Result<()> {
     let action = format!("making the working directory {}", directory.display());
     match fs::create_dir_all(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        other => other.map_err(context(action)),
+        other => other.map_err(with_action(action)),
     }
 }
 
@@ -289,7 +289,7 @@ fn bind_read_only(source: &Path, target: &Path) -> io::Result<()> {
 /// refuses to bind a mount of the machine without those.
 fn bind(source: &Path, target: &Path, read_only: bool) -> io::Result<()> {
     mount(Some(source), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)
-        .map_err(context(format!("mounting {} at {}", source.display(), target.display())))?;
+        .map_err(with_action(format!("mounting {} at {}", source.display(), target.display())))?;
     if read_only { remount_read_only(target) } else { Ok(()) }
 }
 
@@ -305,7 +305,8 @@ fn remount_read_only(target: &Path) -> io::Result<()> {
         (FsFlags::ST_RELATIME, MsFlags::MS_RELATIME),
     ];
 
-    let current = statvfs(target).map_err(context(format!("looking at {}", target.display())))?;
+    let current =
+        statvfs(target).map_err(with_action(format!("looking at {}", target.display())))?;
     let mut flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     for (status_flag, mount_flag) in LOCKABLE_FLAGS {
         if current.flags().contains(status_flag) {
@@ -314,7 +315,7 @@ fn remount_read_only(target: &Path) -> io::Result<()> {
     }
 
     mount(NONE, target, NONE, flags, NONE)
-        .map_err(context(format!("making {} read-only", target.display())))
+        .map_err(with_action(format!("making {} read-only", target.display())))
 }
 
 fn mount_tmpfs(target: &Path, flags: MsFlags, options: &str) -> nix::Result<()> {
@@ -324,30 +325,30 @@ fn mount_tmpfs(target: &Path, flags: MsFlags, options: &str) -> nix::Result<()> 
 /// Creates `target` if it is missing: as a directory if `source` is one, and otherwise as a file.
 fn create_mount_point(target: &Path, source: &Path) -> io::Result<()> {
     let source_metadata = fs::metadata(source)
-        .map_err(context(format!("opening the volume {}", source.display())))?;
+        .map_err(with_action(format!("opening the volume {}", source.display())))?;
     let action = format!("making the mount point {}", target.display());
     if source_metadata.is_dir() {
-        return fs::create_dir_all(target).map_err(context(action));
+        return fs::create_dir_all(target).map_err(with_action(action));
     }
     if target.is_file() {
         return Ok(());
     }
 
     if let Some(parent) = target.parent() {
-        fs::create_dir_all(parent).map_err(context(format!("making {}", parent.display())))?;
+        fs::create_dir_all(parent).map_err(with_action(format!("making {}", parent.display())))?;
     }
-    fs::File::options().create(true).append(true).open(target).map_err(context(action))?;
+    fs::File::options().create(true).append(true).open(target).map_err(with_action(action))?;
     Ok(())
 }
 
 /// Mounts a `/dev` with the usual devices and links, and with `pts` and `shm`.
 fn mount_dev(dev: &Path) -> io::Result<()> {
     mount_tmpfs(dev, MsFlags::MS_NOSUID | MsFlags::MS_STRICTATIME, "mode=755,size=65536k")
-        .map_err(context("mounting /dev"))?;
+        .map_err(with_action("mounting /dev"))?;
 
     for name in ["null", "zero", "full", "random", "urandom", "tty"] {
         let target = dev.join(name);
-        fs::File::create(&target).map_err(context("making a device"))?;
+        fs::File::create(&target).map_err(with_action("making a device"))?;
         bind_writable(&Path::new("/dev").join(name), &target)?;
     }
 
@@ -358,26 +359,26 @@ fn mount_dev(dev: &Path) -> io::Result<()> {
         ("stderr", "/proc/self/fd/2"),
         ("ptmx", "pts/ptmx"),
     ] {
-        symlink(link_target, dev.join(name)).map_err(context("making a link in /dev"))?;
+        symlink(link_target, dev.join(name)).map_err(with_action("making a link in /dev"))?;
     }
 
     for name in ["pts", "shm"] {
-        fs::create_dir(dev.join(name)).map_err(context("making a directory in /dev"))?;
+        fs::create_dir(dev.join(name)).map_err(with_action("making a directory in /dev"))?;
     }
 
     let pts_flags = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
     let pts_options = "newinstance,ptmxmode=0666,mode=620";
     mount(Some("devpts"), &dev.join("pts"), Some("devpts"), pts_flags, Some(pts_options))
-        .map_err(context("mounting /dev/pts"))?;
+        .map_err(with_action("mounting /dev/pts"))?;
 
     let shm_flags = pts_flags | MsFlags::MS_NODEV;
     mount(Some("shm"), &dev.join("shm"), Some("tmpfs"), shm_flags, Some(SHARED_MEMORY_OPTIONS))
-        .map_err(context("mounting /dev/shm"))
+        .map_err(with_action("mounting /dev/shm"))
 }
 
 fn mount_proc(proc: &Path) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("proc"), proc, Some("proc"), flags, NONE).map_err(context("mounting /proc"))?;
+    mount(Some("proc"), proc, Some("proc"), flags, NONE).map_err(with_action("mounting /proc"))?;
 
     for name in PROC_READ_ONLY {
         let path = proc.join(name);
@@ -400,7 +401,7 @@ fn mount_sys(sys: &Path) -> io::Result<()> {
     match mount(Some("sysfs"), sys, Some("sysfs"), flags, NONE) {
         // If the machine hides parts of its `/sys`, the kernel refuses a new one.
         Err(nix::errno::Errno::EPERM) => bind_read_only(Path::new("/sys"), sys),
-        other => other.map_err(context("mounting /sys")),
+        other => other.map_err(with_action("mounting /sys")),
     }
 }
 
@@ -412,12 +413,13 @@ fn mount_cgroup_files(folder: &Path, memory_limit: Option<u64>) -> io::Result<()
         return Ok(());
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount_tmpfs(folder, flags, "mode=755,size=64k").map_err(context("mounting /sys/fs/cgroup"))?;
+    mount_tmpfs(folder, flags, "mode=755,size=64k")
+        .map_err(with_action("mounting /sys/fs/cgroup"))?;
 
     let limit = memory_limit.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string());
     for (name, content) in [("cgroup.controllers", "memory"), ("memory.max", limit.as_str())] {
         fs::write(folder.join(name), format!("{content}\n"))
-            .map_err(context(format!("writing /sys/fs/cgroup/{name}")))?;
+            .map_err(with_action(format!("writing /sys/fs/cgroup/{name}")))?;
     }
     remount_read_only(folder)
 }

@@ -222,7 +222,7 @@ impl Network {
     /// Connects from the node, as a probe does.
     ///
     /// # Errors
-    /// The same as for [`TcpStream::connect`].
+    /// The same as for [`TcpStream::open_netlink`].
     pub async fn dial(&self, destination: SocketAddr) -> io::Result<TcpStream> {
         dial(&self.hub, destination).await
     }
@@ -304,7 +304,7 @@ fn prepare_hub() -> io::Result<rtnetlink::Handle> {
         ("net/ipv4/icmp_ratelimit", "0"),
         ("net/ipv6/conf/default/disable_ipv6", "1"),
     ])?;
-    link::connect()
+    link::open_netlink()
 }
 
 fn network_error(action: &str, network_name: &str, error: io::Error) -> TargetError {

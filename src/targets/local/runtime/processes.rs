@@ -60,7 +60,7 @@ pub enum FreezeError {
 }
 
 /// Reads one process; `None` if it is gone.
-pub(super) fn process(pid: i32) -> Option<ProcessInfo> {
+pub(super) fn read_process(pid: i32) -> Option<ProcessInfo> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
@@ -93,7 +93,7 @@ pub(super) fn list_in_namespace(namespace: &str) -> Vec<ProcessInfo> {
         .filter_map(Result::ok)
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .filter(|pid| pid_namespace(*pid).is_ok_and(|own| own == namespace))
-        .filter_map(process)
+        .filter_map(read_process)
         .filter(|process| !matches!(process.state, 'Z' | 'X'))
         .collect()
 }

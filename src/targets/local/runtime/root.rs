@@ -61,7 +61,7 @@ const RELOCATION_DIRECTORY: &str = "opt";
 /// The top-level directories whose children hold much more than one program. For
 /// `/home/user/redis-cli`, mounting `/home/user` would show the container all the user's files.
 /// Only deeper ones are mounted.
-const COMMON_DIRECTORIES: [&str; 12] =
+const CROWDED_DIRECTORIES: [&str; 12] =
     ["etc", "home", "root", "tmp", "var", "run", "dev", "proc", "sys", "data", "mnt", "srv"];
 
 const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
@@ -305,7 +305,7 @@ fn create_image_content(
 ) -> io::Result<()> {
     for (path, (mode, uid, gid)) in &spec.root.directories {
         let directory = layout.path_on_disk(path)?;
-        make_directories(&directory)?;
+        make_directory_and_parents(&directory)?;
         fs::set_permissions(&directory, Permissions::from_mode(*mode))?;
         if has_many_users {
             set_owner(&directory, *uid, *gid)?;
@@ -359,7 +359,7 @@ fn install_programs(
             symlink(path_in_container(&program, &mount.source, &mount.target)?, target_on_disk)?;
         } else if let Some(mount) = directory_mount {
             // Mount the program's directory, such as `/opt/redis`, and link into it.
-            make_directories(&layout.root.join(&mount.target))?;
+            make_directory_and_parents(&layout.root.join(&mount.target))?;
             symlink(path_in_container(&program, &mount.source, &mount.target)?, target_on_disk)?;
             binds.push(mount);
         } else {
@@ -416,7 +416,7 @@ fn share_at_same_paths(
         if is_in_system_directory(&target) || is_mounted {
             continue;
         }
-        make_directories(&layout.root.join(&target))?;
+        make_directory_and_parents(&layout.root.join(&target))?;
         binds.push(read_only_bind(folder, target));
     }
     Ok(())
@@ -458,7 +458,7 @@ fn program_directory_mount(program: &Path, spec: &ContainerSpec) -> Option<Mount
     let depth = relative.components().count();
     let top_level = relative.components().next()?.as_os_str().to_str()?;
     // `/opt/redis` may be mounted, but neither `/opt` nor `/home/user`.
-    let min_depth = if COMMON_DIRECTORIES.contains(&top_level) { 3 } else { 2 };
+    let min_depth = if CROWDED_DIRECTORIES.contains(&top_level) { 3 } else { 2 };
     if depth < min_depth || relative.starts_with("usr/local") {
         return None;
     }
@@ -493,19 +493,19 @@ fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Creates a directory and its missing parents, readable for every user.
-fn make_directories(path: &Path) -> io::Result<()> {
+fn make_directory_and_parents(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     if let Some(parent) = path.parent() {
-        make_directories(parent)?;
+        make_directory_and_parents(parent)?;
     }
     make_directory(path, 0o755)
 }
 
 fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     if let Some(parent) = path.parent() {
-        make_directories(parent)?;
+        make_directory_and_parents(parent)?;
     }
     let mut file =
         fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;

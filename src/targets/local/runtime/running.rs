@@ -181,7 +181,7 @@ async fn launch(
 
     // The process is not reaped yet, so it is in /proc even if it has ended already. A start error
     // is reported first, so these two results are unwrapped only after it.
-    let process = processes::process(pid);
+    let process = processes::read_process(pid);
     let pid_namespace = processes::pid_namespace(pid);
     if !error_json.is_empty() {
         child.wait().await?;
@@ -369,7 +369,7 @@ impl Running {
     #[must_use]
     pub fn frozen(&self) -> bool {
         // `T` is the state "stopped". The start time rules out a later process with the same PID.
-        processes::process(self.inner.pid).is_some_and(|process| {
+        processes::read_process(self.inner.pid).is_some_and(|process| {
             process.state == 'T' && process.start_ticks == self.inner.start_ticks
         })
     }

@@ -101,7 +101,7 @@ impl Sandbox {
     /// Connects from within the pod.
     ///
     /// # Errors
-    /// The same as for [`TcpStream::connect`].
+    /// The same as for [`TcpStream::open_netlink`].
     pub async fn dial(&self, destination: SocketAddr) -> io::Result<TcpStream> {
         network::dial(&self.namespaces, destination).await
     }
@@ -164,5 +164,5 @@ fn prepare_pod_network() -> io::Result<rtnetlink::Handle> {
         ("net/ipv4/ip_unprivileged_port_start", "0"),
         ("net/ipv6/conf/default/disable_ipv6", "1"),
     ])?;
-    link::connect()
+    link::open_netlink()
 }

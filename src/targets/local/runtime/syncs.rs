@@ -156,7 +156,7 @@ fn attach_new_threads(task_directory: &Path, known_threads: &mut HashSet<Pid>) -
         if attached == Err(Errno::EPERM) && has_ended_or_is_attached(&task.path()) {
             continue;
         }
-        unless_gone(attached)?;
+        ignore_ended_thread(attached)?;
     }
     Ok(known_threads.len() > known_before)
 }
@@ -180,7 +180,7 @@ fn track_syncs(synced_lengths: &mut FileLengths) -> io::Result<()> {
 
     loop {
         let Some(thread) = wait_for_system_call()? else { return Ok(()) };
-        let Some(call) = unless_gone(read_system_call(thread))? else { continue };
+        let Some(call) = ignore_ended_thread(read_system_call(thread))? else { continue };
 
         // A thread stops twice for each system call: at its entry and at its exit. So the next stop
         // of a thread with a sync in progress is the end of that sync.
@@ -201,7 +201,7 @@ fn track_syncs(synced_lengths: &mut FileLengths) -> io::Result<()> {
         }
 
         // Resume the thread until its next stop at a system call.
-        unless_gone(ptrace::syscall(thread, None))?;
+        ignore_ended_thread(ptrace::syscall(thread, None))?;
     }
 }
 
@@ -212,10 +212,10 @@ fn wait_for_system_call() -> io::Result<Option<Pid>> {
         match waitpid(None, Some(WaitPidFlag::__WALL)) {
             Ok(WaitStatus::PtraceSyscall(thread)) => return Ok(Some(thread)),
             Ok(WaitStatus::PtraceEvent(thread, ..)) => {
-                unless_gone(ptrace::syscall(thread, None))?;
+                ignore_ended_thread(ptrace::syscall(thread, None))?;
             }
             Ok(WaitStatus::Stopped(thread, signal)) => {
-                unless_gone(ptrace::syscall(thread, Some(signal)))?;
+                ignore_ended_thread(ptrace::syscall(thread, Some(signal)))?;
             }
             Ok(_) => {}
             Err(Errno::ECHILD) => return Ok(None),
@@ -305,7 +305,7 @@ fn regular_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Turns the error "no such process" into `None`, because a thread may be killed at any moment.
-fn unless_gone<T>(result: nix::Result<T>) -> nix::Result<Option<T>> {
+fn ignore_ended_thread<T>(result: nix::Result<T>) -> nix::Result<Option<T>> {
     match result {
         Err(Errno::ESRCH) => Ok(None),
         other => other.map(Some),

@@ -114,7 +114,7 @@ pub(in crate::manifest) struct ConfiguredAddress<'s> {
     pub(in crate::manifest) address: ParsedAddress,
     /// Whether the address is certainly meant for a Redis, as shown by its scheme, its port or the
     /// setting's name. Otherwise, as with `CACHE_HOST`, it counts only if it leads to a Redis.
-    pub(in crate::manifest) is_redis: bool,
+    pub(in crate::manifest) is_certainly_redis: bool,
     /// The separate setting with the user, if the address has none.
     pub(in crate::manifest) user: Option<&'s ContainerSetting>,
     /// The separate setting with the password, if the address has none.
@@ -223,7 +223,7 @@ impl<'s> ConfiguredAddress<'s> {
             setting,
             stem: siblings.stem,
             address,
-            is_redis: is_certainly_redis,
+            is_certainly_redis,
             user: parts.user,
             password: parts.password,
             sentinel_password: siblings.sentinel_password(),

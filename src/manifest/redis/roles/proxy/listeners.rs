@@ -47,11 +47,11 @@ pub(crate) struct RedisListener {
 impl RedisListener {
     /// Returns these servers and the proxies and relays that forward to them, directly or through
     /// other ones. It leaves out web consoles and tunnels.
-    pub(crate) fn all(objects: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
+    pub(crate) fn without_gateways(objects: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
         Self::leading_to(objects, servers, |kind| kind == ListenerKind::Direct)
     }
 
-    /// Like [`Self::all`], but also returns web consoles and tunnels.
+    /// Like [`Self::without_gateways`], but also returns web consoles and tunnels.
     pub(crate) fn with_gateways(objects: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
         Self::leading_to(objects, servers, |_| true)
     }

@@ -258,7 +258,7 @@ fn is_host_of(
 
     // Search all Services that may select the workload. `Server::services` is not enough, because
     // it leaves out a Service that selects a single pod, such as `redis-0`.
-    for service in objects.selectors("Service", &workload) {
+    for service in objects.selecting_objects("Service", &workload) {
         let cluster_ip = service.str_at("/spec/clusterIP");
         let is_headless = cluster_ip == Some("None");
         let is_named =

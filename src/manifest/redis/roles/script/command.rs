@@ -252,7 +252,7 @@ impl ScriptReader<'_> {
         }
 
         let (path, place) = words.remove(0);
-        let Some(parts) = self.open(&path) else {
+        let Some(parts) = self.read_file_within_budget(&path) else {
             if must_exist {
                 self.missing_scripts.push((without_marks(&path), place));
             }

@@ -192,7 +192,7 @@ impl ScriptReader<'_> {
     pub(super) fn expand_text(&mut self, text: &str) -> String {
         // `enter` replaces `self.guard` with one for this nested text. It is restored at the end.
         let script_arguments = None;
-        let Some(outer_guard) = self.enter(text, script_arguments) else {
+        let Some(outer_guard) = self.enter_nested_text(text, script_arguments) else {
             return mark_unresolved("…");
         };
 

@@ -50,7 +50,7 @@ pub(crate) enum StartedProgram {
 pub(crate) struct ServerCommand {
     pub(crate) runs: StartedProgram,
     /// The word that names the server, or the first word if none does.
-    pub(crate) program: Range<usize>,
+    pub(crate) program_span: Range<usize>,
     /// The end of the last argument.
     pub(crate) end: usize,
 }
@@ -197,7 +197,7 @@ impl ServerSpans {
         let server_name =
             self.spans.iter().find(|span| server_kind(&script[span.start..span.end]).is_some());
         let program = server_name.unwrap_or(first).clone();
-        Some(ServerCommand { runs: self.runs, program, end: last.end })
+        Some(ServerCommand { runs: self.runs, program_span: program, end: last.end })
     }
 }
 
@@ -233,7 +233,7 @@ impl<'r> ScriptReader<'r> {
     }
 
     /// Reads the command that the container starts.
-    pub(super) fn start(&mut self, words: Vec<ScriptWord>) {
+    pub(super) fn read_start_command(&mut self, words: Vec<ScriptWord>) {
         let mut command =
             PendingCommand { words, parent: ParentProcess::None, ..PendingCommand::default() };
         self.finish_command(&mut command);
@@ -244,7 +244,7 @@ impl<'r> ScriptReader<'r> {
     pub(super) fn list_commands(&mut self, words: Vec<ScriptWord>) -> Vec<ScriptCommand> {
         self.recorder.is_on = true;
         self.directory = None;
-        self.start(words);
+        self.read_start_command(words);
         std::mem::take(&mut self.recorder).finish()
     }
 
@@ -260,7 +260,7 @@ impl<'r> ScriptReader<'r> {
     }
 
     /// Returns the content of a file, or `None` if it does not exist or exceeds the budget.
-    fn open(&self, path: &str) -> Option<TextParts> {
+    fn read_file_within_budget(&self, path: &str) -> Option<TextParts> {
         self.guard.check().ok()?;
         self.disk.open(path).filter(|parts| self.try_spend(parts))
     }
@@ -270,7 +270,7 @@ impl<'r> ScriptReader<'r> {
     ///
     /// Returns `None` if the budget is exceeded, or if a script calls itself with the same
     /// arguments, which adds nothing new.
-    fn enter(&mut self, text: &str, arguments: Option<&[ScriptWord]>) -> Option<Guard> {
+    fn enter_nested_text(&mut self, text: &str, arguments: Option<&[ScriptWord]>) -> Option<Guard> {
         self.guard.spend(Cost::Text, text.len()).ok()?;
         let inner = self.guard.follow((text, arguments)).ok()?;
         Some(std::mem::replace(&mut self.guard, inner))
@@ -297,7 +297,9 @@ impl<'r> ScriptReader<'r> {
         arguments: Vec<ScriptWord>,
     ) -> Vec<ServerCommand> {
         // The script has its own arguments and shell. Those of its caller are put back afterwards.
-        let Some(outer_guard) = self.enter(script, Some(&arguments)) else { return Vec::new() };
+        let Some(outer_guard) = self.enter_nested_text(script, Some(&arguments)) else {
+            return Vec::new();
+        };
         let outer_arguments = std::mem::replace(&mut self.arguments, arguments);
         let outer_function = self.function_depth.take();
         let outer_shell = std::mem::replace(&mut self.shell, shell);
@@ -353,7 +355,7 @@ impl<'r> ScriptReader<'r> {
                     open_subshells -= 1;
                     server_starts.extend(self.finish_command(&mut command));
                     // The `)` may also end a `case` pattern that is written as `(master)`.
-                    self.recorder.is_in_pattern = false;
+                    self.recorder.is_in_case_pattern = false;
                     // The next command is a `}`, which closes the group and takes any redirection
                     // after the `)`.
                     command.words = vec![("}".to_owned(), cursor.place())];
@@ -407,9 +409,9 @@ impl<'r> ScriptReader<'r> {
 
         // In a `case`, a pattern follows each `;;` and ends at its `)`.
         if ends_case_branch {
-            self.recorder.is_in_pattern = true;
+            self.recorder.is_in_case_pattern = true;
         } else if separator == ')' {
-            self.recorder.is_in_pattern = false;
+            self.recorder.is_in_case_pattern = false;
         }
         server_start
     }
@@ -458,7 +460,10 @@ impl<'r> ScriptReader<'r> {
             command.input = vec![(content, document.line_above)];
         } else if cursor.consume("<") {
             let words = self.read_operand(cursor);
-            command.input = words.first().and_then(|(path, _)| self.open(path)).unwrap_or_default();
+            command.input = words
+                .first()
+                .and_then(|(path, _)| self.read_file_within_budget(path))
+                .unwrap_or_default();
         } else {
             cursor.skip(1);
             let file = self.read_output_file(cursor);

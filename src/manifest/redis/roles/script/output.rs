@@ -83,7 +83,7 @@ impl ScriptReader<'_> {
     fn concatenate(&self, paths: &[&str], line_above: &Place) -> TextParts {
         let mut contents = TextParts::new();
         for path in paths {
-            match self.open(path) {
+            match self.read_file_within_budget(path) {
                 Some(parts) => contents.extend(parts),
                 None => {
                     let line = mark_unresolved(&format!("(cat {path})")) + "\n";
@@ -99,8 +99,8 @@ impl ScriptReader<'_> {
 
         if is_in_place {
             for path in paths {
-                if let Some(parts) = self.open(path) {
-                    let edited = edit_parts(parts, &expressions, &self.guard);
+                if let Some(parts) = self.read_file_within_budget(path) {
+                    let edited = apply_sed_to_parts(parts, &expressions, &self.guard);
                     let appends = false;
                     self.disk.write(path, edited, appends);
                 }
@@ -109,7 +109,7 @@ impl ScriptReader<'_> {
         }
 
         let parts = if paths.is_empty() { input } else { self.concatenate(&paths, line_above) };
-        edit_parts(parts, &expressions, &self.guard)
+        apply_sed_to_parts(parts, &expressions, &self.guard)
     }
 }
 
@@ -149,10 +149,10 @@ impl<'a> SedArguments<'a> {
 }
 
 /// Applies `sed` expressions to each part.
-fn edit_parts(parts: TextParts, expressions: &[&str], guard: &Guard) -> TextParts {
+fn apply_sed_to_parts(parts: TextParts, expressions: &[&str], guard: &Guard) -> TextParts {
     let mut edited_parts = TextParts::new();
     for (text, place) in parts {
-        if let Some(edited) = edit_text(&text, expressions, guard) {
+        if let Some(edited) = apply_sed_to_text(&text, expressions, guard) {
             edited_parts.push((edited, place));
         } else {
             // Only the running container knows the result. An unresolved line at the end says so,
@@ -166,7 +166,7 @@ fn edit_parts(parts: TextParts, expressions: &[&str], guard: &Guard) -> TextPart
 
 /// Applies `sed` expressions to a text. Returns `None` if the effect of an expression cannot be
 /// narrowed down to particular lines.
-fn edit_text(text: &str, expressions: &[&str], guard: &Guard) -> Option<String> {
+fn apply_sed_to_text(text: &str, expressions: &[&str], guard: &Guard) -> Option<String> {
     let mut edited = text.to_owned();
     for expression in expressions {
         // Apply the expression exactly if possible. Otherwise mark the lines that it may change.

@@ -123,7 +123,7 @@ struct OpenBlock {
 pub(super) struct CommandRecorder {
     pub(super) is_on: bool,
     /// Whether the next words are a pattern of `case`, such as `master` in `master) … ;;`.
-    pub(super) is_in_pattern: bool,
+    pub(super) is_in_case_pattern: bool,
     /// The function whose body is the next block.
     pub(super) next_function: Option<String>,
     commands: Vec<ScriptCommand>,
@@ -150,19 +150,20 @@ impl CommandRecorder {
     fn track_branches(&mut self, word: &str) {
         // A pattern of `case` ends one branch and begins the next. `case` itself opens a branch, so
         // that its first pattern has one to end.
-        let ends_branch = self.is_in_pattern || matches!(word, "elif" | "else" | "fi" | "esac");
+        let ends_branch =
+            self.is_in_case_pattern || matches!(word, "elif" | "else" | "fi" | "esac");
         if ends_branch {
             self.branches.pop();
         }
 
-        let is_pattern = self.is_in_pattern && word != "esac";
+        let is_pattern = self.is_in_case_pattern && word != "esac";
         let begins_branch = is_pattern || matches!(word, "then" | "else" | "case");
         if begins_branch {
             self.branches.push(self.commands.len());
         }
 
         if matches!(word, "case" | "esac") {
-            self.is_in_pattern = word == "case";
+            self.is_in_case_pattern = word == "case";
         }
     }
 
@@ -224,7 +225,7 @@ impl CommandRecorder {
             ..ScriptCommand::default()
         };
         // In `case $1 in redis-server) …`, the pattern must not be taken for a program that is run.
-        if self.is_in_pattern {
+        if self.is_in_case_pattern {
             command.words.insert(0, "case".to_owned());
         }
 

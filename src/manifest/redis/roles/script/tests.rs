@@ -33,7 +33,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
         image_sets,
     );
     let place = Place { line: 10, ..Place::of_file("manifest") };
-    reader.start(
+    reader.read_start_command(
         ["sh", "-c", script, "name", "redis-server", "/a b"]
             .map(|word| (word.to_owned(), place.clone()))
             .to_vec(),

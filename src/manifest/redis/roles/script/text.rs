@@ -39,14 +39,14 @@ pub(super) struct ScriptCursor<'t> {
     /// The line within the script, counted from 1.
     line: u64,
     /// The location of the line above the script's first line.
-    origin: Place,
+    line_above: Place,
     /// Where reading continues after the current line, if here-documents follow that line.
     after_documents: Option<LineStart>,
 }
 
 impl<'t> ScriptCursor<'t> {
     pub(super) fn new(script: &'t str, line_above: &Place) -> Self {
-        Self { script, offset: 0, line: 1, origin: line_above.clone(), after_documents: None }
+        Self { script, offset: 0, line: 1, line_above: line_above.clone(), after_documents: None }
     }
 
     /// Returns the text that has not been read yet.
@@ -56,7 +56,7 @@ impl<'t> ScriptCursor<'t> {
 
     /// Returns the location of the current line.
     pub(super) fn place(&self) -> Place {
-        Place { line: self.origin.line + self.line, ..self.origin.clone() }
+        Place { line: self.line_above.line + self.line, ..self.line_above.clone() }
     }
 
     pub(super) fn offset(&self) -> usize {
@@ -209,8 +209,10 @@ impl<'t> ScriptCursor<'t> {
         // The document begins on the next line. In `cat <<A <<B`, the second one begins below the
         // first.
         let mut next_unread_line = self.after_documents.unwrap_or_else(|| self.next_line());
-        let line_above =
-            Place { line: self.origin.line + next_unread_line.line - 1, ..self.origin.clone() };
+        let line_above = Place {
+            line: self.line_above.line + next_unread_line.line - 1,
+            ..self.line_above.clone()
+        };
 
         let mut content = String::new();
         for line in self.script[next_unread_line.offset..].split_inclusive('\n') {

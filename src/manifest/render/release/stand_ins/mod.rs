@@ -163,7 +163,11 @@ impl ValueStandIns {
                 continue;
             }
 
-            let text = if is_name(&json_pointer) { text } else { self.markers_to_variables(text) };
+            let text = if is_name_or_label(&json_pointer) {
+                text
+            } else {
+                self.markers_to_variables(text)
+            };
             fields.push((json_pointer, if is_encoded { STANDARD.encode(text) } else { text }));
         }
         fields
@@ -230,7 +234,7 @@ fn in_top_chart(prefix: &str, json_pointer: &str) -> String {
 }
 
 /// Whether a field only names or labels something.
-fn is_name(json_pointer: &str) -> bool {
+fn is_name_or_label(json_pointer: &str) -> bool {
     let json_pointer = json_pointer.to_lowercase();
     if json_pointer.starts_with("/data/") || json_pointer.starts_with("/stringdata/") {
         return false;

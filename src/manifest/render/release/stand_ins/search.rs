@@ -138,7 +138,7 @@ impl<'c> StandInSearch<'c> {
     /// Whether a value is missing or empty, and can be set without replacing a value above it. With
     /// `auth: false`, setting `auth.password` would replace `auth`.
     fn is_unset(&self, json_pointer: &str) -> bool {
-        if pointer::get(&self.values, json_pointer).is_some_and(is_given) {
+        if pointer::get(&self.values, json_pointer).is_some_and(is_filled) {
             return false;
         }
 
@@ -276,11 +276,11 @@ impl<'c> StandInSearch<'c> {
         let in_files =
             self.examples.iter().filter_map(|example| pointer::get(example, json_pointer));
         let in_schema = list(schema, "/examples").iter().chain(schema.get("default"));
-        in_files.chain(in_schema).find(|value| is_given(value)).cloned()
+        in_files.chain(in_schema).find(|value| is_filled(value)).cloned()
     }
 }
 
-fn is_given(value: &Value) -> bool {
+fn is_filled(value: &Value) -> bool {
     !value.is_null() && *value != ""
 }
 
@@ -298,7 +298,7 @@ fn subschema<'s>(schema: &'s Value, json_pointer: &str) -> Option<&'s Value> {
 
 /// Returns the simplest value that a schema allows. `None` if it may be any text.
 fn value_from_schema(schema: &Value) -> Option<Value> {
-    if let Some(choice) = list(schema, "/enum").iter().find(|choice| is_given(choice)) {
+    if let Some(choice) = list(schema, "/enum").iter().find(|choice| is_filled(choice)) {
         return Some(choice.clone());
     }
     if !schema["const"].is_null() {

@@ -65,7 +65,7 @@ impl Unknown {
 
 impl Variables {
     /// Whether Flux substitutes nothing, not even defaults.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn substitutes_nothing(&self) -> bool {
         self.values.is_empty() && self.others.is_none() && !self.is_always_used
     }
 
@@ -148,7 +148,7 @@ impl Variables {
         object: &mut Object,
         unresolved: &mut UnresolvedVariables,
     ) -> Result<(), GuardError> {
-        if self.is_empty() || disables_substitution(object) {
+        if self.substitutes_nothing() || disables_substitution(object) {
             return Ok(());
         }
 

@@ -9,7 +9,7 @@ use super::{
         CallError, ToolCall,
         cp::{copy_from_container, copy_to_container, exec_script_on_path},
     },
-    copy::{is_users_redis_data, resolve_links},
+    copy::{is_inside_users_redis_data, resolve_links},
 };
 use crate::targets::ContainerRef;
 use std::{
@@ -27,7 +27,7 @@ const MAX_FILES: u64 = 5000;
 pub(super) struct BoundFolder {
     local: PathBuf,
     /// The mount path in the container.
-    target: String,
+    mount_path: String,
     is_read_only: bool,
     /// The checksums of the files when they were copied in, by relative path. It is empty until
     /// `copy_in` has run.
@@ -47,7 +47,7 @@ impl BoundFolder {
 
         // If the user's Redis keeps its data in `./data`, neither `.` nor `./data/old` may be
         // bound.
-        if contains_users_redis_data(call, &local) || is_users_redis_data(call, &local) {
+        if encloses_users_redis_data(call, &local) || is_inside_users_redis_data(call, &local) {
             return Err(refused(
                 "it holds the data of your own Redis; use `--volumes-from`, or `docker compose \
                  run`",
@@ -68,7 +68,7 @@ impl BoundFolder {
 
         Ok(Self {
             local,
-            target: mount_path.to_owned(),
+            mount_path: mount_path.to_owned(),
             is_read_only,
             initial_checksums: BTreeMap::new(),
         })
@@ -84,7 +84,7 @@ impl BoundFolder {
             .map_err(|error| CallError::error(format!("{}: {error}", self.local.display())))?;
         // With the trailing `.`, the content is copied, and not the folder itself.
         let content = self.local.join(".");
-        copy_to_container(call, container, &content, &metadata, &self.target).await?;
+        copy_to_container(call, container, &content, &metadata, &self.mount_path).await?;
         self.initial_checksums = self.checksums(call, container).await?;
         Ok(())
     }
@@ -102,7 +102,7 @@ impl BoundFolder {
         if self.is_read_only && after != *before {
             return Err(CallError::error(format!(
                 "{}: the command wrote to a folder that is bound with `ro`",
-                self.target
+                self.mount_path
             )));
         }
         if let Some(deleted) = before.keys().find(|file| !after.contains_key(*file)) {
@@ -118,7 +118,7 @@ impl BoundFolder {
                 copy_from_container(
                     call,
                     container,
-                    &format!("{}/{file}", self.target),
+                    &format!("{}/{file}", self.mount_path),
                     &destination,
                 )
                 .await?;
@@ -131,7 +131,7 @@ impl BoundFolder {
     /// own Redis, or outside the bound folder.
     fn checked_destination(&self, call: &ToolCall, file: &str) -> Result<PathBuf, CallError> {
         let destination = self.local.join(file);
-        if is_users_redis_data(call, &destination) {
+        if is_inside_users_redis_data(call, &destination) {
             let why =
                 format!("it would write {}, the data of your own Redis", destination.display());
             return Err(CallError::refused("run", why));
@@ -160,11 +160,11 @@ impl BoundFolder {
         container: &ContainerRef,
     ) -> Result<BTreeMap<String, String>, CallError> {
         let script = r#"cd "$1" && find . -type f -exec md5sum {} +"#;
-        let output = exec_script_on_path(call, container, script, &self.target).await?;
+        let output = exec_script_on_path(call, container, script, &self.mount_path).await?;
         if output.code != 0 {
             return Err(CallError::HostProblem(format!(
                 "the files of {} cannot be listed: {}",
-                self.target,
+                self.mount_path,
                 String::from_utf8_lossy(&output.stderr).trim()
             )));
         }
@@ -180,7 +180,7 @@ impl BoundFolder {
 }
 
 /// Whether an existing data folder of the user's own Redis is inside `local`.
-fn contains_users_redis_data(call: &ToolCall, local: &Path) -> bool {
+fn encloses_users_redis_data(call: &ToolCall, local: &Path) -> bool {
     let data_folders = call.scope.manifests.bound_data_folders();
     data_folders.iter().any(|folder| folder.exists() && resolve_links(folder).starts_with(local))
 }

@@ -21,9 +21,9 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DockerNameKind {
     /// Plain `docker` takes container names, such as `shop-redis-1`.
-    Containers,
+    DockerContainers,
     /// `docker compose` takes service names, such as `redis`.
-    Services,
+    ComposeServices,
 }
 
 /// One container of a Compose service.
@@ -46,19 +46,19 @@ impl ComposeContainer {
     }
 
     /// Fetches the pod again. Returns null if it no longer exists.
-    pub(super) async fn current_pod(&self, call: &ToolCall) -> Result<Value, TargetError> {
+    pub(super) async fn fetch_current_pod(&self, call: &ToolCall) -> Result<Value, TargetError> {
         Ok(call.target.get(&key_of(&self.pod)).await?.unwrap_or_default())
     }
 
     /// Returns the numeric `user` of the service, or 0 (root) if it has none.
-    pub(super) fn user(&self) -> i64 {
+    pub(super) fn user_id(&self) -> i64 {
         fields::number(&self.pod, "/spec/securityContext/runAsUser")
     }
 
     fn name_in_command(&self, name_kind: DockerNameKind) -> &str {
         match name_kind {
-            DockerNameKind::Containers => &self.name,
-            DockerNameKind::Services => self.service.written_name(),
+            DockerNameKind::DockerContainers => &self.name,
+            DockerNameKind::ComposeServices => self.service.written_name(),
         }
     }
 }
@@ -71,8 +71,10 @@ pub(super) async fn from_args(
 ) -> Result<Vec<ComposeContainer>, CallError> {
     if args.positional.is_empty() {
         return match name_kind {
-            DockerNameKind::Services => all(call).await,
-            DockerNameKind::Containers => Err(CallError::error("name at least one container")),
+            DockerNameKind::ComposeServices => all(call).await,
+            DockerNameKind::DockerContainers => {
+                Err(CallError::error("name at least one container"))
+            }
         };
     }
 
@@ -90,7 +92,7 @@ pub(super) async fn named(
     name: &str,
     args: &Args,
 ) -> Result<Vec<ComposeContainer>, CallError> {
-    require_startable(call, name)?;
+    refuse_excluded_service(call, name)?;
 
     let mut containers = all(call).await?;
     let known_names = containers
@@ -110,10 +112,10 @@ pub(super) async fn named(
     // No container has this name. If a command such as `docker compose down` has removed it, fail
     // as Docker would. Any other name is refused: in production it may exist, for example in
     // another project, so the script need not be wrong.
-    for service in services(call).await? {
+    for service in deployed_services(call).await? {
         let has_name = match name_kind {
-            DockerNameKind::Services => service.written_name() == name,
-            DockerNameKind::Containers => service.container_name(1) == name,
+            DockerNameKind::ComposeServices => service.written_name() == name,
+            DockerNameKind::DockerContainers => service.container_name(1) == name,
         };
         if has_name && has_lost_its_containers(call, &service).await? {
             return Err(CallError::error(format!("no such container: {name}")));
@@ -127,11 +129,11 @@ pub(super) async fn has_lost_its_containers(
     call: &ToolCall,
     service: &Object,
 ) -> Result<bool, TargetError> {
-    Ok(wants_containers(service) && pods_of(call, service).await?.is_empty())
+    Ok(has_replicas(service) && pods_of(call, service).await?.is_empty())
 }
 
 /// Refuses the name of a service that the key `start` of the config file leaves out.
-fn require_startable(call: &ToolCall, name: &str) -> Result<(), CallError> {
+fn refuse_excluded_service(call: &ToolCall, name: &str) -> Result<(), CallError> {
     let objects = &call.scope.manifests.objects;
     match objects.iter().find(|object| object.is_of_compose() && object.written_name() == name) {
         Some(service) => call.check_not_excluded(std::slice::from_ref(service)),
@@ -140,7 +142,7 @@ fn require_startable(call: &ToolCall, name: &str) -> Result<(), CallError> {
 }
 
 /// Whether the service is declared with more than zero replicas.
-fn wants_containers(service: &Object) -> bool {
+fn has_replicas(service: &Object) -> bool {
     service.json["spec"]["replicas"] != 0
 }
 
@@ -152,7 +154,7 @@ fn unknown_container(name: &str, known_names: &str) -> CallError {
 }
 
 /// Returns the deployed services, whether or not they have containers. Fails if there are none.
-pub(super) async fn services(call: &ToolCall) -> Result<Vec<Object>, CallError> {
+pub(super) async fn deployed_services(call: &ToolCall) -> Result<Vec<Object>, CallError> {
     let mut deployed = Vec::new();
     for service in call.scope.manifests.objects.iter().filter(|object| object.is_of_compose()) {
         // The key `start` of the config file may exclude a service from the scenario.
@@ -177,18 +179,17 @@ pub(super) async fn services_named(
     call: &ToolCall,
     names: &[String],
 ) -> Result<Vec<Object>, CallError> {
-    let deployed = services(call).await?;
+    let deployed = deployed_services(call).await?;
     if names.is_empty() {
         return Ok(deployed);
     }
 
     let mut requested = Vec::new();
     for name in names {
-        require_startable(call, name)?;
+        refuse_excluded_service(call, name)?;
 
-        let service = deployed
-            .iter()
-            .find(|service| service.written_name() == name && wants_containers(service));
+        let service =
+            deployed.iter().find(|service| service.written_name() == name && has_replicas(service));
         let Some(service) = service else {
             let known_names: Vec<_> = deployed.iter().map(Object::written_name).collect();
             return Err(unknown_container(name, &known_names.join(", ")));
@@ -208,7 +209,7 @@ pub(super) async fn services_named(
 
 /// Returns the containers of all deployed services, except those without an image.
 pub(super) async fn all(call: &ToolCall) -> Result<Vec<ComposeContainer>, CallError> {
-    let deployed = services(call).await?;
+    let deployed = deployed_services(call).await?;
     for_services(call, &deployed).await
 }
 

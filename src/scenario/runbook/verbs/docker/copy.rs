@@ -99,7 +99,7 @@ impl FileTransfer {
     async fn run(&self, call: &ToolCall, container: &ComposeContainer) -> Result<(), CallError> {
         // A command in the container runs as the service's `user`. That will do for a download, but
         // an uploaded file must be written by root.
-        let runs_as_root = container.user() == 0;
+        let runs_as_root = container.user_id() == 0;
         let has_permission = runs_as_root || self.direction == CopyDirection::Download;
         if has_permission && container.status().is_running() {
             return self.run_in(call, &container.reference).await;
@@ -123,12 +123,12 @@ impl FileTransfer {
 
     async fn run_in(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
         match self.direction {
-            CopyDirection::Upload => self.copy_to(call, container).await,
-            CopyDirection::Download => self.copy_from(call, container).await,
+            CopyDirection::Upload => self.upload(call, container).await,
+            CopyDirection::Download => self.download(call, container).await,
         }
     }
 
-    async fn copy_to(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
+    async fn upload(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
         let source = self.local.to_string_lossy();
         let metadata = tokio::fs::metadata(&self.local)
             .await
@@ -155,7 +155,7 @@ impl FileTransfer {
         copy_to_container(call, container, &self.local, &metadata, &self.remote).await
     }
 
-    async fn copy_from(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
+    async fn download(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
         if let Some(folder) = self.local.parent()
             && !folder.is_dir()
         {
@@ -170,7 +170,7 @@ impl FileTransfer {
         } else {
             self.local.clone()
         };
-        if is_users_redis_data(call, &destination) {
+        if is_inside_users_redis_data(call, &destination) {
             return Err(CallError::refused(
                 "cp",
                 "it would write to the data of your own Redis; copy to another folder",
@@ -205,7 +205,7 @@ impl FileTransfer {
 
 /// Whether a path on this machine is in a folder that the user's Compose file binds as the data
 /// folder of Redis. That folder may hold real data, so a scenario must not write to it.
-pub(super) fn is_users_redis_data(call: &ToolCall, path: &Path) -> bool {
+pub(super) fn is_inside_users_redis_data(call: &ToolCall, path: &Path) -> bool {
     let path = resolve_links(path);
     call.scope
         .manifests

@@ -29,7 +29,7 @@ pub(super) async fn exec(
         return Err(CallError::error(format!("container {} is not running", container.name)));
     }
     if let Some(user) = args.value("user")
-        && user.replace("root", "0") != container.user().to_string()
+        && user.replace("root", "0") != container.user_id().to_string()
     {
         return Err(CallError::refused(
             format!("exec --user {user}"),
@@ -51,13 +51,14 @@ pub(super) async fn execute(
     command: &[String],
 ) -> Result<ExecOutput, CallError> {
     // `docker compose` takes service names, and unlike `docker` it forwards the input by default.
-    let is_interactive_by_default = name_kind == DockerNameKind::Services;
+    let is_interactive_by_default = name_kind == DockerNameKind::ComposeServices;
     let is_interactive = args.switch_or("interactive", is_interactive_by_default)?;
     let stdin = if is_interactive { call.read_stdin().await? } else { Vec::new() };
 
     // Compose ignores `-t`. It allocates a terminal only if its own output goes to one, and a
     // script cannot read such output.
-    let has_terminal = name_kind == DockerNameKind::Containers && args.switch_or("tty", false)?;
+    let has_terminal =
+        name_kind == DockerNameKind::DockerContainers && args.switch_or("tty", false)?;
     if has_terminal && !stdin.is_empty() {
         return Err(CallError::Message("the input device is not a TTY".into()));
     }

@@ -3,7 +3,7 @@
 
 use super::{
     super::{CallError, ToolCall, fields::text},
-    lifecycle::TIMEOUT,
+    lifecycle::CONTAINER_TIMEOUT,
 };
 use crate::{
     base::wait::{Look, Until},
@@ -57,7 +57,7 @@ impl IdlePod {
         }
 
         // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
-        Until::within(TIMEOUT)
+        Until::within(CONTAINER_TIMEOUT)
             .on(call.target.changes())
             .met(format!("a container of {image}"), || helper.poll_process(call))
             .await?;

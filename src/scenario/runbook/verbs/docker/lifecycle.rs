@@ -31,7 +31,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// How long a container may take to be created, to start or to be removed.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const CONTAINER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a service may take to become healthy or to complete.
 const CONDITION_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a server that has started may take to open its port.
@@ -43,27 +43,29 @@ pub(super) enum StopMethod {
     /// SIGKILL at once.
     Kill,
     /// SIGTERM, then SIGKILL after this timeout. `None` means the service's `stop_grace_period`.
-    Stop(Option<Duration>),
+    Graceful(Option<Duration>),
 }
 
 impl StopMethod {
     /// Returns a graceful stop with the timeout of `--timeout` or `--time`.
     pub(super) fn from_args(args: &Args) -> Result<Self, CallError> {
         let Some(seconds) = args.number("timeout")?.or(args.number("time")?) else {
-            return Ok(Self::Stop(None));
+            return Ok(Self::Graceful(None));
         };
 
         // With a negative timeout, Docker waits without a limit. The conversion then fails, and the
         // timeout becomes the longest possible one.
         let seconds = u32::try_from(seconds).unwrap_or(u32::MAX);
-        Ok(Self::Stop(Some(Duration::from_secs(seconds.into()))))
+        Ok(Self::Graceful(Some(Duration::from_secs(seconds.into()))))
     }
 
     /// Returns the time between SIGTERM and SIGKILL, or `None` if no SIGTERM is sent.
     fn grace(self, container: &ComposeContainer) -> Option<Duration> {
         match self {
             Self::Kill => None,
-            Self::Stop(timeout) => Some(timeout.unwrap_or_else(|| grace_period(&container.pod))),
+            Self::Graceful(timeout) => {
+                Some(timeout.unwrap_or_else(|| grace_period(&container.pod)))
+            }
         }
     }
 }
@@ -75,13 +77,13 @@ pub(super) async fn stop(
     args: &Args,
 ) -> Result<(), CallError> {
     let method = StopMethod::from_args(args)?;
-    if name_kind == DockerNameKind::Services {
+    if name_kind == DockerNameKind::ComposeServices {
         let services = select_services(call, args).await?;
         return stop_services(call, services, method).await;
     }
 
     let containers = containers::from_args(call, name_kind, args).await?;
-    stop_all(call, &containers, method).await?;
+    stop_containers(call, &containers, method).await?;
     print_names(call, &containers).await
 }
 
@@ -101,10 +103,10 @@ pub(super) async fn kill(
         ));
     }
 
-    if name_kind == DockerNameKind::Services {
+    if name_kind == DockerNameKind::ComposeServices {
         let services = select_services(call, args).await?;
         let containers = containers::for_services(call, &services).await?;
-        return stop_all(call, &containers, StopMethod::Kill).await;
+        return stop_containers(call, &containers, StopMethod::Kill).await;
     }
 
     let containers = containers::from_args(call, name_kind, args).await?;
@@ -114,7 +116,7 @@ pub(super) async fn kill(
             stopped.name
         )));
     }
-    stop_all(call, &containers, StopMethod::Kill).await?;
+    stop_containers(call, &containers, StopMethod::Kill).await?;
     print_names(call, &containers).await
 }
 
@@ -124,14 +126,14 @@ pub(super) async fn start(
     name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
-    if name_kind == DockerNameKind::Containers {
+    if name_kind == DockerNameKind::DockerContainers {
         let containers = containers::from_args(call, name_kind, args).await?;
-        start_all(call, &containers, Order::Start).await?;
+        start_containers(call, &containers, Order::Start).await?;
         return print_names(call, &containers).await;
     }
 
     let requested = select_services(call, args).await?;
-    let deployed = containers::services(call).await?;
+    let deployed = containers::deployed_services(call).await?;
     let services = with_related_services(requested, &deployed, depends_on);
     if containers::for_services(call, &services).await?.is_empty() {
         return Err(CallError::error(
@@ -140,9 +142,9 @@ pub(super) async fn start(
     }
 
     for group in startup_groups(services) {
-        await_conditions(call, &group).await?;
+        await_dependencies(call, &group).await?;
         let containers = containers::for_services(call, &group).await?;
-        start_all(call, &containers, Order::Start).await?;
+        start_containers(call, &containers, Order::Start).await?;
     }
     Ok(())
 }
@@ -154,21 +156,21 @@ pub(super) async fn restart(
     args: &Args,
 ) -> Result<(), CallError> {
     let method = StopMethod::from_args(args)?;
-    if name_kind == DockerNameKind::Containers {
+    if name_kind == DockerNameKind::DockerContainers {
         let containers = containers::from_args(call, name_kind, args).await?;
-        restart_all(call, &containers, method).await?;
+        restart_containers(call, &containers, method).await?;
         return print_names(call, &containers).await;
     }
 
     let mut services = select_services(call, args).await?;
     if !args.switch_or("no-deps", false)? {
-        let deployed = containers::services(call).await?;
+        let deployed = containers::deployed_services(call).await?;
         services = with_related_services(services, &deployed, also_restarts);
     }
 
     for group in startup_groups(services) {
         let containers = containers::for_services(call, &group).await?;
-        restart_all(call, &containers, method).await?;
+        restart_containers(call, &containers, method).await?;
     }
     Ok(())
 }
@@ -197,7 +199,7 @@ pub(super) async fn up(call: &mut ToolCall, args: &Args) -> Result<(), CallError
 
     let follows_dependencies = !args.switch_or("no-deps", false)?;
     let services = if follows_dependencies {
-        let deployed = containers::services(call).await?;
+        let deployed = containers::deployed_services(call).await?;
         with_related_services(requested, &deployed, depends_on)
     } else {
         requested
@@ -246,7 +248,7 @@ pub(super) async fn bring_up(
 ) -> Result<(), CallError> {
     for group in startup_groups(services) {
         if awaits_conditions {
-            await_conditions(call, &group).await?;
+            await_dependencies(call, &group).await?;
         }
 
         for service in &group {
@@ -256,7 +258,7 @@ pub(super) async fn bring_up(
             } else {
                 let is_recreated = recreated.iter().any(|other| other.key() == service.key());
                 let order = if is_recreated { Order::Recreate } else { Order::Start };
-                start_all(call, &containers, order).await?;
+                start_containers(call, &containers, order).await?;
             }
         }
     }
@@ -290,13 +292,13 @@ pub(super) async fn stop_services(
 ) -> Result<(), CallError> {
     for group in startup_groups(services).into_iter().rev() {
         let containers = containers::for_services(call, &group).await?;
-        stop_all(call, &containers, method).await?;
+        stop_containers(call, &containers, method).await?;
     }
     Ok(())
 }
 
 /// Stops the containers concurrently.
-pub(super) async fn stop_all(
+pub(super) async fn stop_containers(
     call: &mut ToolCall,
     containers: &[ComposeContainer],
     method: StopMethod,
@@ -314,7 +316,7 @@ pub(super) async fn stop_all(
 }
 
 /// Starts the containers concurrently, and waits for the Redis servers among them to listen.
-async fn start_all(
+async fn start_containers(
     call: &mut ToolCall,
     containers: &[ComposeContainer],
     order: Order,
@@ -334,12 +336,12 @@ async fn start_all(
     Ok(())
 }
 
-async fn restart_all(
+async fn restart_containers(
     call: &mut ToolCall,
     containers: &[ComposeContainer],
     method: StopMethod,
 ) -> Result<(), CallError> {
-    match stop_all(call, containers, method).await {
+    match stop_containers(call, containers, method).await {
         Ok(()) => {}
         // A real Kubernetes cluster cannot keep a container stopped, because its kubelet starts the
         // container again. There, a restart only terminates the container.
@@ -355,7 +357,7 @@ async fn restart_all(
         }
         Err(error) => return Err(error),
     }
-    start_all(call, containers, Order::Start).await
+    start_containers(call, containers, Order::Start).await
 }
 
 /// Terminates the container, and waits until the kubelet has started it again.
@@ -374,8 +376,10 @@ async fn restart_on_cluster(
 
     // `container` still has the status from before the termination. Each start gets a new id.
     let old_id = container.status().id;
-    await_container(target, &container.reference, "start", TIMEOUT, |status| status.id != old_id)
-        .await?;
+    await_container(target, &container.reference, "start", CONTAINER_TIMEOUT, |status| {
+        status.id != old_id
+    })
+    .await?;
     Ok(())
 }
 
@@ -386,7 +390,7 @@ async fn create_containers(call: &ToolCall, service: &Object) -> Result<(), Call
 
     let description = format!("the containers of {}", service.report_name());
     // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
-    Until::within(TIMEOUT)
+    Until::within(CONTAINER_TIMEOUT)
         .on(call.target.changes())
         .met(description, || poll_created(call, service))
         .await?;
@@ -419,7 +423,7 @@ fn is_created_or_blocked(status: &ContainerStatus<'_>) -> bool {
 }
 
 /// Waits until the dependencies of these services meet their conditions in `depends_on`.
-pub(super) async fn await_conditions(
+pub(super) async fn await_dependencies(
     call: &ToolCall,
     services: &[Object],
 ) -> Result<(), CallError> {
@@ -471,7 +475,7 @@ async fn await_condition(
     }
 
     // The wait also ends if the container has stopped. Find out whether it has, and how.
-    let pod = container.current_pod(call).await?;
+    let pod = container.fetch_current_pod(call).await?;
     let status = ContainerStatus::for_container(&pod, &container.reference.container);
     if condition == DependencyCondition::Started || status.is_running() {
         return Ok(false);

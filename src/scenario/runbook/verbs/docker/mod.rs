@@ -86,22 +86,22 @@ impl DockerCommand {
     /// Parses the arguments of `docker`, or of `docker-compose` if `is_compose` is set.
     fn parse(is_compose: bool, words: &[String]) -> Result<Self, CallError> {
         let (name_kind, words) = match words {
-            _ if is_compose => (DockerNameKind::Services, words),
-            [first, rest @ ..] if first == "compose" => (DockerNameKind::Services, rest),
+            _ if is_compose => (DockerNameKind::ComposeServices, words),
+            [first, rest @ ..] if first == "compose" => (DockerNameKind::ComposeServices, rest),
             // `docker container stop` is another spelling of `docker stop`.
-            [first, rest @ ..] if first == "container" => (DockerNameKind::Containers, rest),
-            _ => (DockerNameKind::Containers, words),
+            [first, rest @ ..] if first == "container" => (DockerNameKind::DockerContainers, rest),
+            _ => (DockerNameKind::DockerContainers, words),
         };
         let program = match name_kind {
-            DockerNameKind::Services => "docker compose",
-            DockerNameKind::Containers => "docker",
+            DockerNameKind::ComposeServices => "docker compose",
+            DockerNameKind::DockerContainers => "docker",
         };
 
         // In `docker compose -f a.yaml up -d`, the flags before the verb are about the project. The
         // verb and all words after it end up in `positional`. A lone `--version` is treated as a
         // verb.
         let may_have_project_flags =
-            name_kind == DockerNameKind::Services && words != ["--version"];
+            name_kind == DockerNameKind::ComposeServices && words != ["--version"];
         let project_flags = if may_have_project_flags {
             // This makes the flags end at the first other word, which is the verb.
             let takes_command = true;
@@ -168,13 +168,13 @@ fn parse_verb_args(
     if ["version", "--version"].contains(&verb) {
         return Ok(Args::default());
     }
-    if name_kind == DockerNameKind::Containers && ["up", "down"].contains(&verb) {
+    if name_kind == DockerNameKind::DockerContainers && ["up", "down"].contains(&verb) {
         return Err(unknown_command(program_and_verb));
     }
 
     let overrides: &[(&str, &str)] = match name_kind {
-        DockerNameKind::Services => COMPOSE_OVERRIDES,
-        DockerNameKind::Containers => &[],
+        DockerNameKind::ComposeServices => COMPOSE_OVERRIDES,
+        DockerNameKind::DockerContainers => &[],
     };
     let Some(&(_, flags)) = overrides.iter().chain(VERBS).find(|(known, _)| *known == verb) else {
         return Err(unknown_command(program_and_verb));
@@ -191,8 +191,8 @@ fn refuse_flags_of_other_program(
     args: &Args,
 ) -> Result<(), CallError> {
     let (foreign_flags, other_program) = match name_kind {
-        DockerNameKind::Containers => (COMPOSE_ONLY_FLAGS, "docker compose"),
-        DockerNameKind::Services => (DOCKER_ONLY_FLAGS, "docker"),
+        DockerNameKind::DockerContainers => (COMPOSE_ONLY_FLAGS, "docker compose"),
+        DockerNameKind::ComposeServices => (DOCKER_ONLY_FLAGS, "docker"),
     };
     match foreign_flags.iter().find(|flag| args.value(flag).is_some()) {
         Some(flag) => Err(CallError::refused(
@@ -302,7 +302,7 @@ async fn logs(call: &ToolCall, name_kind: DockerNameKind, args: &Args) -> Result
     // not a count.
     let tail = args.value("tail").and_then(|tail| tail.parse().ok()).unwrap_or(usize::MAX);
     let has_prefix =
-        name_kind == DockerNameKind::Services && !args.switch_or("no-log-prefix", false)?;
+        name_kind == DockerNameKind::ComposeServices && !args.switch_or("no-log-prefix", false)?;
 
     for container in containers::from_args(call, name_kind, args).await? {
         let restarts = container.status().restarts;

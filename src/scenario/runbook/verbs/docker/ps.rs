@@ -207,8 +207,8 @@ fn render_line(template: &str, container: &ComposeContainer) -> Result<String, C
 
 fn render_table(containers: &[ComposeContainer], name_kind: DockerNameKind) -> String {
     let columns = match name_kind {
-        DockerNameKind::Containers => DOCKER_COLUMNS,
-        DockerNameKind::Services => COMPOSE_COLUMNS,
+        DockerNameKind::DockerContainers => DOCKER_COLUMNS,
+        DockerNameKind::ComposeServices => COMPOSE_COLUMNS,
     };
 
     let mut lines = vec![columns.map(|(header, _)| header).join("   ")];

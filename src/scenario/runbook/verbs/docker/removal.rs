@@ -11,7 +11,9 @@ use super::{
         flags::Args,
     },
     containers::{self, ComposeContainer, DockerNameKind},
-    lifecycle::{StopMethod, TIMEOUT, print_names, select_services, stop_all, stop_services},
+    lifecycle::{
+        CONTAINER_TIMEOUT, StopMethod, print_names, select_services, stop_containers, stop_services,
+    },
 };
 use crate::{
     base::{
@@ -70,13 +72,13 @@ pub(super) async fn rm(
     // grace period of its service.
     let timeout_override = None;
     let method = match name_kind {
-        DockerNameKind::Containers => StopMethod::Kill,
-        DockerNameKind::Services => StopMethod::Stop(timeout_override),
+        DockerNameKind::DockerContainers => StopMethod::Kill,
+        DockerNameKind::ComposeServices => StopMethod::Graceful(timeout_override),
     };
-    stop_all(call, &containers, method).await?;
+    stop_containers(call, &containers, method).await?;
     remove_containers(call, &services).await?;
 
-    if name_kind == DockerNameKind::Containers {
+    if name_kind == DockerNameKind::DockerContainers {
         print_names(call, &containers).await?;
     }
     Ok(())
@@ -89,7 +91,7 @@ async fn containers_to_remove(
     name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<Vec<ComposeContainer>, CallError> {
-    if name_kind == DockerNameKind::Services {
+    if name_kind == DockerNameKind::ComposeServices {
         let services = select_services(call, args).await?;
         let mut containers = containers::for_services(call, &services).await?;
         if !args.switch_or("stop", false)? {
@@ -190,7 +192,7 @@ async fn recreate_claim(call: &ToolCall, claim: &Object) -> Result<(), CallError
 
     call.target.delete(&key, None).await?;
     // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
-    Until::within(TIMEOUT)
+    Until::within(CONTAINER_TIMEOUT)
         .on(call.target.changes())
         .met(format!("{key} to be deleted"), || poll_claim_deleted(call, &key))
         .await?;

@@ -15,7 +15,7 @@ use super::{
     dependencies::{depends_on, with_related_services},
     exec::{execute, forward_output},
     helper::IdlePod,
-    lifecycle::{await_conditions, bring_up},
+    lifecycle::{await_dependencies, bring_up},
 };
 use crate::{
     base::{
@@ -43,9 +43,9 @@ pub(super) async fn run(
 
     let manifests = Arc::clone(&call.scope.manifests);
     let mut spec = match name_kind {
-        DockerNameKind::Containers => pod_spec_for_image(&manifests, image_or_service, args)?,
-        DockerNameKind::Services => {
-            Box::pin(pod_spec_for_service(call, image_or_service, args)).await?
+        DockerNameKind::DockerContainers => pod_spec_for_image(&manifests, image_or_service, args)?,
+        DockerNameKind::ComposeServices => {
+            Box::pin(prepare_service_run(call, image_or_service, args)).await?
         }
     };
     let command = command_line(&spec["containers"][0], container_arguments, args)?;
@@ -168,7 +168,7 @@ fn network_names(manifests: &ManifestSet) -> Vec<String> {
 
 /// Returns the pod `spec` for `docker compose run SERVICE`. Like Compose, it first starts the
 /// services that this one depends on.
-async fn pod_spec_for_service(
+async fn prepare_service_run(
     call: &mut ToolCall,
     name: &str,
     args: &Args,
@@ -176,13 +176,13 @@ async fn pod_spec_for_service(
     let service = containers::services_named(call, &[name.to_owned()]).await?.remove(0);
 
     if !args.switch_or("no-deps", false)? {
-        let deployed = containers::services(call).await?;
+        let deployed = containers::deployed_services(call).await?;
         // The first entry is the service itself.
         let dependencies =
             with_related_services(vec![service.clone()], &deployed, depends_on).split_off(1);
         let awaits_conditions = true;
         bring_up(call, dependencies, &[], awaits_conditions).await?;
-        await_conditions(call, std::slice::from_ref(&service)).await?;
+        await_dependencies(call, std::slice::from_ref(&service)).await?;
     }
 
     // Record that a command ran in a container of this service.
@@ -313,7 +313,7 @@ async fn mount_volumes(
 ) -> Result<Vec<BoundFolder>, CallError> {
     for name in args.values("volumes-from") {
         let container =
-            containers::named(call, DockerNameKind::Containers, name, args).await?.remove(0);
+            containers::named(call, DockerNameKind::DockerContainers, name, args).await?.remove(0);
         mount_service_volumes(spec, &container.service)?;
     }
 
@@ -375,7 +375,7 @@ fn claim_for_volume<'s>(
 ) -> Result<&'s str, CallError> {
     let project = manifests.objects.iter().find_map(Object::project_name).unwrap_or_default();
     let prefixed_name = format!("{project}_{name}");
-    let may_omit_prefix = name_kind == DockerNameKind::Services;
+    let may_omit_prefix = name_kind == DockerNameKind::ComposeServices;
 
     for claim in &manifests.objects {
         let Some(volume) = claim.docker_volume() else { continue };

@@ -36,7 +36,7 @@ const SIMPLE_VARIANTS: &[(&str, VariantEdit)] = &[
     ("local-path", |set, _| set_storage_class(set, "local-path")),
     // Without an overlay `dev`, the manifests are used as they are.
     ("dev", |_, _| Ok(())),
-    ("persistence", |set, _| persist(set)),
+    ("persistence", |set, _| enable_working_persistence(set)),
     // This overlay adds a client application, which cannot be derived. The manifests must have one.
     ("catalog-api", |set, _| require_clients(set)),
 ];
@@ -179,8 +179,8 @@ fn set_storage_class(set: &mut ManifestSet, class: &str) -> StepResult {
 
 /// Turns persistence on as the document says, and adds what that needs to work: an `fsGroup` that
 /// may write, and a strategy that never runs two Redis on one claim.
-fn persist(set: &mut ManifestSet) -> StepResult {
-    persist_literally(set)?;
+fn enable_working_persistence(set: &mut ManifestSet) -> StepResult {
+    enable_persistence_as_documented(set)?;
     let redis = RedisUnderTest::only_in(set)?;
     pod_spec(set, &redis)?["securityContext"]["fsGroup"] = json!(1000);
     if redis.workload.kind == "Deployment" {
@@ -216,7 +216,9 @@ fn mount(set: &mut ManifestSet, redis: &RedisUnderTest, volume: Value) -> StepRe
 
 /// Turns persistence on with only the change that the document describes:
 /// `--appendonly yes` and a claim.
-pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> StepResult {
+pub(in crate::scenario::steps) fn enable_persistence_as_documented(
+    set: &mut ManifestSet,
+) -> StepResult {
     let redis = RedisUnderTest::only_in(set)?;
     let volume =
         json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } });
@@ -240,7 +242,7 @@ declare!(the_manifests_of_the_variant: OnlyReads, MayAddPods, Names(1, "variant"
 /// nothing.
 #[given(expr = "the manifests of the variant {string}")]
 async fn the_manifests_of_the_variant(world: &mut World, name: String) -> StepResult {
-    world.stage.read_set(&name).await?;
+    world.stage.load_set_without_cluster(&name).await?;
 
     // If a chart of the variant could not be rendered, its objects are missing from the set, and a
     // step such as "is absent" would pass for that reason alone. So the report lists such charts as

@@ -81,7 +81,7 @@ async fn fill_cache(world: &mut World, clients: &[CacheClientPod]) -> StepResult
 
     let problem = format!("Redis did not take {failed_writes} of {} writes", report.resources);
     // Only `noeviction` is a reason in the manifests. After any other, the step cannot decide.
-    if world.setting("maxmemory-policy").await? != "noeviction" {
+    if world.first_master_setting("maxmemory-policy").await? != "noeviction" {
         return Err(Failure::broken(problem));
     }
     let message = format!("{problem}: with noeviction a full cache refuses new entries");

@@ -207,7 +207,7 @@ fn fits_ttl(left_ms: i64, ttl: Duration, elapsed: Duration) -> bool {
 )]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> StepResult {
     let endpoint = world.endpoint(DATABASE).await?;
-    let redis_client = world.client().await?;
+    let redis_client = world.get_or_start_client().await?;
     let clients = cache_clients(world).await?;
     let items = cached_earlier(world)?.items.clone();
     let place = world.stage.place_of_cache_client_setting("CompressionThresholdBytes");

@@ -38,7 +38,7 @@ const CLIENT_API: ExampleApi = ExampleApi {
     guarantees: &["HA-23", "HA-24"],
     program: "cache-client",
     requests: "/redis, /things, /workload, /watch",
-    probes: &["/healthz", "/metrics", "/redis"],
+    probe_paths: &["/healthz", "/metrics", "/redis"],
 };
 
 /// The results of earlier steps of the scenario, which later steps check.
@@ -242,14 +242,14 @@ async fn ready_clients(
     let roles = world.stage.roles()?;
     let containers = world.stage.cache_client_containers()?;
     let set = world.stage.set()?;
-    let http_client = world.client().await?;
+    let http_client = world.get_or_start_client().await?;
 
     let mut clients = Vec::new();
     for container in containers {
         let port = http_port(&set, &container)?;
         let pods = world
             .stage
-            .ready_pods(&container.workload, |pod| match check_never_exited(pod) {
+            .await_ready_pods(&container.workload, |pod| match check_never_exited(pod) {
                 Ok(()) => Ok(true),
                 Err(failure) => Err(explain_exit(failure, &container)),
             })

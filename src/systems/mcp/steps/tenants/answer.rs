@@ -18,20 +18,20 @@ use serde_json::Value;
 pub(super) enum ExpectedAnswer {
     /// The answer contains this text: the name of the tenant's table or bucket, or a text that the
     /// tenant was registered with.
-    Text(String),
+    Containing(String),
     /// The answer is always this value.
-    Answer(Value),
+    Exactly(Value),
     /// Any answer that is no error. This is for a tool whose answer varies, and that gives an
     /// unknown tenant an error.
-    Success,
+    AnySuccess,
 }
 
 impl ExpectedAnswer {
     pub(super) fn is_met_by(&self, answer: &Value) -> bool {
         match self {
-            Self::Text(text) => contains(answer, text),
-            Self::Answer(expected) => answer == expected,
-            Self::Success => true,
+            Self::Containing(text) => contains(answer, text),
+            Self::Exactly(expected) => answer == expected,
+            Self::AnySuccess => true,
         }
     }
 }
@@ -308,7 +308,7 @@ mod tests {
     #[case(json!("public.loans\npublic.users"), true)]
     #[case(json!(["old_loans", "loans2"]), false)]
     fn a_table_is_found_by_its_whole_name(#[case] answer: Value, #[case] found: bool) {
-        assert_eq!(ExpectedAnswer::Text("loans".into()).is_met_by(&answer), found);
+        assert_eq!(ExpectedAnswer::Containing("loans".into()).is_met_by(&answer), found);
     }
 
     #[rstest]

@@ -229,7 +229,7 @@ impl ScenarioStage {
         // Fail early if the cluster has neither the backend's image nor a program to run in its
         // place.
         self.require_program(&key, backend_name)?;
-        self.address_of(&key).await
+        self.await_pod_address(&key).await
     }
 }
 
@@ -237,7 +237,7 @@ impl ScenarioStage {
 ///
 /// The marker is derived from the table or bucket that an earlier step chose for the tenant, or
 /// else from `text`, or else from [`DEFAULT_TEXT`]. Tenants with the same marker share a backend.
-pub(super) async fn tenant_values(
+pub(super) async fn prepare_tenant(
     world: &mut World,
     server: &TenantServer,
     tenant: &str,

@@ -14,7 +14,7 @@ use super::{
     answer::{contains, interpret_answer, is_outage_warning},
     backend::{PlaceholderValues, marker},
     restarted::needs_tenant_variables_failure,
-    server::running_servers,
+    server::ensure_servers_run,
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
@@ -39,7 +39,7 @@ pub(super) async fn invoke(
     invocation: &ToolInvocation,
     values: &PlaceholderValues,
 ) -> StepResult<ToolCallResult> {
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let tool = &invocation.tool;
 
     let poll = || poll_tool(&client, server, invocation, values);
@@ -74,7 +74,7 @@ async fn poll_tool(
 
 /// Calls the server's tool that works only for a known tenant. The arguments hold no usable address
 /// of the tenant's backend, so the server must know that address from the registration.
-pub(super) async fn call_for(
+pub(super) async fn call_for_tenant(
     world: &mut World,
     server: &TenantServer,
     tenant: &str,
@@ -86,13 +86,13 @@ pub(super) async fn call_for(
 
 /// Checks that a call for the tenant gets the same answer as after its registration. The inner
 /// error describes the answer that it gets instead.
-pub(super) async fn works_as_before(
+pub(super) async fn check_works_as_before(
     world: &mut World,
     server: &TenantServer,
     tenant: &str,
 ) -> StepResult<Result<(), String>> {
     let expected = world.registered_tenant(server, tenant)?.expected;
-    let outcome = match call_for(world, server, tenant).await? {
+    let outcome = match call_for_tenant(world, server, tenant).await? {
         ToolCallResult::Done(answer) if expected.is_met_by(&answer) => Ok(()),
         ToolCallResult::Done(answer) => {
             Err(format!("it gives another answer than before: {answer}"))
@@ -121,8 +121,8 @@ async fn the_server_works_as_before(
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
-        match works_as_before(world, &server, &tenant).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
+        match check_works_as_before(world, &server, &tenant).await? {
             Ok(()) => {
                 let tool = server.invocation(ToolPurpose::Call)?.tool;
                 world.stage.note(format!("{server} answers {tool} for {tenant:?} as before"));
@@ -174,10 +174,10 @@ async fn the_server_answers_with_the_text(
     tenant: String,
     text: String,
 ) -> StepResult {
-    let servers = running_servers(world, &server_name).await?;
+    let servers = ensure_servers_run(world, &server_name).await?;
     let mut failures = Vec::new();
     for server in &servers {
-        let result = call_for(world, server, &tenant).await?;
+        let result = call_for_tenant(world, server, &tenant).await?;
         if let ToolCallResult::Done(answer) = &result {
             if contains(answer, &marker(server.kind, &text)) {
                 continue;
@@ -242,8 +242,8 @@ pub(super) async fn the_server_knows_no_tenant(
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
-        let result = call_for(world, &server, &tenant).await?;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let result = call_for_tenant(world, &server, &tenant).await?;
         let is_kept = matches!(result, ToolCallResult::Done(_));
         record_tenant(world, &server, &tenant, is_kept);
 
@@ -297,9 +297,9 @@ async fn still_works_failure(
 /// Fix: In the server's code, log a warning when Redis cannot be reached.
 #[then(expr = "the {string} server has logged a warning")]
 async fn the_server_has_logged_a_warning(world: &mut World, server_name: String) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let target = world.stage.target().await?;
-        let container = world.stage.server_container(&server).await?;
+        let container = world.stage.await_server_container(&server).await?;
         // Skip the part of the log from before Redis was stopped.
         let offset =
             world.state.get::<TenantsState>().log_lengths.get(&container).copied().unwrap_or(0);
@@ -309,7 +309,7 @@ async fn the_server_has_logged_a_warning(world: &mut World, server_name: String)
             .every(LOG_POLL_INTERVAL)
             .met(format!("a warning in the log of {server}"), poll)
             .await
-            .map_err(|failure| failure.standing_at([server.place.clone()]))?;
+            .map_err(|failure| failure.standing_at([server.place_of_image.clone()]))?;
         world.stage.note(format!("{server} logs: {line}"));
     }
     Ok(())
@@ -341,7 +341,7 @@ async fn the_server_gets_this_request(
     server_name: String,
 ) -> StepResult {
     let body = step.docstring.clone().ok_or_else(|| Failure::broken("the step needs a request"))?;
-    let servers = running_servers(world, &server_name).await?;
+    let servers = ensure_servers_run(world, &server_name).await?;
     let [server] = servers.as_slice() else {
         return Err(Failure::broken("the step needs the name of one server"));
     };
@@ -352,7 +352,7 @@ async fn the_server_gets_this_request(
         body: body.trim().into(),
         ..HttpRequest::default()
     };
-    let answer = world.client().await?.http(&request).await?;
+    let answer = world.get_or_start_client().await?.http(&request).await?;
     let answer = answer.map_err(|reason| {
         server
             .violation(format!("{server} does not answer: {reason}"))

@@ -23,7 +23,7 @@ use std::sync::Arc;
 const OWN_MANIFESTS: &str = ".";
 
 /// Returns the containers of a pod spec, without its init containers.
-pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+pub(super) fn containers_mut(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     spec["containers"].as_array_mut().into_iter().flatten()
 }
 
@@ -98,7 +98,7 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
             None => server.workload.name(),
         };
 
-        if world.stage.server_crashes(name).await? {
+        if world.stage.start_and_detect_crash(name).await? {
             let title = format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets");
             let failure = Failure::violated_at(place, format!("the server crashes: {message}"));
             failures.push(failure.titled(&title));
@@ -233,7 +233,7 @@ async fn servers_use_the_database(world: &mut World, number: u64) -> StepResult 
 
 /// Adds or replaces an `env` entry in each container of a pod spec.
 fn set_in_all_containers(spec: &mut Value, variable: &Value) {
-    for container in containers(spec) {
+    for container in containers_mut(spec) {
         upsert_by_name(&mut container["env"], variable.clone());
     }
 }

@@ -12,9 +12,9 @@
 use super::{
     RegisteredTenant, RegistrationAttempt, TenantServer, TenantsState,
     answer::{ExpectedAnswer, contains, has_more_warnings, interpret_answer},
-    backend::{PlaceholderValues, tenant_values},
-    calls::{call_for, invoke, the_server_knows_no_tenant},
-    server::running_servers,
+    backend::{PlaceholderValues, prepare_tenant},
+    calls::{call_for_tenant, invoke, the_server_knows_no_tenant},
+    server::ensure_servers_run,
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
@@ -69,10 +69,10 @@ pub(super) async fn register_tenant(
 ) -> StepResult {
     let registration = server.invocation(ToolPurpose::Register)?;
     let test_call = server.invocation(ToolPurpose::Call)?;
-    let values = tenant_values(world, server, tenant, text).await?;
+    let values = prepare_tenant(world, server, tenant, text).await?;
 
     let answer = invoke(world, server, &registration, &values).await?;
-    let outcome = confirm_registration(world, server, &registration, &values, answer).await?;
+    let outcome = confirm_and_record(world, server, &registration, &values, answer).await?;
     let Err(problem) = outcome else {
         // The tenant works. The rest of this function decides whose fault it is if it does not.
         return Ok(());
@@ -90,7 +90,7 @@ pub(super) async fn register_tenant(
         && let Some(retry) = registration.with_other_endpoint()
     {
         let answer = invoke(world, server, &retry, &values).await?;
-        if confirm_registration(world, server, &retry, &values, answer).await?.is_ok() {
+        if confirm_and_record(world, server, &retry, &values, answer).await?.is_ok() {
             return Ok(());
         }
     }
@@ -124,7 +124,7 @@ fn registration_failure(server: &TenantServer, problem: &str) -> Failure {
 
 /// Checks that the server has accepted a registration and that a call for the tenant works. Then
 /// records the tenant. The inner error says what the server did instead.
-async fn confirm_registration(
+async fn confirm_and_record(
     world: &mut World,
     server: &TenantServer,
     invocation: &ToolInvocation,
@@ -136,12 +136,12 @@ async fn confirm_registration(
         return Ok(Err(format!("does not register {tenant:?}: {answer}")));
     };
 
-    let expected = match call_for(world, server, tenant).await? {
+    let expected = match call_for_tenant(world, server, tenant).await? {
         ToolCallResult::Done(result) if contains(&result, &values.marker) => {
-            ExpectedAnswer::Text(values.marker.clone())
+            ExpectedAnswer::Containing(values.marker.clone())
         }
         ToolCallResult::Done(result) => {
-            expected_without_text(world, server, tenant, result).await?
+            expected_without_marker(world, server, tenant, result).await?
         }
         other => {
             return Ok(Err(format!("has registered {tenant:?}, but a call for it fails: {other}")));
@@ -166,14 +166,14 @@ async fn confirm_registration(
 
 /// Decides how later steps recognise a working call for the tenant, if the answer to such a call
 /// does not contain the tenant's marker.
-async fn expected_without_text(
+async fn expected_without_marker(
     world: &mut World,
     server: &TenantServer,
     tenant: &str,
     first_answer: Value,
 ) -> StepResult<ExpectedAnswer> {
     // Such an answer proves something only if an unknown tenant gets an error.
-    let unknown_tenant_answer = call_for(world, server, UNKNOWN_TENANT).await?;
+    let unknown_tenant_answer = call_for_tenant(world, server, UNKNOWN_TENANT).await?;
     if !matches!(unknown_tenant_answer, ToolCallResult::Refused(_)) {
         let test_call = server.invocation(ToolPurpose::Call)?;
         let problem = format!("answers {} for an unknown tenant too", test_call.tool);
@@ -186,15 +186,15 @@ async fn expected_without_text(
     // after a restart. So an answer with digits is never expected to stay the same.
     let has_digits = first_answer.to_string().contains(|letter: char| letter.is_ascii_digit());
     if has_digits {
-        return Ok(ExpectedAnswer::Success);
+        return Ok(ExpectedAnswer::AnySuccess);
     }
 
     // If a second call gets the same answer, later calls must get it too.
-    match call_for(world, server, tenant).await? {
+    match call_for_tenant(world, server, tenant).await? {
         ToolCallResult::Done(second_answer) if second_answer == first_answer => {
-            Ok(ExpectedAnswer::Answer(first_answer))
+            Ok(ExpectedAnswer::Exactly(first_answer))
         }
-        _ => Ok(ExpectedAnswer::Success),
+        _ => Ok(ExpectedAnswer::AnySuccess),
     }
 }
 
@@ -206,7 +206,7 @@ async fn register_at_each_server(
     text: Option<&str>,
 ) -> StepResult {
     world.state.get_mut::<TenantsState>().last_attempts.clear();
-    for server in running_servers(world, server_name).await? {
+    for server in ensure_servers_run(world, server_name).await? {
         register_tenant(world, &server, tenant, text).await?;
     }
     Ok(())
@@ -226,7 +226,7 @@ async fn try_to_register(
         let tenant = RegisteredTenant {
             arguments: values.fill(&invocation.arguments).into(),
             confirmation: confirmation.clone(),
-            expected: ExpectedAnswer::Text(values.marker.clone()),
+            expected: ExpectedAnswer::Containing(values.marker.clone()),
         };
         state.tenants.insert(server.tenant_key(&values.tenant), tenant);
     }
@@ -305,14 +305,14 @@ async fn the_tenant_is_registered_at_once(
 
     let mut registrations = Vec::new();
     for name in [&first, &second, &third] {
-        for server in running_servers(world, name).await? {
+        for server in ensure_servers_run(world, name).await? {
             let invocation = server.invocation(ToolPurpose::Register)?;
-            let values = tenant_values(world, &server, &tenant, /* text */ None).await?;
+            let values = prepare_tenant(world, &server, &tenant, /* text */ None).await?;
             registrations.push(PreparedRegistration { server, invocation, values });
         }
     }
 
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let mut calls = Vec::new();
     for PreparedRegistration { server, invocation, values } in &registrations {
         let arguments = Value::Object(values.fill(&invocation.arguments));
@@ -323,8 +323,7 @@ async fn the_tenant_is_registered_at_once(
     for (registration, answer) in registrations.iter().zip(answers) {
         let PreparedRegistration { server, invocation, values } = registration;
         let outcome =
-            confirm_registration(world, server, invocation, values, interpret_answer(answer))
-                .await?;
+            confirm_and_record(world, server, invocation, values, interpret_answer(answer)).await?;
         outcome.map_err(|problem| registration_failure(server, &problem))?;
     }
     Ok(())
@@ -349,7 +348,7 @@ async fn a_client_tries_to_register_these(
     world.state.get_mut::<TenantsState>().last_attempts.clear();
 
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         // The first row is the header.
         for row in &table_rows(step)?[1..] {
             let [name, times] = &row[..] else {
@@ -374,13 +373,13 @@ async fn try_unusual_name(
     name: &str,
     times: usize,
 ) -> StepResult<Option<String>> {
-    let values = tenant_values(world, server, &name.repeat(times), /* text */ None).await?;
+    let values = prepare_tenant(world, server, &name.repeat(times), /* text */ None).await?;
     let pattern = server.redis_key("*");
     let keys_before = world.keys(server.database, &pattern).await?.len();
 
     let answer = try_to_register(world, server, &values).await?;
     if matches!(answer, ToolCallResult::Done(_)) {
-        return match call_for(world, server, &values.tenant).await? {
+        return match call_for_tenant(world, server, &values.tenant).await? {
             ToolCallResult::Done(_) => Ok(None),
             failed_call => {
                 Ok(Some(format!("registers {name:?}, but a call for it fails: {failed_call}")))
@@ -435,14 +434,14 @@ async fn a_client_tries_to_register(
     server_name: String,
 ) -> StepResult {
     world.state.get_mut::<TenantsState>().last_attempts.clear();
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let has_backend = world
             .state
             .get::<TenantsState>()
             .chosen_markers
             .contains_key(&server.tenant_key(&tenant));
         let values = if has_backend {
-            tenant_values(world, &server, &tenant, /* text */ None).await?
+            prepare_tenant(world, &server, &tenant, /* text */ None).await?
         } else {
             PlaceholderValues::unreachable(server.kind, &tenant)
         };

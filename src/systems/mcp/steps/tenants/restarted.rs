@@ -8,9 +8,9 @@
 use super::{
     TenantServer, TenantsState,
     answer::{as_text, scalars},
-    backend::tenant_values,
-    environment::containers,
-    server::{running_servers, skip_until_configured},
+    backend::prepare_tenant,
+    environment::containers_mut,
+    server::{ensure_servers_run, skip_until_configured},
     tools::ToolPurpose,
 };
 use crate::{
@@ -71,7 +71,9 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
 
 /// Adds or replaces environment variables in one container of a pod spec.
 fn set_variables(pod_spec: &mut Value, container_name: &str, variables: &Map<String, Value>) {
-    for container in containers(pod_spec).filter(|container| container["name"] == container_name) {
+    for container in
+        containers_mut(pod_spec).filter(|container| container["name"] == container_name)
+    {
         for (name, value) in variables {
             upsert_by_name(&mut container["env"], json!({ "name": name, "value": as_text(value) }));
         }
@@ -82,7 +84,7 @@ declare!(the_server_is_rolled_out: InjectsFault);
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
 #[when(expr = "the {string} server is rolled out")]
 async fn the_server_is_rolled_out(world: &mut World, server_name: String) -> StepResult {
-    let servers = running_servers(world, &server_name).await?;
+    let servers = ensure_servers_run(world, &server_name).await?;
     let rollouts: Vec<ServerRollout> =
         servers.into_iter().map(|server| ServerRollout { server, variables: Map::new() }).collect();
     roll_out_servers(world, &rollouts).await
@@ -92,7 +94,7 @@ declare!(the_server_is_deleted: InjectsFault);
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
 #[when(expr = "the {string} server is deleted")]
 async fn the_server_is_deleted(world: &mut World, server_name: String) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let pod = world.stage.await_ready_pod(&server, /* replaced_uid */ None).await?;
         faults::record_fault_start(world, &format!("the {} MCP server is deleted", server.name));
         let target = world.stage.target().await?;
@@ -105,8 +107,8 @@ declare!(the_server_is_killed: InjectsFault);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
 async fn the_server_is_killed(world: &mut World, server_name: String) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
-        let container = world.stage.server_container(&server).await?;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let container = world.stage.await_server_container(&server).await?;
         faults::record_fault_start(world, &format!("{container} is killed"));
         let target = world.stage.target().await?;
         fault::kill_container(target.as_ref(), &container, Kill::Kill).await?;
@@ -119,8 +121,8 @@ declare!(the_server_is_restarted: InjectsFault);
 /// same pod.
 #[when(expr = "the {string} server is restarted")]
 async fn the_server_is_restarted(world: &mut World, server_name: String) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
-        let container = world.stage.server_container(&server).await?;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let container = world.stage.await_server_container(&server).await?;
         faults::record_fault_start(world, &format!("{container} is restarted"));
 
         let target = world.stage.target().await?;
@@ -181,7 +183,7 @@ async fn the_server_has_a_tenant_in_its_environment(
     tenant: String,
     text: String,
 ) -> StepResult {
-    let servers = running_servers(world, &server_name).await?;
+    let servers = ensure_servers_run(world, &server_name).await?;
 
     let mut rollouts = Vec::new();
     for server in &servers {
@@ -201,7 +203,7 @@ async fn the_server_has_a_tenant_in_its_environment(
             }
         }
 
-        let values = tenant_values(world, server, &tenant, Some(&text)).await?;
+        let values = prepare_tenant(world, server, &tenant, Some(&text)).await?;
         rollouts.push(ServerRollout { server: server.clone(), variables: values.fill(&templates) });
     }
 
@@ -238,7 +240,7 @@ async fn redis_is_scaled_to_zero(world: &mut World) -> StepResult {
 async fn record_log_lengths(world: &mut World, target: &dyn Target) -> StepResult {
     let servers = world.state.get::<TenantsState>().servers.clone();
     for server in servers.values() {
-        let container = world.stage.server_container(server).await?;
+        let container = world.stage.await_server_container(server).await?;
         let from_previous_instance = false;
         let length = target.logs(&container, from_previous_instance).await?.len();
         world.state.get_mut::<TenantsState>().log_lengths.insert(container, length);
@@ -264,8 +266,8 @@ async fn redis_is_scaled_up_again(world: &mut World) -> StepResult {
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 1 } })).await?;
 
     // The recovery of Redis is timed from now. The event for the report follows once it is ready.
-    faults::record_healing_of_redis(world, std::time::Instant::now());
+    faults::restart_recovery_clock(world, std::time::Instant::now());
     world.await_redis_ready(/* timeout */ None).await?;
-    faults::record_fault_healing(world, "Redis is scaled up again");
+    faults::record_healing_step(world, "Redis is scaled up again");
     Ok(())
 }

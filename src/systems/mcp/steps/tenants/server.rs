@@ -3,7 +3,8 @@
 //!
 //! The design documents of the system under test describe three such servers, which store their
 //! *tenants* (customers) in Redis. Steps name a server as these documents do: `postgres`, `minio`
-//! or `pdf-generator`. [`running_servers`] turns such a name into servers that are ready for calls.
+//! or `pdf-generator`. [`ensure_servers_run`] turns such a name into servers that are ready for
+//! calls.
 //!
 //! A *violation* is a failure that counts against the deployment. A *skipped* scenario proves
 //! nothing either way. The *example server* is a program of this crate that can run in place of a
@@ -52,7 +53,7 @@ pub(super) struct TenantServer {
     /// The number of the Redis database that holds its tenants.
     pub(super) database: u64,
     /// The line that sets its image.
-    pub(super) place: Place,
+    pub(super) place_of_image: Place,
     /// The line that sets its database, or else the start of its workload.
     pub(super) place_of_database: Place,
     /// Whether our example server runs instead of its image.
@@ -75,7 +76,7 @@ impl fmt::Display for TenantServer {
 impl TenantServer {
     /// Returns a violation that blames the server's program. It points at the server's image.
     pub(super) fn violation(&self, message: String) -> Failure {
-        Failure::violated(message).standing_at([self.place.clone()])
+        Failure::violated(message).standing_at([self.place_of_image.clone()])
     }
 
     /// Returns the tenant's key in Redis.
@@ -192,7 +193,7 @@ impl ScenarioStage {
             name: name.to_owned(),
             kind,
             container: container.name().to_owned(),
-            place: configured.workload.place_of(&format!("{}/image", container.pointer)),
+            place_of_image: configured.workload.place_of(&format!("{}/image", container.pointer)),
             place_of_database: configured.place.clone(),
             database,
             // A fixture is a program of this crate that replaces an image.
@@ -282,7 +283,7 @@ impl ScenarioStage {
 
     /// Starts the server with this name if its own image is available, and returns whether it
     /// crashes.
-    pub(super) async fn server_crashes(&mut self, name: &str) -> StepResult<bool> {
+    pub(super) async fn start_and_detect_crash(&mut self, name: &str) -> StepResult<bool> {
         let server = self.find_server(name)?;
         if server.is_example || lacks_image(self.applied()?, &server) {
             return Ok(false);
@@ -311,7 +312,7 @@ impl ScenarioStage {
     }
 
     /// Waits until the server is ready, and returns its container.
-    pub(super) async fn server_container(
+    pub(super) async fn await_server_container(
         &mut self,
         server: &TenantServer,
     ) -> StepResult<ContainerRef> {
@@ -400,7 +401,7 @@ fn is_one_ready_pod(pods: &[Value], replaced_uid: Option<&Value>, is_compose: bo
 
 /// Returns the servers that a name in a step stands for. They are started at their first use, and
 /// are ready for calls when this returns.
-pub(super) async fn running_servers(
+pub(super) async fn ensure_servers_run(
     world: &mut World,
     name: &str,
 ) -> StepResult<Vec<TenantServer>> {
@@ -470,7 +471,7 @@ async fn connect(world: &mut World, server: &mut TenantServer) -> StepResult {
     let Some(remembered_server) =
         world.state.get::<TenantsState>().servers.get(&server.name).cloned()
     else {
-        find_endpoint(world, server).await?;
+        discover_endpoint(world, server).await?;
         world.state.get_mut::<TenantsState>().servers.insert(server.name.clone(), server.clone());
         return Ok(());
     };
@@ -486,7 +487,7 @@ async fn connect(world: &mut World, server: &mut TenantServer) -> StepResult {
 }
 
 /// Completes the server's URL with the path at which it lists its tools.
-async fn find_endpoint(world: &mut World, server: &mut TenantServer) -> StepResult {
+async fn discover_endpoint(world: &mut World, server: &mut TenantServer) -> StepResult {
     let paths: Vec<String> = match &server.config.path {
         Some(path) => vec![path.clone()],
         None => vec!["/mcp".into(), format!("/{}/mcp", server.name), "/".into()],
@@ -541,7 +542,7 @@ type ToolListing = Result<Vec<Tool>, ClientRejection>;
 /// Sends `tools/list` until the server answers. A Service forwards to a pod only a moment after the
 /// pod is ready.
 async fn list_tools(world: &mut World, server: &TenantServer) -> StepResult<ToolListing> {
-    let client = world.client().await?;
+    let client = world.get_or_start_client().await?;
     let wait = Until::within(world.stage.default_timeout())
         .every(POLL_INTERVAL)
         .met(format!("{server} to answer"), || poll_tools(&client, server));

@@ -11,10 +11,10 @@
 use super::{
     RegisteredTenant, TenantServer, TenantsState,
     answer::{ExpectedAnswer, as_text, contains, first_difference},
-    backend::{DEFAULT_TEXT, PlaceholderValues, tenant_values},
-    calls::{call_for, works_as_before},
+    backend::{DEFAULT_TEXT, PlaceholderValues, prepare_tenant},
+    calls::{call_for_tenant, check_works_as_before},
     registered::register_tenant,
-    server::running_servers,
+    server::ensure_servers_run,
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
@@ -68,7 +68,7 @@ impl TenantSample {
     fn record_for(&self, copy_id: &str) -> StepResult<RegisteredTenant> {
         let mut copy = self.record.clone();
         // An answer that must match exactly may name the tenant, so it gets the new id too.
-        if let ExpectedAnswer::Answer(answer) = &mut copy.expected {
+        if let ExpectedAnswer::Exactly(answer) = &mut copy.expected {
             *answer = serde_json::from_str(&answer.to_string().replace(&self.id, copy_id))?;
         }
         Ok(copy)
@@ -103,7 +103,7 @@ async fn stored_text(world: &mut World, database: u64, key: &str) -> StepResult<
 }
 
 /// Checks that the key exists and does not expire.
-async fn check_key(
+async fn check_key_is_permanent(
     world: &mut World,
     server: &TenantServer,
     database: u64,
@@ -159,7 +159,7 @@ async fn check_parameters(
     key: &str,
 ) -> StepResult {
     let arguments = world.registered_tenant(server, tenant)?.arguments;
-    check_key(world, server, database, key).await?;
+    check_key_is_permanent(world, server, database, key).await?;
 
     let text = stored_text(world, database, key).await?.unwrap_or_default();
     let stored: Value = serde_json::from_str(&text).map_err(|error| {
@@ -179,7 +179,7 @@ async fn check_parameters(
 
 /// Registers a tenant so that the server stores it, and then reads that entry and deletes it from
 /// Redis.
-async fn take_sample(
+async fn register_and_take_sample(
     world: &mut World,
     server: &TenantServer,
     text: Option<&str>,
@@ -222,7 +222,7 @@ async fn the_database_holds_the_tenant(
     key: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let result = check_parameters(world, &server, &tenant, database, &key).await;
         failures.extend(result.err());
     }
@@ -239,7 +239,7 @@ async fn the_tenant_is_stored_as_json(
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let key = server.redis_key(&tenant);
         let result = check_parameters(world, &server, &tenant, server.database, &key).await;
         failures.extend(result.err());
@@ -256,8 +256,9 @@ async fn the_tenant_is_stored_in(
     database: u64,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
-        let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let result =
+            check_key_is_permanent(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
     Failure::all(failures)
@@ -273,12 +274,13 @@ async fn the_tenant_is_stored_in_its_own_database(
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let database = DOCUMENTED_SERVERS
             .iter()
             .find(|documented| documented.name == server.name)
             .map_or(server.database, |documented| documented.database);
-        let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
+        let result =
+            check_key_is_permanent(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
     Failure::all(failures)
@@ -292,9 +294,9 @@ async fn redis_has_the_tenant(
     tenant: String,
     server_name: String,
 ) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let endpoint = world.endpoint(server.database).await?;
-        let client = world.client().await?;
+        let client = world.get_or_start_client().await?;
         let key = server.redis_key(&tenant);
 
         let poll = || poll_for_key(&client, &endpoint, &key);
@@ -302,7 +304,7 @@ async fn redis_has_the_tenant(
             .every(POLL_INTERVAL)
             .met(format!("{key} to be in database {}", server.database), poll)
             .await
-            .map_err(|failure| failure.standing_at([server.place.clone()]))?;
+            .map_err(|failure| failure.standing_at([server.place_of_image.clone()]))?;
     }
     Ok(())
 }
@@ -325,11 +327,11 @@ async fn the_server_stores_again(
     server_name: String,
     seconds: u64,
 ) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let endpoint = world.endpoint(server.database).await?;
-        let client = world.client().await?;
+        let client = world.get_or_start_client().await?;
         let registration = server.invocation(ToolPurpose::Register)?;
-        let values = tenant_values(world, &server, "later", /* text */ None).await?;
+        let values = prepare_tenant(world, &server, "later", /* text */ None).await?;
 
         let attempts = Cell::new(0);
         let poll =
@@ -338,7 +340,7 @@ async fn the_server_stores_again(
             .every(REGISTRATION_INTERVAL)
             .met(format!("{server} to use Redis again"), poll)
             .await
-            .map_err(|failure| failure.standing_at([server.place.clone()]))?;
+            .map_err(|failure| failure.standing_at([server.place_of_image.clone()]))?;
     }
     Ok(())
 }
@@ -374,15 +376,15 @@ declare!(tenants_are_registered: StartsBackend);
 /// database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
 async fn tenants_are_registered(world: &mut World, count: u64, server_name: String) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
-        let sample = take_sample(world, &server, /* text */ None).await?;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let sample = register_and_take_sample(world, &server, /* text */ None).await?;
         write_foreign_tenant(world, &server, &sample).await?;
         // A bulk load runs the command once for each number, which replaces `{}`.
         let other_keys = Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEY_COUNT);
-        data::load(world, server.database, other_keys, OTHER_KEY_COUNT).await?;
+        data::send_unrecorded_load(world, server.database, other_keys, OTHER_KEY_COUNT).await?;
     }
 
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         for number in 0..count {
             // The tenants alternate between two backends. That shows whether the server connects
             // each one to its own backend again.
@@ -400,8 +402,8 @@ declare!(redis_holds_tenants: StartsBackend);
 /// ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
 async fn redis_holds_tenants(world: &mut World, count: u64, server_name: String) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
-        let mut sample = take_sample(world, &server, /* text */ None).await?;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let mut sample = register_and_take_sample(world, &server, /* text */ None).await?;
         // The bulk load replaces each `{}` by a number, which would turn `"options": {}` into
         // `"options": 7`. A space keeps the JSON the same and hides it from that replacement.
         sample.json = sample.json.replace("{}", "{ }");
@@ -423,7 +425,7 @@ async fn write_numbered_tenants(
     let key = server.redis_key("t{}");
     let json = sample.json_for("t{}");
     let load = Load::command(&["SET", &key, &json], 0..count);
-    data::load(world, server.database, load, count).await?;
+    data::send_unrecorded_load(world, server.database, load, count).await?;
 
     let state = world.state.get_mut::<TenantsState>();
     for number in 0..count {
@@ -460,8 +462,8 @@ async fn another_server_writes(
     server_name: String,
     text: String,
 ) -> StepResult {
-    for server in running_servers(world, &server_name).await? {
-        let sample = take_sample(world, &server, Some(&text)).await?;
+    for server in ensure_servers_run(world, &server_name).await? {
+        let sample = register_and_take_sample(world, &server, Some(&text)).await?;
         let json = sample.json_for(&tenant);
         world
             .command_in_database(server.database, &["SET", &server.redis_key(&tenant), &json])
@@ -481,7 +483,7 @@ async fn the_server_has_these_tenants(
 ) -> StepResult {
     // Without any tenant the step would prove nothing, so the scenario must not pass.
     world.require_premise(Premise::AtLeastOne("tenant"), count > 0);
-    for server in running_servers(world, &server_name).await? {
+    for server in ensure_servers_run(world, &server_name).await? {
         let tenants = numbered_tenants(world, &server);
         if tenants.len() != count {
             return Err(Failure::broken(format!(
@@ -519,12 +521,12 @@ async fn check_tenants_are_in_memory(
     // Hide all keys first, because the first call may make the server load the other tenants.
     for tenant in tenants {
         let key = server.redis_key(tenant);
-        check_key(world, server, server.database, &key).await?;
+        check_key_is_permanent(world, server, server.database, &key).await?;
         world.command_in_database(server.database, &["RENAME", &key, &hidden_key(tenant)]).await?;
     }
 
     for tenant in tenants {
-        if let Err(reason) = works_as_before(world, server, tenant).await? {
+        if let Err(reason) = check_works_as_before(world, server, tenant).await? {
             let title = format!("{server} did not load {tenant:?} at its start");
             let message = format!("{title}. With the key hidden: {reason}");
             return Err(server.violation(message).titled(&title));
@@ -543,7 +545,7 @@ fn hidden_key(tenant: &str) -> String {
 /// tenant's backend has the table or bucket [`DEFAULT_TEXT`], so an answer with it shows that it
 /// was loaded.
 async fn check_foreign_tenant_is_ignored(world: &mut World, server: &TenantServer) -> StepResult {
-    if let ToolCallResult::Done(answer) = call_for(world, server, FOREIGN_TENANT).await?
+    if let ToolCallResult::Done(answer) = call_for_tenant(world, server, FOREIGN_TENANT).await?
         && contains(&answer, DEFAULT_TEXT)
     {
         let message = format!("{server} has loaded {FOREIGN_TENANT:?}, a tenant of another server");

@@ -23,7 +23,7 @@ const RESTRICTED_ONLY: &[&str] = &["restricted"];
 // These three lists are separated by spaces.
 const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD \
      NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
-const RESTRICTED_VOLUME_TYPES: &str =
+const ALLOWED_VOLUME_TYPES: &str =
     "configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret";
 const SAFE_SYSCTLS: &str = "kernel.shm_rmid_forced \
      net.ipv4.ip_local_port_range net.ipv4.ip_local_reserved_ports \
@@ -237,7 +237,7 @@ fn contains_word(words: &str, word: &str) -> bool {
 }
 
 fn has_allowed_volume_type(volume: &Value) -> bool {
-    RESTRICTED_VOLUME_TYPES.split(' ').any(|volume_type| !volume[volume_type].is_null())
+    ALLOWED_VOLUME_TYPES.split(' ').any(|volume_type| !volume[volume_type].is_null())
 }
 
 fn adds_capability_beyond(container: &Value, allowed: &str) -> bool {

@@ -150,7 +150,7 @@ fn kubelet_lag(context: &ControllerContext<'_>, new_set: &Value) -> Option<Durat
     // The error of `is_available` is the time until a ready pod has been ready for long enough.
     pods::controlled_by(context.store, new_set)
         .iter()
-        .filter_map(|pod| pods::is_available(pod, KUBELET_LAG_SECONDS).err())
+        .filter_map(|pod| pods::availability(pod, KUBELET_LAG_SECONDS).err())
         .max()
 }
 

@@ -66,7 +66,7 @@ fn is_available_or_requeue(
     pod: &Value,
     min_ready_seconds: i64,
 ) -> bool {
-    match pods::is_available(pod, min_ready_seconds) {
+    match pods::availability(pod, min_ready_seconds) {
         Ok(is_available) => is_available,
         Err(remaining) => {
             context.requeue_after(remaining);

@@ -318,7 +318,7 @@ fn update_status(context: &ControllerContext<'_>, set: &Value, revisions: Revisi
     // The error of `is_available` means that the pod has not been ready for long enough.
     let available = live_pods
         .iter()
-        .filter(|pod| pods::is_available(pod, min_ready_seconds(set)).unwrap_or(false))
+        .filter(|pod| pods::availability(pod, min_ready_seconds(set)).unwrap_or(false))
         .count();
 
     let desired = usize::try_from(desired_replicas(set)).unwrap_or(0);

@@ -130,17 +130,17 @@ impl Kubelets {
     /// Kills all the pods before it waits for any of them.
     async fn power_off(pods: &[Arc<PodRuntime>]) {
         for pod in pods {
-            pod.kill();
+            pod.cut_power();
         }
         for pod in pods {
-            pod.power_off().await;
+            pod.cut_power_and_wait().await;
         }
     }
 
     /// Kills every process without waiting.
     pub(super) fn kill(&self) {
         for pod in self.lock().values() {
-            pod.runtime.kill();
+            pod.runtime.cut_power();
         }
     }
 

@@ -88,7 +88,7 @@ pub(super) struct ProbeStreak {
 impl ProbeStreak {
     /// Records whether a run succeeded. Returns `Some(true)` if the success threshold is reached,
     /// `Some(false)` if the failure threshold is reached, and `None` otherwise.
-    pub(super) fn add(&mut self, success: bool, timing: ProbeTiming) -> Option<bool> {
+    pub(super) fn record_and_judge(&mut self, success: bool, timing: ProbeTiming) -> Option<bool> {
         self.length = if self.last_result == Some(success) { self.length + 1 } else { 1 };
         self.last_result = Some(success);
 
@@ -316,7 +316,7 @@ mod tests {
         let mut row = ProbeStreak::default();
         let verdicts: Vec<_> = [false, true, false, false, false]
             .into_iter()
-            .map(|success| row.add(success, rhythm))
+            .map(|success| row.record_and_judge(success, rhythm))
             .collect();
         assert_eq!(verdicts, [None, Some(true), None, Some(false), Some(false)]);
     }

@@ -74,7 +74,7 @@ impl PodWorker {
             let result =
                 self.probe_and_record("Liveness", container, liveness, timing, process).await;
             // The streak gives a verdict only once the success or failure threshold is reached.
-            let verdict = result.and_then(|success| streak.add(success, timing));
+            let verdict = result.and_then(|success| streak.record_and_judge(success, timing));
             if let Some(is_alive) = verdict
                 && !is_alive
             {
@@ -134,7 +134,7 @@ impl PodWorker {
             let result =
                 self.probe_and_record("Startup", container, startup, timing, process).await;
             if let Some(success) = result
-                && let Some(has_passed) = streak.add(success, timing)
+                && let Some(has_passed) = streak.record_and_judge(success, timing)
             {
                 return has_passed;
             }
@@ -167,7 +167,7 @@ impl PodWorker {
         // One early success makes the container ready if the success threshold is 1.
         let mut streak = ProbeStreak::default();
         let has_succeeded = self.succeeds_early(container, readiness, timing, process).await;
-        if has_succeeded && let Some(is_ready) = streak.add(has_succeeded, timing) {
+        if has_succeeded && let Some(is_ready) = streak.record_and_judge(has_succeeded, timing) {
             self.update_status(name, |status| status.ready = is_ready);
         }
 
@@ -191,7 +191,7 @@ impl PodWorker {
 
             let result =
                 self.probe_and_record("Readiness", container, readiness, timing, process).await;
-            let verdict = result.and_then(|success| streak.add(success, timing));
+            let verdict = result.and_then(|success| streak.record_and_judge(success, timing));
             if let Some(is_ready) = verdict {
                 self.update_status(name, |status| status.ready = is_ready);
             }

@@ -246,7 +246,7 @@ impl PodStatusReport {
     fn uninitialized_containers<'a>(&self, init_specs: &'a [Value]) -> Vec<&'a str> {
         init_specs
             .iter()
-            .filter(|spec| !self.is_initialized(spec))
+            .filter(|spec| !self.is_init_container_done(spec))
             .map(|spec| text(spec, "/name"))
             .collect()
     }
@@ -269,7 +269,7 @@ impl PodStatusReport {
     }
 
     /// Whether an init container has succeeded or, if it is a sidecar, has started.
-    fn is_initialized(&self, spec: &Value) -> bool {
+    fn is_init_container_done(&self, spec: &Value) -> bool {
         if self.initialized {
             return true;
         }

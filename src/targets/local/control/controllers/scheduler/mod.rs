@@ -95,7 +95,7 @@ fn choose_node(
     pod: &Value,
     nodes: &[Arc<Value>],
 ) -> Result<String, String> {
-    let claims = storage::usable_claims(context, pod)?;
+    let claims = storage::create_and_check_claims(context, pod)?;
     let other_pods: Vec<Arc<Value>> = context
         .store
         .list("Pod", None)

@@ -21,7 +21,7 @@ const VOLUME_AFFINITY_CONFLICT: &str = "node(s) didn't match PersistentVolume's 
 
 /// Returns the pod's claims, or the reason why they keep the pod off every node. Creates the
 /// claims of `ephemeral` volumes on the way.
-pub(super) fn usable_claims(
+pub(super) fn create_and_check_claims(
     context: &ControllerContext<'_>,
     pod: &Value,
 ) -> Result<Vec<Arc<Value>>, String> {
@@ -105,7 +105,7 @@ fn node_conflict(
 pub(super) fn reserve(context: &ControllerContext<'_>, pod: &Value, node_name: &str) -> bool {
     // If a claim has gone since the node was chosen, the pod waits for it and gets an event in the
     // next round.
-    let Ok(pod_claims) = usable_claims(context, pod) else { return false };
+    let Ok(pod_claims) = create_and_check_claims(context, pod) else { return false };
 
     for claim in &pod_claims {
         if !is_bound(claim) && text(claim, SELECTED_NODE).is_empty() {

@@ -40,7 +40,7 @@ impl PodWorker {
     /// It follows Docker only after a successful exit. A container that fails is restarted under
     /// any restart policy. Otherwise a test could not distinguish a crash loop from a race at
     /// startup, nor read the data afterwards.
-    pub(super) fn policy_leaves_stopped(&self, exit_code: i32) -> bool {
+    pub(super) fn run_leaves_stopped(&self, exit_code: i32) -> bool {
         exit_code == 0 && self.docker_leaves_stopped(exit_code)
     }
 

@@ -143,7 +143,7 @@ impl PodWorker {
         // the pod has stopped the container.
         let exited_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
         let compose_policy_applies = role == RoleInPod::Main && exited_by_itself;
-        let is_left_stopped = compose_policy_applies && self.policy_leaves_stopped(exit_code);
+        let is_left_stopped = compose_policy_applies && self.run_leaves_stopped(exit_code);
         let was_killed_by_fault =
             self.runtime.container(name).is_some_and(|instance| instance.was_killed);
         let has_ended_without_fault = compose_policy_applies && !was_killed_by_fault;
@@ -207,7 +207,7 @@ impl PodWorker {
         tokio::select! {
             biased;
             _ = orders.wait_for(|orders| orders.contains_key(&container)) => {}
-            may_restart = self.back_off(name, backoff, exited_at, stop) => {
+            may_restart = self.wait_out_back_off(name, backoff, exited_at, stop) => {
                 backoff.record_restart(exited_at);
                 return may_restart;
             }
@@ -269,7 +269,7 @@ impl PodWorker {
 
     /// Waits out the back-off of a crash-looping container. Returns `false` if the pod is stopped
     /// meanwhile.
-    async fn back_off(
+    async fn wait_out_back_off(
         &self,
         name: &str,
         backoff: &Backoff,
@@ -326,7 +326,7 @@ impl PodWorker {
     ) -> Option<ReportedTermination> {
         let name = text(spec, "/name");
         let id = format!("local://{}", random::uid().replace('-', ""));
-        let running = match self.start(spec, role, restarts, stop).await? {
+        let running = match self.start_when_configured(spec, role, restarts, stop).await? {
             Ok(running) => running,
             Err(error) => return Some(self.report_start_error(name, restarts, id, &error)),
         };
@@ -422,7 +422,7 @@ impl PodWorker {
     ///
     /// Returns `None` if the pod is stopped or deleted first, and `Some(Err(_))` if the process
     /// cannot be started.
-    async fn start(
+    async fn start_when_configured(
         &self,
         spec: &Value,
         role: RoleInPod,

@@ -93,7 +93,7 @@ impl PodRuntime {
     }
 
     /// Returns the main process of each running container.
-    pub(in crate::targets::local::control) fn running(&self) -> Vec<Running> {
+    pub(in crate::targets::local::control) fn main_processes(&self) -> Vec<Running> {
         self.parts().containers.values().filter_map(|instance| instance.running.clone()).collect()
     }
 
@@ -192,7 +192,7 @@ impl PodRuntime {
     }
 
     /// Cuts the power and sends SIGKILL to every container, without waiting.
-    pub(in super::super) fn kill(&self) {
+    pub(in super::super) fn cut_power(&self) {
         self.power_lost.cancel();
         for instance in self.parts().containers.values() {
             if let Some(running) = &instance.running
@@ -204,8 +204,8 @@ impl PodRuntime {
     }
 
     /// Cuts the power and waits until nothing of the pod runs.
-    pub(in super::super) async fn power_off(&self) {
-        self.kill();
+    pub(in super::super) async fn cut_power_and_wait(&self) {
+        self.cut_power();
         self.finished.cancelled().await;
     }
 
