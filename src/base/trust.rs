@@ -151,7 +151,7 @@ impl Trust {
     /// Lets a copy of a folder of the repository count as a part of it.
     pub(crate) fn record_copy(&self, folder: &Path) {
         self.with_confinement(|confinement| {
-            confinement.copies.push(absolute_path(folder, &self.root))
+            confinement.copies.push(absolute_path(folder, &self.root));
         });
     }
 

@@ -513,7 +513,7 @@ impl<'a> Translation<'a> {
                 }
             }
             NameField::Name(kind) => {
-                rewrite(Some(value), |name| table.translate_name(direction, kind, name))
+                rewrite(Some(value), |name| table.translate_name(direction, kind, name));
             }
             NameField::Reference => {
                 let kind = json::text(value, "/kind").to_owned();
