@@ -605,8 +605,17 @@ pub(crate) struct CrashRecord {
 
 #[cfg(test)]
 mod tests {
-    use super::EventObservation;
+    use super::{EventObservation, HealthView, InjectedFault};
     use serde_json::{Value, json};
+
+    #[test]
+    fn a_poll_in_the_millisecond_of_a_fault_is_not_the_view_before_it() {
+        let views = [10, 40, 70].map(|at_ms| HealthView { at_ms, ..HealthView::default() });
+        let observation = EventObservation { views: views.into(), ..EventObservation::default() };
+        let fault = InjectedFault { at_ms: 40, ..InjectedFault::default() };
+
+        assert_eq!(observation.view_before(&fault).map(|view| view.at_ms), Some(10));
+    }
 
     /// The paths of the values of `old` that `new` lacks.
     fn lost(path: &str, old: &Value, new: &Value) -> Vec<String> {

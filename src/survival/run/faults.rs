@@ -223,9 +223,8 @@ impl SurvivalRun {
 
     /// Returns the last view that was recorded before the latest fault began.
     fn view_at_latest_fault(&self) -> HealthView {
-        let fault_ms = self.latest_fault_record().at_ms;
-        let observation = self.observation.borrow();
-        observation.views.iter().rfind(|view| view.at_ms <= fault_ms).cloned().unwrap_or_default()
+        let fault = self.latest_fault_record();
+        self.observation.borrow().view_before(&fault).cloned().unwrap_or_default()
     }
 
     /// Waits after an election until clients write to the new master. If they do not, it records
@@ -266,7 +265,7 @@ impl SurvivalRun {
     /// If the master's pod cannot move, waits for an election.
     pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
         let fault = self.latest_fault_record();
-        let before = self.observation.borrow().view_before(&fault).cloned().unwrap_or_default();
+        let before = self.view_at_latest_fault();
         if self.await_other_nodes(&fault, &before).await? {
             return Ok(());
         }
