@@ -73,11 +73,10 @@ pub(in crate::rules) fn last_replication_error<'a>(
     context: &SymptomContext<'a>,
 ) -> Option<&'a str> {
     // A replica that has just restarted may not have tried to log in yet, so its earlier logs
-    // count.
-    // Those from before an upgrade do not: it had other settings then.
-    let is_upgrade = context.observation.is_upgrade();
-    let logs = context.logs().filter(|log| !(is_upgrade && log.before_event));
-    let newest_first = logs.flat_map(|log| &log.lines).rev().map(String::as_str);
+    // count. After an upgrade they do not, because it had other settings then.
+    let log_count = if context.observation.is_upgrade() { 1 } else { usize::MAX };
+    let newest_logs = context.logs().rev().take(log_count);
+    let newest_first = newest_logs.flat_map(|log| log.lines.iter().rev()).map(String::as_str);
     let recent_errors = newest_first
         .take_while(|line| !Logged::InSync.is_in(line))
         .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line))
