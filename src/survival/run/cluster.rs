@@ -144,6 +144,9 @@ impl SurvivalRun {
         self.await_dns().await?;
         setups.retain(|setup| self.plan.can_run(setup));
         // An administrator starts a set-up that is in a profile of its own only for empty nodes.
+        for setup in setups.iter().filter(|setup| is_on_demand(setup)) {
+            self.assume_about_profile(setup, has_slots(&nodes));
+        }
         if has_slots(&nodes) {
             setups.retain(|setup| !is_on_demand(setup));
         }
@@ -174,7 +177,13 @@ impl SurvivalRun {
                 async |view: &HealthView| self.poll_first_attempt(setup, view, until_ms).await;
             let has_exited = self.watch(poll).await?;
             if !has_exited {
-                self.tracker.borrow_mut().unfinished_setup = Some(setup.report_name());
+                let name = setup.report_name();
+                self.assume_about_setup(
+                    "that the set-up resets nothing later",
+                    format!(
+                        "`up` started {name} again, and it had not exited when the data was read"
+                    ),
+                );
             }
         }
         Ok(())
@@ -195,16 +204,28 @@ impl SurvivalRun {
         Ok(self.keep_waiting("the set-up of the cluster to end", until_ms))
     }
 
-    /// Returns a note for the report if `docker compose up` started a set-up that has not exited. A
-    /// pass then assumes that this set-up resets nothing later.
-    pub(crate) fn unfinished_setup_assumption(&self) -> Option<Assumption> {
-        let setup = self.tracker.borrow().unfinished_setup.clone()?;
-        Some(Assumption::new(
-            AssumptionKind::Interpreted,
-            VerdictEffect::Helps,
-            "that the set-up resets nothing later",
-            format!("`up` started {setup} again, and it had not exited when the data was read"),
-        ))
+    /// Records whether the run starts a set-up again that is in a profile of its own. In Docker
+    /// that depends on `--profile` and `COMPOSE_PROFILES`.
+    fn assume_about_profile(&self, setup: &Object, is_formed: bool) {
+        let name = setup.report_name();
+        if is_formed {
+            self.assume_about_setup(
+                "that the set-up's profile is off",
+                format!("{name} was not started again; with its profile on, `up` would start it"),
+            );
+        } else {
+            self.assume_about_setup(
+                "that the set-up's profile is on",
+                format!("{name} was started again, which `up` does only with its profile on"),
+            );
+        }
+    }
+
+    /// Records something about a set-up that a pass at `down, up` depends on.
+    fn assume_about_setup(&self, summary: &str, reason: String) {
+        let assumption =
+            Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, summary, reason);
+        self.tracker.borrow_mut().setup_assumptions.push(assumption);
     }
 
     /// Waits for a new pod in place of each node. Returns the new nodes that started in time.

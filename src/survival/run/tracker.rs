@@ -10,7 +10,7 @@
 
 use super::{SurvivalRun, WaitGoal};
 use crate::{
-    base::wait::Poll,
+    base::{assumption::Assumption, wait::Poll},
     survival::{
         Result,
         effect::{ActionEffect, EffectWatch, Recovery, has_ended},
@@ -91,9 +91,8 @@ pub(crate) struct RunTracker {
     /// Whether the containers of a Compose project kept their addresses over `down` and `up`.
     /// `None` if there was no `down`.
     pub(super) kept_addresses: Option<bool>,
-    /// The name of a workload that forms the Redis Cluster, if `docker compose up` started it again
-    /// and it kept running.
-    pub(super) unfinished_setup: Option<String>,
+    /// The assumptions about the workloads that form the Redis Cluster at `docker compose up`.
+    pub(crate) setup_assumptions: Vec<Assumption>,
     /// The latest action, as long as it is watched.
     action: Option<WatchedAction>,
 }

@@ -288,7 +288,22 @@ fn up_leaves_out_a_set_up_in_a_profile_of_its_own() {
     );
     let repository = cluster(Some(&script));
     repository.shell("sed -i 's/join: {/join: {profiles: [set-up], /' compose.yaml").passes();
-    repository.run("verify . --event all-pods-deleted").is(0, &["keeps all 900 writes"]);
+    repository
+        .run("verify . --event all-pods-deleted --format json")
+        .is(0, &["\"fate\": \"keeps\"", "service join was not started again"]);
+
+    repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
+    repository
+        .run("verify . --event all-pods-deleted --format json")
+        .is(0, &["\"fate\": \"loses\"", "which `up` does only with its profile on"]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_needed_a_second_start_qualifies_a_pass_at_up() {
+    cluster(Some(&format!("mkdir /tmp/a && exit 3; {CREATE}")))
+        .run("verify . --event all-pods-deleted --format json")
+        .is(0, &["service join exited with code", "the run started it again"]);
 }
 
 #[test]

@@ -10,6 +10,7 @@
 
 use super::pods::PodWatch;
 use crate::{
+    base::assumption::Assumption,
     manifest::ObjectKey,
     scenario::steps::World,
     survival::{
@@ -127,6 +128,8 @@ pub(crate) struct FaultTimeline {
     /// For a pod that ran before the first fault, these are its crashes until then. For a later
     /// pod, they are its crashes until it was first seen running.
     pub(super) baseline_crash_counts: BTreeMap<String, i64>,
+    /// The caveats for applications that were restarted after a crash before the first fault.
+    pub(super) early_crash_caveats: BTreeMap<ObjectKey, Assumption>,
 }
 
 impl FaultTimeline {
@@ -272,7 +275,7 @@ impl World {
         self.stage.assumptions.extend(run.dns_lookup_assumption());
         self.stage.assumptions.extend(run.reboot_address_assumption());
         self.stage.assumptions.extend(run.down_address_assumption());
-        self.stage.assumptions.extend(run.unfinished_setup_assumption());
+        self.stage.assumptions.extend(run.tracker.borrow().setup_assumptions.clone());
 
         // The tracker may have seen an injection, the effect of an operation, and a healing. The
         // times of the injection and the healing are taken out of it, so that each is recorded only

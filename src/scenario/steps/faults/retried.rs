@@ -46,13 +46,17 @@ impl ServiceWithoutPolicy {
 pub(super) async fn record_crash_counts(world: &mut World) {
     // Until the first fault, all counts are taken afresh. After it they stay as they are, and only
     // new pods are added.
-    if world.fault_timeline.last_fault_or_healing().is_none() {
+    let is_before_faults = world.fault_timeline.last_fault_or_healing().is_none();
+    if is_before_faults {
         world.fault_timeline.baseline_crash_counts.clear();
     }
 
     // An error is ignored here: if the cluster does not answer, the step itself reports that.
     let applications = services_without_policy(&world.stage).await.unwrap_or_default();
     for application in &applications {
+        if is_before_faults && let Some(caveat) = restart_caveat(world, application) {
+            world.fault_timeline.early_crash_caveats.insert(application.service.key(), caveat);
+        }
         for uid in &application.running_pods {
             world
                 .fault_timeline
@@ -65,17 +69,22 @@ pub(super) async fn record_crash_counts(world: &mut World) {
 
 /// Adds a caveat for each application that crashed and was started again.
 pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
-    let mut applications = services_without_policy(&world.stage).await?;
-    // The set-up of a Redis Cluster is expected to fail when `up` runs it on a formed cluster.
-    if let Some(run) = &world.engine.run {
-        let observation = run.observation.borrow();
-        applications.retain(|application| {
-            !observation.rerun_setups.contains(&application.service.key().to_string())
-        });
-    }
+    let applications = services_without_policy(&world.stage).await?;
+    let rerun_setups = match &world.engine.run {
+        Some(run) => run.observation.borrow().rerun_setups.clone(),
+        None => Vec::new(),
+    };
 
     for application in &applications {
-        if let Some(caveat) = restart_caveat(world, application) {
+        // The set-up of a Redis Cluster is expected to fail when `up` runs it on a formed cluster,
+        // so only its crashes before that count.
+        let key = application.service.key();
+        let caveat = if rerun_setups.contains(&key.to_string()) {
+            world.fault_timeline.early_crash_caveats.get(&key).cloned()
+        } else {
+            restart_caveat(world, application)
+        };
+        if let Some(caveat) = caveat {
             world.stage.assumptions.add(caveat.about(VerdictTopic::Applications));
         }
     }
