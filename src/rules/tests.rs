@@ -295,6 +295,27 @@ fn a_replica_that_has_just_restarted_keeps_its_refused_login(
     assert_eq!(ids(&findings(PASSWORD, &changes, &[problem(Kind::ReplicaNotSynced)])), [id]);
 }
 
+#[rstest]
+#[case::with_its_old_settings(true, false, "replica-cannot-connect")]
+#[case::with_its_new_settings(false, false, "replica-cannot-log-in")]
+#[case::left_running(true, true, "replica-cannot-log-in")]
+fn after_an_upgrade_only_a_login_with_the_current_settings_counts(
+    #[case] was_refused_before: bool,
+    #[case] was_left_running: bool,
+    #[case] id: &str,
+) {
+    let changes = json!({
+        "/event": "upgrade",
+        "REDIS/state/redis/follows": "a",
+        "/logs/0/pod": "b",
+        "/logs/0/before_event": was_refused_before,
+        "/logs/1/before_event": was_left_running,
+        "/logs/0/lines": ["-NOAUTH"],
+        "/logs/1/lines": ["Unable to connect to MASTER"],
+    });
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[problem(Kind::ReplicaNotSynced)])), [id]);
+}
+
 const FLUSH: &str = "for node in a b c; do redis-cli -h $node flushall; done";
 const RESET: &str = "redis-cli -h a cluster reset hard";
 

@@ -73,10 +73,11 @@ pub(in crate::rules) fn last_replication_error<'a>(
     context: &SymptomContext<'a>,
 ) -> Option<&'a str> {
     // A replica that has just restarted may not have tried to log in yet, so its earlier logs
-    // count. After an upgrade they do not, because it had other settings then.
-    let log_count = if context.observation.is_upgrade() { 1 } else { usize::MAX };
-    let newest_logs = context.logs().rev().take(log_count);
-    let newest_first = newest_logs.flat_map(|log| log.lines.iter().rev()).map(String::as_str);
+    // count. If an upgrade restarted it, only the later logs count, because its settings changed.
+    let has_new_settings =
+        context.observation.is_upgrade() && context.logs().any(|log| !log.before_event);
+    let logs = context.logs().filter(|log| !(has_new_settings && log.before_event));
+    let newest_first = logs.flat_map(|log| &log.lines).rev().map(String::as_str);
     let recent_errors = newest_first
         .take_while(|line| !Logged::InSync.is_in(line))
         .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line))
