@@ -130,19 +130,22 @@ impl SurvivalRun {
         before: &HealthView,
     ) -> Result {
         let old_nodes = self.cluster_nodes(before);
-        let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
+        let mut setups = setup::cluster_setups(&self.plan.set, &self.plan.roles);
         setups.retain(|setup| setup.is_of_compose());
         if old_nodes.is_empty() || setups.is_empty() {
             return Ok(());
         }
 
         let nodes = self.await_replacements(&old_nodes).await?;
+        setups.retain(|setup| self.plan.can_run(setup));
         if nodes.len() < old_nodes.len() {
+            for setup in &setups {
+                self.assume_about_skipped_setup(setup);
+            }
             return Ok(());
         }
 
         self.await_dns().await?;
-        setups.retain(|setup| self.plan.can_run(setup));
         // An administrator starts a set-up that is in a profile of its own only for empty nodes.
         for setup in setups.iter().filter(|setup| is_on_demand(setup)) {
             self.assume_about_profile(setup, has_slots(&nodes));
@@ -162,6 +165,12 @@ impl SurvivalRun {
         }
 
         let origin = self.await_or_form().await?;
+        if matches!(origin, ClusterOrigin::ByRun(_)) {
+            self.assume_about_setup(
+                "that the Cluster is formed again",
+                "after `up` no set-up formed the Cluster, so the run did".to_owned(),
+            );
+        }
         self.record_origin(origin);
         Ok(())
     }
@@ -180,9 +189,7 @@ impl SurvivalRun {
                 let name = setup.report_name();
                 self.assume_about_setup(
                     "that the set-up resets nothing later",
-                    format!(
-                        "`up` started {name} again, and it had not exited when the data was read"
-                    ),
+                    format!("`up` started {name} again, and it had not exited when the wait ended"),
                 );
             }
         }
@@ -219,6 +226,16 @@ impl SurvivalRun {
                 format!("{name} was started again, which `up` does only with its profile on"),
             );
         }
+    }
+
+    /// Records that the run did not start a set-up again, because a node was still missing.
+    fn assume_about_skipped_setup(&self, setup: &Object) {
+        let name = setup.report_name();
+        let seconds = FORMING_TIMEOUT_MS / 1000;
+        self.assume_about_setup(
+            "that the set-up resets nothing",
+            format!("a node was still down after {seconds} s, so {name} was not started again"),
+        );
     }
 
     /// Records something about a set-up that a pass at `down, up` depends on.
@@ -261,7 +278,7 @@ impl SurvivalRun {
 
     /// Gives the manifests their chance to form the cluster. If they assign no slot, forms it.
     async fn await_or_form(&self) -> Result<ClusterOrigin> {
-        let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
+        let mut setups = setup::cluster_setups(&self.plan.set, &self.plan.roles);
         let pods_may_form = setups.is_empty() && setup::pod_start_may_form_cluster(&self.plan.set);
         setups.retain(|setup| self.plan.can_run(setup));
 

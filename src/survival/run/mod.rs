@@ -73,6 +73,7 @@ use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, why_event_cannot_happen};
 pub(crate) use inject::{RedisFaultKind, Victim, ping_from};
 pub(crate) use scenario::WaitGoal;
+pub(crate) use setup::cluster_setups;
 pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};
 use std::{
     cell::{Cell, RefCell},

@@ -40,7 +40,7 @@ fn is_setup_command(command: &ScriptCommand) -> bool {
 }
 
 /// Returns the workloads that form a cluster and run no server themselves.
-pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Object> {
+pub(crate) fn cluster_setups<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Object> {
     let index = ObjectIndex::new(set);
     let mut setups = Vec::new();
     for workload in set.workloads() {

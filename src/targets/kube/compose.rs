@@ -2,19 +2,21 @@
 //! service runs as a plain pod.
 
 use crate::{
-    base::assumption::VerdictEffect,
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{
         Object,
+        compose::Restart,
         json::{list, text},
-        mentions_redis,
+        mentions_redis, roles,
     },
     targets::{Applied, Capability, Unsupported},
 };
+use serde_json::Value;
 
 /// Refuses services that use a fixed address, which would lead outside the run.
 ///
 /// Also records in `applied` which services lose their files on a cluster, where every restart
-/// begins with a fresh file system.
+/// begins with a fresh file system, and which `redis-cli` commands are repeated there.
 pub(super) fn check_services(objects: &[Object], applied: &mut Applied) -> Result<(), Unsupported> {
     for service in objects {
         // Only objects that come from a Compose file have these settings.
@@ -44,12 +46,62 @@ pub(super) fn check_services(objects: &[Object], applied: &mut Applied) -> Resul
             // `Helps` makes the report say that a pass may depend on this difference from Compose.
             let differences = service.files_lost_on_cluster(VerdictEffect::Helps);
             applied.assumed.extend(differences);
+        } else if compose_settings.restart == Restart::Never && runs_redis_cli(container) {
+            applied.assumed.push(repetition_caveat(service));
         }
     }
     Ok(())
 }
 
+fn runs_redis_cli(container: &Value) -> bool {
+    let words = [list(container, "/command"), list(container, "/args")].concat();
+    roles::commands_of(&words).iter().any(roles::ScriptCommand::is_redis_cli)
+}
+
+/// Returns the caveat for a `redis-cli` command that Docker runs once. A cluster repeats it, so it
+/// may set Redis up although its first attempt fails.
+fn repetition_caveat(service: &Object) -> Assumption {
+    let name = service.written_name();
+    let reason = format!(
+        "on a cluster service {name} starts again whenever it exits, and Docker runs it once; use \
+         the target local or docker"
+    );
+    let summary = format!("with {name} restarted by the test");
+    Assumption::new(AssumptionKind::Caveat, VerdictEffect::Helps, summary, reason)
+}
+
 /// Whether the service's container is not started, because its image is not available.
 fn lacks_image(service: &Object, applied: &Applied) -> bool {
     applied.left_out(&service.key(), service.name()).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::ManifestSet;
+
+    #[rstest::rstest]
+    #[case::without_a_policy("no", 1)]
+    #[case::with_a_policy("on-failure", 0)]
+    #[tokio::test]
+    async fn a_command_that_docker_runs_once_qualifies_a_pass(
+        #[case] policy: &str,
+        #[case] count: usize,
+    ) {
+        let text = format!(
+            "services:
+  a: {{image: 'redis:7'}}
+  link: {{image: 'redis:7', restart: '{policy}', command: redis-cli -h a replicaof b 6379}}"
+        );
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("compose.yaml");
+        std::fs::write(&file, text).expect("a Compose file");
+        let set = ManifestSet::load(&file).await.expect("a set");
+        let mut applied = Applied::default();
+
+        check_services(&set.objects, &mut applied).expect("no fixed address");
+
+        let subjects: Vec<&str> = applied.assumed.iter().map(|it| it.subject.as_str()).collect();
+        assert_eq!(subjects, vec!["with link restarted by the test"; count]);
+    }
 }

@@ -285,7 +285,9 @@ fn an_application_that_crashes_after_a_fault_needs_a_policy(
         ),
     );
     answer.is(exit, &[]);
+    let advice = "Docker would not; set `restart: unless-stopped`";
     assert_eq!(answer.output.contains("Docker would not"), exit == 4, "{}", answer.output);
+    assert_eq!(answer.output.contains(advice), exit == 4, "{}", answer.output);
 }
 
 #[rstest]

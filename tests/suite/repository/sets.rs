@@ -232,7 +232,7 @@ fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_set_up_that_keeps_running_after_up_qualifies_the_pass() {
     cluster(Some(&format!("until {CREATE}; do sleep 1; done; exec sleep 600")))
-        .run("verify . --event all-pods-deleted --format json")
+        .run("verify . --event all-pods-deleted")
         .is(0, &["started service join again, and it had not exited"]);
 }
 
@@ -289,8 +289,8 @@ fn up_leaves_out_a_set_up_in_a_profile_of_its_own() {
     let repository = cluster(Some(&script));
     repository.shell("sed -i 's/join: {/join: {profiles: [set-up], /' compose.yaml").passes();
     repository
-        .run("verify . --event all-pods-deleted --format json")
-        .is(0, &["\"fate\": \"keeps\"", "service join was not started again"]);
+        .run("verify . --event all-pods-deleted")
+        .is(0, &["keeps all 900 writes", "service join was not started again"]);
 
     repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
     repository
@@ -298,12 +298,73 @@ fn up_leaves_out_a_set_up_in_a_profile_of_its_own() {
         .is(0, &["\"fate\": \"loses\"", "which `up` does only with its profile on"]);
 }
 
+#[rstest]
+#[case::at_up("all-pods-deleted", "")]
+#[case::at_a_restart("container-terminated", "")]
+#[case::although_it_never_completes("container-terminated", "; exit 1")]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_needed_a_second_start_qualifies_a_pass(#[case] event: &str, #[case] ending: &str) {
+    cluster(Some(&format!("mkdir /tmp/a && exit 3; {CREATE}{ending}")))
+        .run(&format!("verify . --event {event}"))
+        .is(0, &["service join exited with code", "the run started it again"]);
+}
+
+#[rstest]
+#[case::after_a_crash("mkdir /tmp/a && exit 3", true)]
+#[case::at_its_first_start("true", false)]
+fn a_pass_names_the_set_up_of_a_single_redis_only_if_it_crashed(
+    #[case] first_command: &str,
+    #[case] is_named: bool,
+) {
+    let setting =
+        "until redis-cli -u redis://a:6379 config set slowlog-max-len 64; do sleep 0.1; done";
+    let text = format!(
+        "services:
+  a: {{image: 'redis:7.0', restart: always, command: --appendonly yes}}
+  tune: {{image: 'redis:7.0', command: [sh, -c, '{first_command}; {setting}']}}
+"
+    );
+    let answer =
+        Repository::of(&[("compose.yaml", &text)]).run("verify . --event container-terminated");
+    answer.is(0, &["keeps all 300 writes"]);
+    assert_eq!(
+        answer.output.contains("service tune exited with code"),
+        is_named,
+        "{}",
+        answer.output
+    );
+}
+
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
-fn a_set_up_that_needed_a_second_start_qualifies_a_pass_at_up() {
-    cluster(Some(&format!("mkdir /tmp/a && exit 3; {CREATE}")))
-        .run("verify . --event all-pods-deleted --format json")
-        .is(0, &["service join exited with code", "the run started it again"]);
+fn the_report_says_that_the_run_formed_the_cluster_after_up() {
+    let script = format!("mkdir /state/done || exit 1; until {CREATE}; do sleep 1; done");
+    let repository = cluster(Some(&script));
+    let edits = "s/volumes: .[^ ]*data.., //; s|join: {|join: {volumes: [data-a:/state], |";
+    repository.shell(&format!("sed -i '{edits}' compose.yaml")).passes();
+
+    let answer = repository.run("verify . --event all-pods-deleted --format json");
+    answer.is(1, &["cluster-not-formed", "after `up` no set-up formed the Cluster"]);
+}
+
+#[test]
+#[ignore = "slow: a node of a Redis Cluster stays down for 105 s"]
+fn a_pass_says_that_the_set_up_was_left_out_for_a_late_node() {
+    let options = "--appendonly yes --cluster-enabled yes --cluster-node-timeout 2000";
+    let late_start =
+        format!("if test -e nodes.conf; then sleep 105; fi; exec redis-server {options}");
+    let text = format!(
+        "volumes: {{data-a: {{}}, data-b: {{}}, data-c: {{}}}}
+services:
+  a: {{image: 'redis:7.0', restart: always, volumes: ['data-a:/data'], command: {options}}}
+  b: {{image: 'redis:7.0', restart: always, volumes: ['data-b:/data'], command: {options}}}
+  c: {{image: 'redis:7.0', restart: always, volumes: ['data-c:/data'], command: [sh, -c, '{late_start}']}}
+  join: {{image: 'redis:7.0', command: [sh, -c, 'until {CREATE}; do sleep 1; done']}}
+"
+    );
+    Repository::of(&[("compose.yaml", &text)])
+        .run("verify . --event all-pods-deleted")
+        .is(0, &["so service join was not started again"]);
 }
 
 #[test]

@@ -128,8 +128,8 @@ pub(crate) struct FaultTimeline {
     /// For a pod that ran before the first fault, these are its crashes until then. For a later
     /// pod, they are its crashes until it was first seen running.
     pub(super) baseline_crash_counts: BTreeMap<String, i64>,
-    /// The caveats for applications that were restarted after a crash before the first fault.
-    pub(super) early_crash_caveats: BTreeMap<ObjectKey, Assumption>,
+    /// The caveats for Cluster set-ups that were restarted after a crash before the first fault.
+    pub(super) early_setup_caveats: BTreeMap<ObjectKey, Assumption>,
 }
 
 impl FaultTimeline {
