@@ -367,6 +367,45 @@ services:
         .is(0, &["so service join was not started again"]);
 }
 
+#[rstest]
+#[case::in_its_command("command: redis-cli -h replica replicaof master 6379", 4)]
+#[case::with_a_url("command: 'redis-cli -u redis://replica:6379 SLAVEOF master 6379'", 4)]
+#[case::in_a_script("volumes: ['./link.sh:/link.sh'], command: sh /link.sh", 4)]
+#[case::only_on_demand("profiles: [tools], command: redis-cli -h replica replicaof master 6379", 0)]
+#[case::not_at_all("command: redis-cli -h replica info replication", 0)]
+fn servers_that_another_service_links_are_not_tested_as_separate_ones(
+    #[case] fields: &str,
+    #[case] exit: i32,
+) {
+    let text = format!(
+        "services:
+  master: {{image: 'redis:7.0', command: --appendonly yes}}
+  replica: {{image: 'redis:7.0', command: --appendonly yes}}
+  link: {{image: 'redis:7.0', {fields}}}
+"
+    );
+    let script = "until redis-cli -h replica replicaof master 6379; do sleep 1; done\n";
+
+    let answer = Repository::of(&[("compose.yaml", &text), ("link.sh", script)])
+        .run("verify . --event container-terminated");
+
+    answer.is(exit, &[]);
+    assert_eq!(answer.output.contains("another service's setup"), exit == 4, "{}", answer.output);
+}
+
+#[test]
+fn a_sentinel_that_another_service_points_at_its_master_is_no_error() {
+    let text = "services:
+  master: {image: 'redis:7.0', command: --repl-diskless-sync-delay 0}
+  replica: {image: 'redis:7.0', command: --replicaof master 6379}
+  watcher: {image: 'redis:7.0', command: [sh, -c, 'echo port 26379 > s.conf; exec redis-sentinel s.conf']}
+  link: {image: 'redis:7.0', command: redis-cli -h watcher -p 26379 sentinel monitor m master 6379 1}
+";
+    Repository::of(&[("compose.yaml", text)])
+        .run("verify . --event container-terminated")
+        .is(4, &["another service's setup"]);
+}
+
 #[test]
 fn a_replica_finds_a_master_that_publishes_only_another_port() {
     let text = "services:

@@ -54,8 +54,8 @@ const IGNORED_PREFIX: &str = "ignored.redis-conformance.io/";
 /// The prefix of the keys in `Object::places` for the ignored fields of an application, which is
 /// any service other than a Redis or Sentinel.
 const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
-/// The key that is recorded when another service changes the data or the persistence of Redis at
-/// each `docker compose up`. A run does not repeat that change.
+/// The key that is recorded when another service changes the data, the persistence or the
+/// replication of Redis at each `docker compose up`. A run does not repeat that change.
 const SETUP_BY_CLIENT: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
 const ENOUGH_PROCESSES: i64 = 32;
@@ -473,15 +473,23 @@ impl Project {
     fn record_ignored_setup(&self, object: &mut Object, name: &str) {
         for (other_name, other) in map(&self.model, "/services") {
             if other_name != name && changes_data_at_start(other, name) {
-                self.record_ignored_field(object, SETUP_BY_CLIENT, &command_line(other).into());
-                // Replace the recorded location by that of the service that makes the change.
-                object.places.insert(
-                    format!("{IGNORED_PREFIX}{SETUP_BY_CLIENT}"),
-                    self.place(other_name, "", ""),
-                );
+                self.record_setup_by(object, other_name, command_line(other));
                 return;
             }
         }
+    }
+
+    /// Records that the service `setup_name` changes this server at each `up`, with this command.
+    pub(super) fn record_setup_by(
+        &self,
+        server: &mut Object,
+        setup_name: &str,
+        words: Vec<String>,
+    ) {
+        self.record_ignored_field(server, SETUP_BY_CLIENT, &words.into());
+        // Replace the recorded location by that of the service that makes the change.
+        let key = format!("{IGNORED_PREFIX}{SETUP_BY_CLIENT}");
+        server.places.insert(key, self.place(setup_name, "", ""));
     }
 
     fn record_ignored_networks(&self, object: &mut Object, service: &Value, server: &Server) {

@@ -23,6 +23,7 @@ mod environment;
 mod fields;
 mod identity;
 mod life;
+mod linking;
 mod merge;
 mod misplaced;
 mod names;
@@ -269,6 +270,7 @@ impl Project {
         for server in roles.servers() {
             self.complete_server(&mut set, server, &roles, &addresses)?;
         }
+        self.record_ignored_links(&mut set, &roles);
         self.mark_unrecognized_sentinels(&mut set, &roles);
         self.complete_applications(&mut set, &roles);
 
