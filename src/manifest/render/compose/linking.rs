@@ -23,7 +23,10 @@ enum LinkKind {
 impl LinkKind {
     /// Returns `None` for a command that links no servers.
     fn for_command(command: &ScriptCommand) -> Option<Self> {
-        if !command.is_redis_cli() {
+        // A function of the script may pass its arguments on to `redis-cli`.
+        let is_wrapped = command.calls_recorded_script
+            && ["replicaof", "slaveof", "monitor"].iter().any(|word| command.has_argument(word));
+        if !command.is_redis_cli() && !is_wrapped {
             return None;
         }
 
@@ -44,8 +47,6 @@ struct Link {
     command: ScriptCommand,
     /// Whether the command is in a server's own script, which a run executes at each start.
     is_in_server: bool,
-    /// Whether both ends are servers of the project. A variable or an address may be any host.
-    has_known_ends: bool,
     /// The workloads of the servers that the command may link.
     servers: BTreeSet<ObjectKey>,
 }
@@ -62,15 +63,15 @@ impl Link {
         if is_in_server {
             ends.insert(service.key());
         }
-        let has_known_ends = ends.len() >= 2;
+        // An end that is a variable or an address may be any server.
+        let servers = if ends.len() >= 2 { ends } else { all_servers };
 
         Some(Self {
             kind,
             service_name: service.service_name().to_owned(),
             command,
             is_in_server,
-            has_known_ends,
-            servers: if has_known_ends { ends } else { all_servers },
+            servers,
         })
     }
 
@@ -80,7 +81,7 @@ impl Link {
             LinkKind::Monitoring => self.is_in_server || self.is_monitored_already(roles),
             LinkKind::Replication => {
                 (self.is_in_server && self.are_started_together(roles))
-                    || (self.has_known_ends && self.are_one_set(roles, index))
+                    || (self.has_known_master(roles) && self.are_one_set(roles, index))
             }
         }
     }
@@ -99,6 +100,13 @@ impl Link {
     fn are_started_together(&self, roles: &Roles) -> bool {
         let linked = roles.redis.iter().filter(|redis| self.may_link(&redis.server));
         linked.filter(|redis| !redis.replicates && redis.hidden_start.is_none()).count() <= 1
+    }
+
+    /// Whether the host after `REPLICAOF` is a server of the project.
+    fn has_known_master(&self, roles: &Roles) -> bool {
+        let text = self.command.lines().join(" ");
+        let master = possible_hosts(&text).skip_while(|word| !sets_master(word)).nth(1);
+        master.is_some_and(|host| roles.servers().any(|server| server.is_reached_by(host)))
     }
 
     /// Whether the linked Redis are in one replication set by their own settings.
@@ -205,6 +213,7 @@ mod tests {
     #[case::by_a_url("redis-cli -u redis://a:6379 replicaof b 6379", "a b")]
     #[case::by_a_variable("redis-cli -h $$(cat /host) replicaof b 6379", ALL)]
     #[case::by_addresses("redis-cli -h 10.0.0.2 replicaof 10.0.0.3 6379", ALL)]
+    #[case::by_a_function(r#"r() { redis-cli -h "$$@"; }; r a replicaof b 6379"#, "a b")]
     #[case::beside_a_set("redis-cli -h a replicaof master 6379", "a master")]
     #[case::as_their_settings_do("redis-cli -h replica replicaof master 6379", "")]
     #[case::a_promotion("redis-cli -h a replicaof no one", "")]
@@ -228,5 +237,22 @@ mod tests {
     #[tokio::test]
     async fn an_unknown_master_may_be_any_host(#[case] script: &str, #[case] expected: &str) {
         assert_eq!(marked_servers("services:\n  a: {image: 'redis:7'}\n", script).await, expected);
+    }
+
+    #[rstest::rstest]
+    #[case::to_their_master("a", "")]
+    #[case::to_another_host("old.example.com", "a b")]
+    #[tokio::test]
+    async fn a_loop_over_a_set_may_repeat_its_settings(
+        #[case] master: &str,
+        #[case] expected: &str,
+    ) {
+        let set = "services:
+  a: {image: 'redis:7'}
+  b: {image: 'redis:7', command: --replicaof a 6379}
+";
+        let script =
+            format!("for h in $$(cat /h); do redis-cli -h $$h replicaof {master} 6379; done");
+        assert_eq!(marked_servers(set, &script).await, expected);
     }
 }
