@@ -47,6 +47,8 @@ pub(crate) struct DeployedServer {
     pub(crate) access: ServerAccess,
     /// Containers of its pod whose image is not available.
     pub(crate) containers_without_image: Vec<String>,
+    /// Containers of its pod that run a Redis or a Sentinel.
+    pub(crate) server_containers: Vec<String>,
     /// Whether the server counts as ready even if its healthcheck fails. Docker keeps sending
     /// clients to an unhealthy container, so this is true for a Compose service unless another one
     /// depends on it with `condition: service_healthy`.
@@ -63,6 +65,10 @@ impl DeployedServer {
 
     fn lacks_image_of(&self, container: &str) -> bool {
         self.containers_without_image.iter().any(|name| name == container)
+    }
+
+    fn has_server_in(&self, container: &str) -> bool {
+        self.server_containers.iter().any(|name| name == container)
     }
 
     /// Whether `container` is another container of the server's pod, and cannot start.
@@ -435,9 +441,12 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
         .copied()
         .filter(|name| server.is_blocked_sidecar(&pod.json, name))
         .collect();
-    // `false` sorts first, so a crashing sidecar is preferred to one without an image.
-    let blocked_sidecar =
-        blocked_sidecars.iter().copied().min_by_key(|name| server.lacks_image_of(name));
+    // `false` sorts first, so a crashing sidecar is preferred to one without an image. Of those
+    // that crash, a server comes last, because its own member shows the crash.
+    let blocked_sidecar = blocked_sidecars
+        .iter()
+        .copied()
+        .min_by_key(|name| (server.lacks_image_of(name), server.has_server_in(name)));
 
     let is_pod_ready = pod.condition("Ready").is_some_and(|ready| ready.status == "True");
     // If an exporter's image is missing, the pod never becomes ready, but its Redis can be tested.

@@ -18,7 +18,9 @@ mod tests;
 use super::{
     Event,
     events::EventNeeds,
-    observation::{EventObservation, InjectedFault, ReadBack, SettledState, ShardRecord, Upgrade},
+    observation::{
+        CrashRecord, EventObservation, InjectedFault, ReadBack, SettledState, ShardRecord, Upgrade,
+    },
     persistence::StorageKind,
     result::{EventVerdict, Failover, Fate, Severity, Symptom, SymptomKind},
     view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
@@ -452,15 +454,21 @@ impl EventObservation {
     fn crashed_sidecars<'s>(&self, settled: &'s SettledState) -> Vec<(&'s Member, HealthProblem)> {
         let mut crashed = Vec::new();
         for member in &settled.view.members {
-            let is_already_reported = settled
-                .problems
-                .iter()
-                .any(|problem| problem.kind == ProblemKind::Crash && problem.pod == member.pod);
-            if !member.answers() || member.blocked_sidecar.is_none() || is_already_reported {
+            let Some(sidecar) = &member.blocked_sidecar else { continue };
+            // Beside a Sentinel, the server that crashes is Redis, which the sidecar may need.
+            let is_already_reported = settled.problems.iter().any(|problem| {
+                problem.kind == ProblemKind::Crash
+                    && problem.pod == member.pod
+                    && (problem.container == *sidecar || member.is_sentinel)
+            });
+            if !member.answers() || is_already_reported {
                 continue;
             }
 
-            if let Some(crash) = self.crashes.iter().find(|crash| crash.pod == member.pod) {
+            let is_of_member = |crash: &&CrashRecord| {
+                crash.pod == member.pod && crash.container == member.container
+            };
+            if let Some(crash) = self.crashes.iter().find(is_of_member) {
                 crashed.push((
                     member,
                     HealthProblem::new(ProblemKind::Crash, member, crash.text.clone()),

@@ -136,3 +136,43 @@ proptest! {
         prop_assert_eq!(check(&serde_json::from_value(serde_json::to_value(&observation)?)?), check(&observation));
     }
 }
+
+#[rstest::rstest]
+#[case::beside_a_crashing_sentinel("sentinel", "stats", &["stats exits"])]
+#[case::that_is_the_crashing_sentinel("sentinel", "sentinel", &[])]
+#[case::beside_a_crashing_redis("redis", "stats", &[])]
+fn a_crashing_sidecar_is_a_problem_of_its_own_while_redis_runs(
+    #[case] crashing_server: &str,
+    #[case] sidecar: &str,
+    #[case] expected: &[&str],
+) {
+    let running_server = if crashing_server == "redis" { "sentinel" } else { "redis" };
+    let member = serde_json::json!({
+        "pod": "a",
+        "container": running_server,
+        "is_sentinel": running_server == "sentinel",
+        "blocked_sidecar": sidecar,
+        "state": {"redis": {}},
+    });
+    let running: Member = serde_json::from_value(member).expect("a member");
+    let crashing = Member { container: crashing_server.into(), ..running.clone() };
+    let crash = |container: &str, text: String| CrashRecord {
+        pod: "a".into(),
+        container: container.into(),
+        text,
+        place: None,
+    };
+    let mut observation = observed(Event::PodDeleted, &[]);
+    observation.before.view.members = vec![running];
+    observation.before.problems =
+        vec![HealthProblem::new(ProblemKind::Crash, &crashing, String::new())];
+    observation.crashes = vec![
+        crash(crashing_server, format!("{crashing_server} exits")),
+        crash(running_server, format!("{sidecar} exits")),
+    ];
+
+    let crashed = observation.crashed_sidecars(&observation.before);
+
+    let texts: Vec<&str> = crashed.iter().map(|(_, problem)| problem.text.as_str()).collect();
+    assert_eq!(texts, expected);
+}

@@ -117,6 +117,7 @@ fn new_server(plan: &SurvivalPlan, role: &roles::Server, is_sentinel: bool) -> D
         plan.set.get(&role.id.workload).is_some_and(Object::serves_when_unhealthy);
     let without_image =
         plan.applied.without_program.iter().filter(|missing| missing.owner == role.id.workload);
+    let servers_in_pod = plan.roles.servers().filter(|other| other.id.workload == role.id.workload);
 
     DeployedServer {
         role: role.clone(),
@@ -124,6 +125,7 @@ fn new_server(plan: &SurvivalPlan, role: &roles::Server, is_sentinel: bool) -> D
         access,
         serves_when_unhealthy,
         containers_without_image: without_image.map(|missing| missing.container.clone()).collect(),
+        server_containers: servers_in_pod.map(|server| server.id.name.clone()).collect(),
     }
 }
 
