@@ -154,7 +154,13 @@ impl SurvivalRun {
             setups.retain(|setup| !is_on_demand(setup));
         }
         for setup in &setups {
-            self.rerun_setup(setup).await?;
+            if has_slots(&nodes) {
+                // It is expected to fail on a formed cluster. A retry, which Docker would not make,
+                // could reset the nodes while their data is read.
+                self.rerun_setup(&setup.without_retries()).await?;
+            } else {
+                self.rerun_setup(setup).await?;
+            }
         }
         // If the cluster is formed already, a set-up may still reset it. The nodes do not show
         // that, so wait for the set-ups themselves.

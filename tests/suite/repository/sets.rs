@@ -253,6 +253,22 @@ fn a_set_up_that_resets_the_nodes_loses_the_data_at_up(#[case] ending: &str) {
 
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_fails_on_a_formed_cluster_is_not_retried() {
+    // Only a second attempt on a node with keys reaches FLUSHALL.
+    let has_keys = "redis-cli -h a info keyspace | grep -q keys=";
+    let flush = "for node in a b c; do redis-cli -h $$node flushall; done";
+    let wait = "until redis-cli -h a ping | grep -q PONG; do sleep 0.1; done";
+    let script = format!(
+        "{wait}; if {has_keys}; then mkdir /tmp/a && exit 3; {flush}; exit 3; fi; \
+         until {CREATE}; do sleep 1; done"
+    );
+    cluster(Some(&script))
+        .run("verify . --event all-pods-deleted")
+        .is(0, &["keeps all 900 writes"]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
 fn a_cluster_without_volumes_is_formed_again_by_up_and_loses_its_data() {
     let repository = cluster(Some(CREATE));
     repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();

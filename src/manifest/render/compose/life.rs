@@ -51,6 +51,9 @@ pub(crate) struct ContainerLifecycle {
     /// which starts Redis does not start it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_on_demand: bool,
+    /// Whether a crash that Docker would not restart ends the service. By default a run retries it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_never_retried: bool,
     /// The addresses at which the service is reached, and the other hosts that it knows.
     pub(crate) wiring: Wiring,
 }
@@ -119,6 +122,7 @@ impl Project {
                 external_volumes: self.mounts_of_external_volumes(service),
                 is_for_swarm: self.is_for_swarm(&object.place.file),
                 is_on_demand: !starts_with_redis,
+                is_never_retried: false,
                 wiring: addresses.for_service(name),
             };
 
@@ -206,6 +210,18 @@ impl Object {
         let in_places = self.places.keys().find_map(|key| key.strip_prefix(LIFECYCLE_PREFIX));
         let serialized = in_places.or_else(|| self.annotation(LIFECYCLE_ANNOTATION))?;
         serde_json::from_str(serialized).ok()
+    }
+
+    /// Returns a copy of a Compose service that only its restart policy starts again after a crash.
+    pub(crate) fn without_retries(&self) -> Self {
+        let mut service = self.clone();
+        if let Some(lifecycle) = self.compose_lifecycle() {
+            let lifecycle = ContainerLifecycle { is_never_retried: true, ..lifecycle };
+            service.places.retain(|key, _| !key.starts_with(LIFECYCLE_PREFIX));
+            let key = format!("{LIFECYCLE_PREFIX}{}", json!(lifecycle));
+            service.places.insert(key, self.place.clone());
+        }
+        service
     }
 
     /// Returns the name of the Docker volume that this claim stands for.

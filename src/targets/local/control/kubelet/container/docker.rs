@@ -37,11 +37,13 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 impl PodWorker {
     /// Whether this run leaves the container stopped after this exit.
     ///
-    /// It follows Docker only after a successful exit. A container that fails is restarted under
-    /// any restart policy. Otherwise a test could not distinguish a crash loop from a race at
-    /// startup, nor read the data afterwards.
+    /// By default it follows Docker only after a successful exit. A container that fails is
+    /// restarted under any restart policy. Otherwise a test could not distinguish a crash loop from
+    /// a race at startup, nor read the data afterwards.
     pub(super) fn run_leaves_stopped(&self, exit_code: i32) -> bool {
-        exit_code == 0 && self.docker_leaves_stopped(exit_code)
+        let is_never_retried =
+            self.compose_lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.is_never_retried);
+        (exit_code == 0 || is_never_retried) && self.docker_leaves_stopped(exit_code)
     }
 
     /// Whether Docker would leave the container stopped after this exit.
