@@ -23,7 +23,6 @@ mod environment;
 mod fields;
 mod identity;
 mod life;
-mod linking;
 mod merge;
 mod misplaced;
 mod names;
@@ -35,6 +34,7 @@ mod resolve;
 mod security;
 mod sentinels;
 mod service;
+mod setups;
 mod source_map;
 mod storage;
 #[cfg(test)]
