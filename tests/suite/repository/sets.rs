@@ -410,6 +410,18 @@ fn servers_that_another_service_links_are_not_tested_as_separate_ones(
 }
 
 #[test]
+fn a_redis_that_a_mounted_script_flushes_at_each_up_is_not_tested() {
+    let text = "volumes: {data: {}}
+services:
+  store: {image: 'redis:7.0', volumes: ['data:/data'], command: --appendonly yes}
+  seed: {image: 'redis:7.0', volumes: ['./seed.sh:/seed.sh'], command: sh /seed.sh}
+";
+    Repository::of(&[("compose.yaml", text), ("seed.sh", "redis-cli -h store flushall\n")])
+        .run("verify . --event pod-deleted")
+        .is(4, &["another service's setup"]);
+}
+
+#[test]
 fn a_sentinel_that_another_service_points_at_its_master_is_no_error() {
     let text = "services:
   master: {image: 'redis:7.0', command: --repl-diskless-sync-delay 0}

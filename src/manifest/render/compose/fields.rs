@@ -341,31 +341,6 @@ fn keeps_content(command: &roles::ScriptCommand) -> bool {
     }
 }
 
-/// Whether a service starts with the project, and flushes the Redis of this name or sets its
-/// persistence.
-fn changes_data_at_start(service: &Value, redis_name: &str) -> bool {
-    let may_call_cli =
-        ["entrypoint", "command"].iter().any(|field| service[*field].to_string().contains("-cli"));
-    let starts_by_default = service["profiles"].is_null();
-    if !may_call_cli || !starts_by_default {
-        return false;
-    }
-    commands(service).iter().any(|command| changes_data(command, redis_name))
-}
-
-fn changes_data(command: &roles::ScriptCommand, redis_name: &str) -> bool {
-    const CHANGES: [&str; 5] = [
-        "flushall",
-        "flushdb",
-        "config set appendonly",
-        "config set appendfsync",
-        "config set save",
-    ];
-    command.is_redis_cli()
-        && command.contains_words(redis_name)
-        && CHANGES.iter().any(|change| command.contains_words(change))
-}
-
 fn starts_server(command: &roles::ScriptCommand) -> bool {
     ["-server", "-sentinel"].iter().any(|suffix| is_redis_with_suffix(command.program(), suffix))
 }
@@ -465,18 +440,7 @@ impl Project {
             self.record_ignored_field(object, "privileged-script", &Value::Null);
         }
 
-        self.record_ignored_setup(object, name);
         self.record_ignored_networks(object, service, server);
-    }
-
-    /// Records the first other service that changes the data of the Redis `name` at each `up`.
-    fn record_ignored_setup(&self, object: &mut Object, name: &str) {
-        for (other_name, other) in map(&self.model, "/services") {
-            if other_name != name && changes_data_at_start(other, name) {
-                self.record_setup_by(object, other_name, command_line(other));
-                return;
-            }
-        }
     }
 
     /// Records that the service `setup_name` changes this server at each `up`, with this command.

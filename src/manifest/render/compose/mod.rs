@@ -270,7 +270,7 @@ impl Project {
         for server in roles.servers() {
             self.complete_server(&mut set, server, &roles, &addresses)?;
         }
-        self.record_ignored_links(&mut set, &roles);
+        self.record_ignored_setups(&mut set, &roles);
         self.mark_unrecognized_sentinels(&mut set, &roles);
         self.complete_applications(&mut set, &roles);
 

@@ -1,38 +1,58 @@
-//! Finds the services that link a project's servers after their start, for example with
-//! `redis-cli -h replica replicaof master 6379`.
+//! Finds the services that set a project's servers up after their start, for example with
+//! `redis-cli -h replica replicaof master 6379` or `redis-cli -h redis flushall`.
 //!
-//! A run takes the layout of a set from the servers' own settings, and starts few other services.
-//! It would test servers that such a service links as if they were separate, so they get no
-//! verdict.
+//! Docker repeats such a set-up at each `up`. A run starts few services beside the servers, and
+//! takes their layout and persistence from their own settings. So these servers get no verdict.
 
 use super::Project;
 use crate::manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
     redis::roles::{Monitor, ScriptCommand, Server, has_words},
 };
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::Ipv4Addr};
 
-#[derive(Clone, Copy)]
-enum LinkKind {
+const FLUSHES: [&str; 2] = ["flushall", "flushdb"];
+const PERSISTENCE_CHANGES: [&str; 3] =
+    ["config set appendonly", "config set appendfsync", "config set save"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SetupKind {
     /// `REPLICAOF` or `SLAVEOF` makes one Redis follow another.
     Replication,
     /// `SENTINEL MONITOR` makes a Sentinel watch a Redis.
     Monitoring,
+    /// `CONFIG SET` changes what Redis writes to disk.
+    Persistence,
+    /// `FLUSHALL` or `FLUSHDB` deletes keys.
+    Flush,
 }
 
-impl LinkKind {
-    /// Returns `None` for a command that links no servers.
+impl SetupKind {
+    /// Returns `None` for a command that is no set-up.
     fn for_command(command: &ScriptCommand) -> Option<Self> {
+        const FORWARDED: [&str; 5] = ["replicaof", "slaveof", "monitor", "flushall", "flushdb"];
         // A function of the script may pass its arguments on to `redis-cli`.
         let is_wrapped = command.calls_recorded_script
-            && ["replicaof", "slaveof", "monitor"].iter().any(|word| command.has_argument(word));
+            && FORWARDED.iter().any(|word| command.has_argument(word));
         if !command.is_redis_cli() && !is_wrapped {
             return None;
         }
 
-        if command.lines().iter().any(|line| sets_master(line)) {
+        // The rules of an ACL name commands too, and run none.
+        let mut lines = command.lines();
+        lines.retain(|line| !has_words(line, "acl setuser"));
+        let has_any = |phrases: &[&str]| {
+            lines.iter().any(|line| phrases.iter().any(|words| has_words(line, words)))
+        };
+
+        // The input may have several commands. Those that a run covers least often come first.
+        if has_any(&PERSISTENCE_CHANGES) {
+            Some(Self::Persistence)
+        } else if has_any(&FLUSHES) {
+            Some(Self::Flush)
+        } else if lines.iter().any(|line| sets_master(line)) {
             Some(Self::Replication)
-        } else if command.contains_words("sentinel monitor") {
+        } else if has_any(&["sentinel monitor"]) {
             Some(Self::Monitoring)
         } else {
             None
@@ -40,31 +60,36 @@ impl LinkKind {
     }
 }
 
-/// One command of a service that links servers.
-struct Link {
-    kind: LinkKind,
+/// One command of a service that sets servers up.
+struct Setup {
+    kind: SetupKind,
     service_name: String,
     command: ScriptCommand,
     /// Whether the command is in a server's own script, which a run executes at each start.
     is_in_server: bool,
-    /// The workloads of the servers that the command may link.
+    /// The workloads of the servers that the command may change.
     servers: BTreeSet<ObjectKey>,
 }
 
-impl Link {
-    /// Returns `None` for a command that links no servers.
+impl Setup {
+    /// Returns `None` for a command that is no set-up.
     fn new(command: ScriptCommand, service: &Object, roles: &Roles) -> Option<Self> {
-        let kind = LinkKind::for_command(&command)?;
+        let kind = SetupKind::for_command(&command)?;
         let all_servers: BTreeSet<ObjectKey> =
             roles.servers().map(|server| server.id.workload.clone()).collect();
 
-        let mut ends = named_servers(&command, roles);
+        let mut named = named_servers(&command, roles);
         let is_in_server = all_servers.contains(&service.key());
         if is_in_server {
-            ends.insert(service.key());
+            named.insert(service.key());
         }
-        // An end that is a variable or an address may be any server.
-        let servers = if ends.len() >= 2 { ends } else { all_servers };
+        let may_mean_any_server = match kind {
+            SetupKind::Replication | SetupKind::Monitoring => named.len() < 2,
+            SetupKind::Persistence | SetupKind::Flush => {
+                named.is_empty() && has_variable_or_address(&command)
+            }
+        };
+        let servers = if may_mean_any_server { all_servers } else { named };
 
         Some(Self {
             kind,
@@ -75,11 +100,14 @@ impl Link {
         })
     }
 
-    /// Whether a run tests the servers as the link leaves them.
+    /// Whether a run tests the servers as the command leaves them.
     fn is_covered(&self, roles: &Roles, index: &ObjectIndex<'_>) -> bool {
         match self.kind {
-            LinkKind::Monitoring => self.is_in_server || self.is_monitored_already(roles),
-            LinkKind::Replication => {
+            SetupKind::Persistence | SetupKind::Flush => {
+                self.is_in_server && self.servers.len() == 1
+            }
+            SetupKind::Monitoring => self.is_in_server || self.is_monitored_already(roles),
+            SetupKind::Replication => {
                 (self.is_in_server && self.are_started_together(roles))
                     || (self.has_known_master(roles) && self.are_one_set(roles, index))
             }
@@ -91,14 +119,14 @@ impl Link {
         let is_in_command =
             |master: &Monitor| self.command.contains_words(&format!("monitor {}", master.name));
         let mut sentinels =
-            roles.sentinels.iter().filter(|it| self.may_link(&it.server)).peekable();
+            roles.sentinels.iter().filter(|it| self.may_change(&it.server)).peekable();
         sentinels.peek().is_some()
             && sentinels.all(|sentinel| sentinel.monitors.iter().any(is_in_command))
     }
 
     /// Whether the linked Redis start together. A run starts one Redis and all possible replicas.
     fn are_started_together(&self, roles: &Roles) -> bool {
-        let linked = roles.redis.iter().filter(|redis| self.may_link(&redis.server));
+        let linked = roles.redis.iter().filter(|redis| self.may_change(&redis.server));
         linked.filter(|redis| !redis.replicates && redis.hidden_start.is_none()).count() <= 1
     }
 
@@ -111,51 +139,65 @@ impl Link {
 
     /// Whether the linked Redis are in one replication set by their own settings.
     fn are_one_set(&self, roles: &Roles, index: &ObjectIndex<'_>) -> bool {
-        let is_linked = |position: &usize| self.may_link(&roles.redis[*position].server);
-        roles.replication_sets(index).iter().filter(|set| set.iter().any(is_linked)).count() == 1
+        let is_changed = |position: &usize| self.may_change(&roles.redis[*position].server);
+        roles.replication_sets(index).iter().filter(|set| set.iter().any(is_changed)).count() == 1
     }
 
-    fn may_link(&self, server: &Server) -> bool {
+    fn may_change(&self, server: &Server) -> bool {
         self.servers.contains(&server.id.workload)
     }
 }
 
 impl Project {
-    /// Records each link as an ignored set-up of the servers that it may link.
-    pub(super) fn record_ignored_links(&self, set: &mut ManifestSet, roles: &Roles) {
-        let links = ignored_links(set, roles);
+    /// Records each set-up that a run ignores in the servers that it may change.
+    pub(super) fn record_ignored_setups(&self, set: &mut ManifestSet, roles: &Roles) {
+        let setups = ignored_setups(set, roles);
 
         for object in &mut set.objects {
-            if let Some(link) = links.iter().find(|link| link.servers.contains(&object.key())) {
-                self.record_setup_by(object, &link.service_name, link.command.words.clone());
+            if let Some(setup) = setups.iter().find(|setup| setup.servers.contains(&object.key())) {
+                self.record_setup_by(object, &setup.service_name, setup.command.words.clone());
             }
         }
     }
 }
 
-/// Returns the links that `docker compose up` makes, and that a run does not take into account.
-fn ignored_links(set: &ManifestSet, roles: &Roles) -> Vec<Link> {
+/// Returns the set-ups that `docker compose up` runs, and that a run does not take into account.
+fn ignored_setups(set: &ManifestSet, roles: &Roles) -> Vec<Setup> {
     let index = ObjectIndex::new(set);
 
-    let mut links = Vec::new();
+    let mut setups = Vec::new();
     for workload in set.workloads() {
         let service = workload.object;
         if service.compose_lifecycle().is_some_and(|lifecycle| lifecycle.is_on_demand) {
             continue;
         }
 
-        let commands = index.commands(&workload).into_iter();
-        links.extend(commands.filter_map(|command| Link::new(command, service, roles)));
+        let commands = index.commands(&workload);
+        let forms_cluster = commands.iter().any(ScriptCommand::creates_cluster);
+        for command in commands {
+            let Some(mut setup) = Setup::new(command, service, roles) else { continue };
+            // A run repeats the set-up of a Cluster at `down, up`, and sees what it deletes there.
+            if forms_cluster && setup.kind == SetupKind::Flush {
+                for node in roles.redis.iter().filter(|redis| redis.is_cluster()) {
+                    setup.servers.remove(&node.server.id.workload);
+                }
+            }
+            if !setup.is_covered(roles, &index) {
+                setups.push(setup);
+            }
+        }
     }
-
-    links.retain(|link| !link.is_covered(roles, &index));
-    links
+    setups
 }
 
 fn sets_master(line: &str) -> bool {
-    const OTHER_USES: [&str; 3] = ["no one", "config get", "acl setuser"];
     let names_command = has_words(line, "replicaof") || has_words(line, "slaveof");
-    names_command && !OTHER_USES.iter().any(|words| has_words(line, words))
+    names_command && !has_words(line, "no one") && !has_words(line, "config get")
+}
+
+fn has_variable_or_address(command: &ScriptCommand) -> bool {
+    let text = command.words.join(" ");
+    text.contains('$') || possible_hosts(&text).any(|host| host.parse::<Ipv4Addr>().is_ok())
 }
 
 /// Returns the workloads of the servers whose host names are in a command.
@@ -202,8 +244,8 @@ mod tests {
         std::fs::write(&file, text).expect("a Compose file");
         let set = ManifestSet::load(&file).await.expect("a set");
 
-        let links = ignored_links(&set, &Roles::of(&set));
-        let servers = links.iter().flat_map(|link| &link.servers);
+        let setups = ignored_setups(&set, &Roles::of(&set));
+        let servers = setups.iter().flat_map(|setup| &setup.servers);
         servers.map(|key| key.name.as_str()).collect::<Vec<_>>().join(" ")
     }
 
@@ -254,5 +296,32 @@ mod tests {
         let script =
             format!("for h in $$(cat /h); do redis-cli -h $$h replicaof {master} 6379; done");
         assert_eq!(marked_servers(set, &script).await, expected);
+    }
+
+    #[rstest::rstest]
+    #[case::a_flush("redis-cli -h a flushall", "a")]
+    #[case::by_a_container_name("redis-cli -h second FLUSHDB", "b")]
+    #[case::by_a_variable("for h in $$(cat /h); do redis-cli -h $$h flushall; done", ALL)]
+    #[case::persistence("redis-cli -u redis://a:6379 config set appendonly no", "a")]
+    #[case::a_permission("redis-cli -h a acl setuser app on +@all -flushall", "")]
+    #[case::in_its_own_script("redis-server & redis-cli config set save 1; wait", "")]
+    #[case::elsewhere("redis-cli -h cache.example.com flushall", "")]
+    #[tokio::test]
+    async fn a_redis_whose_data_another_service_changes_is_marked(
+        #[case] script: &str,
+        #[case] expected: &str,
+    ) {
+        assert_eq!(marked_servers(SERVERS, script).await, expected);
+    }
+
+    #[tokio::test]
+    async fn the_set_up_of_a_cluster_may_flush_only_its_nodes() {
+        let servers = "services:
+  node: {image: 'redis:7', command: --cluster-enabled yes}
+  cache: {image: 'redis:7'}
+";
+        let script = "redis-cli -h node flushall; redis-cli -h cache flushall; \
+                      redis-cli --cluster create node:6379";
+        assert_eq!(marked_servers(servers, script).await, "cache");
     }
 }
