@@ -86,7 +86,7 @@ impl Setup {
         let may_mean_any_server = match kind {
             SetupKind::Replication | SetupKind::Monitoring => named.len() < 2,
             SetupKind::Persistence | SetupKind::Flush => {
-                named.is_empty() && has_variable_or_address(&command)
+                named.is_empty() && has_unknown_host(&command)
             }
         };
         let servers = if may_mean_any_server { all_servers } else { named };
@@ -195,9 +195,13 @@ fn sets_master(line: &str) -> bool {
     names_command && !has_words(line, "no one") && !has_words(line, "config get")
 }
 
-fn has_variable_or_address(command: &ScriptCommand) -> bool {
+/// Whether the host is a variable, an address or `localhost`. A service that shares the network of
+/// a Redis reaches it at `localhost`, which is also the default of `redis-cli`.
+fn has_unknown_host(command: &ScriptCommand) -> bool {
     let text = command.words.join(" ");
-    text.contains('$') || possible_hosts(&text).any(|host| host.parse::<Ipv4Addr>().is_ok())
+    let has_default_host = !command.has_argument("-h") && !command.has_argument("-u");
+    let is_address = |host: &str| host == "localhost" || host.parse::<Ipv4Addr>().is_ok();
+    has_default_host || text.contains('$') || possible_hosts(&text).any(is_address)
 }
 
 /// Returns the workloads of the servers whose host names are in a command.
@@ -305,6 +309,8 @@ mod tests {
     #[case::persistence("redis-cli -u redis://a:6379 config set appendonly no", "a")]
     #[case::a_permission("redis-cli -h a acl setuser app on +@all -flushall", "")]
     #[case::in_its_own_script("redis-server & redis-cli config set save 1; wait", "")]
+    #[case::on_localhost("redis-cli -h localhost flushall", ALL)]
+    #[case::on_the_default_host("redis-cli flushall", ALL)]
     #[case::elsewhere("redis-cli -h cache.example.com flushall", "")]
     #[tokio::test]
     async fn a_redis_whose_data_another_service_changes_is_marked(
