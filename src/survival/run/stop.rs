@@ -265,8 +265,8 @@ impl SurvivalRun {
     fn address_change_warning(&self, event: &str) -> Option<String> {
         let service = self.find_service_with_stored_address(has_dynamic_address)?;
         Some(format!(
-            "after {event} Docker may give {} another address, while its peers have stored the \
-             old one; set its `ipv4_address`",
+            "after {event} Docker may give {} another address; if its peers store the old one, \
+             set its `ipv4_address`",
             service.report_name()
         ))
     }
