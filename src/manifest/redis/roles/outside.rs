@@ -1,5 +1,6 @@
 //! Finds the files that a server may read from an outside volume: one whose content does not come
-//! from the manifests, such as a hostPath or an existing `PersistentVolume`.
+//! from the manifests, such as a hostPath, an existing `PersistentVolume`, or a folder that Compose
+//! binds from outside the project.
 //!
 //! In a test run such a volume is empty, so the server may be configured differently from
 //! production. The report lists each such difference as an assumption.
@@ -135,7 +136,13 @@ impl Container<'_> {
     pub(crate) fn outside_file(&self, index: &ObjectIndex<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
         if object.is_of_compose() {
-            return None;
+            let mount_path = data::find_storage(index, self, normalize_path(path)).mount_path;
+            let (_, place) =
+                object.outside_binds().find(|(target, _)| normalize_path(target) == mount_path)?;
+            return Some(format!(
+                "{path} is bound from outside the project ({place}), so its content is unknown: \
+                 test a Compose file that binds it from the project"
+            ));
         }
 
         let volume = self.outside_volume(index, path)?;
@@ -362,6 +369,29 @@ mod tests {
         let config = &roles.servers().next().expect("a server").config;
         assert_eq!(config.outside.is_some(), is_outside, "{config:?}");
         assert!(!is_outside || config.unknown("save").is_some(), "{config:?}");
+    }
+
+    #[rstest]
+    #[case::a_folder("/srv/missing:/c", true)]
+    #[case::a_file("/srv/missing/r.conf:/c/r.conf", true)]
+    #[case::at_home("~/missing:/c/", true)]
+    #[case::missing_from_the_project("./missing:/c", false)]
+    #[case::in_the_project("PROJECT/missing:/c", false)]
+    #[case::only_data("/srv/missing:/data", false)]
+    #[tokio::test]
+    async fn a_config_file_that_compose_binds_from_the_host_is_from_outside(
+        #[case] bind: &str,
+        #[case] is_outside: bool,
+    ) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let bind = bind.replace("PROJECT", &folder.path().to_string_lossy());
+        let service = format!("image: 'redis:7', command: /c/r.conf, volumes: ['{bind}']");
+        let file = folder.path().join("compose.yaml");
+        std::fs::write(&file, format!("services: {{store: {{{service}}}}}")).expect("a file");
+
+        let roles = Roles::of(&ManifestSet::load(&file).await.expect("a set"));
+        let config = &roles.servers().next().expect("a server").config;
+        assert_eq!(config.outside.is_some(), is_outside, "{config:?}");
     }
 
     const COPIES: &str = "command: [sh, -c, 'cp /c/r.conf /tmp/r.conf; echo port 1 >> \

@@ -137,7 +137,7 @@ fn has_drive(path: &str) -> bool {
 }
 
 /// Whether a path is absolute on Unix or Windows, or begins in the home folder.
-fn is_rooted(path: &str) -> bool {
+pub(super) fn is_rooted(path: &str) -> bool {
     path.starts_with(['/', '~']) || path.starts_with(r"\\") || has_drive(path)
 }
 

@@ -8,6 +8,7 @@
 
 use super::{
     BOUND_PATH_ANNOTATION, STAND_IN_PASSWORD, VOLUME_ANNOTATION, annotate,
+    canonical::is_rooted,
     names::to_kubernetes_name,
     service::{POD_POINTER, ServiceConverter, append},
 };
@@ -36,6 +37,9 @@ pub(super) const MOUNTS_POINTER: &str = "/spec/template/spec/containers/0/volume
 /// `Object::places` that consists of this prefix and the file's path in the container. Unlike the
 /// other keys there, it points to no field of the object. [`Object::copied_files`] reads the marks.
 pub(super) const COPIED_FILE: &str = "/copied-file/";
+/// Marks a bind mount of a path outside the project, for which a run has an empty volume. The mark
+/// has the form of [`COPIED_FILE`], and [`Object::outside_binds`] reads it.
+const OUTSIDE_BIND: &str = "/outside-bind/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE_FILES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 const READABLE_BY_ALL: u32 = 0o444;
@@ -248,6 +252,13 @@ fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
     is_for_data || (path.under(root).is_dir() && MountedContent::read(path, root).is_err())
 }
 
+/// Whether a bound path is absolute, and not in the project's folder as `${PWD}/conf` is.
+fn is_outside_project(host_path: &str, project_folder: &Path) -> bool {
+    let is_inside = std::path::absolute(project_folder)
+        .is_ok_and(|folder| Path::new(host_path).starts_with(folder));
+    is_rooted(host_path) && !is_inside
+}
+
 /// Whether a folder is for data: it does not exist yet, or holds only files that Redis writes.
 fn is_data_folder(folder: &Path, root: &BaseFolder) -> io::Result<bool> {
     if !folder.under(root).exists() {
@@ -343,6 +354,10 @@ impl ServiceConverter<'_> {
         if is_refused || needs_claim(&path, project.trust.root()) {
             let claim_name = format!("folder-{path_in_project}");
             self.mount_claim(&claim_name, &format!("folder {}", path.display()), target);
+            if is_refused || is_outside_project(host_path, &project.path(".")) {
+                let mark = format!("{OUTSIDE_BIND}{}", target.path);
+                self.deployment.places.insert(mark, target.place.clone());
+            }
             return;
         }
 
@@ -508,5 +523,11 @@ impl Object {
     /// fresh copy from the project.
     pub(crate) fn copied_files(&self) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(|key| key.strip_prefix(COPIED_FILE))
+    }
+
+    /// Returns the mount point and the location of each bind mount whose content only the
+    /// production host has.
+    pub(crate) fn outside_binds(&self) -> impl Iterator<Item = (&str, &Place)> {
+        self.places.iter().filter_map(|(key, place)| Some((key.strip_prefix(OUTSIDE_BIND)?, place)))
     }
 }
