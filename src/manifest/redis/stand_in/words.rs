@@ -3,13 +3,8 @@
 //! When a container takes a whole Secret or ConfigMap that is in no file, the test run makes a
 //! substitute for that object. The mentioned names show which entries the substitute needs.
 
+use crate::manifest::redis::roles::PREDEFINED_VARIABLES;
 use std::collections::BTreeSet;
-
-/// Variables that the kubelet, the shell or the image sets.
-const PREDEFINED: &[&str] = &[
-    "HOME", "HOSTNAME", "IFS", "LANG", "LINENO", "LOGNAME", "OLDPWD", "OPTARG", "OPTIND", "PATH",
-    "PPID", "PWD", "RANDOM", "SECONDS", "SHELL", "TERM", "TMPDIR", "UID", "USER",
-];
 
 /// Returns the variables that the texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set
 /// themselves. A use with a default, such as `${NAME:-0}`, does not count.
@@ -57,7 +52,9 @@ fn is_identifier_letter(letter: char) -> bool {
 }
 
 fn is_predefined(name: &str) -> bool {
-    PREDEFINED.contains(&name) || name.ends_with("_SERVICE_HOST") || name.ends_with("_SERVICE_PORT")
+    PREDEFINED_VARIABLES.contains(&name)
+        || name.ends_with("_SERVICE_HOST")
+        || name.ends_with("_SERVICE_PORT")
 }
 
 /// Whether a script sets a variable with `NAME=`, `for NAME in` or `read NAME`.

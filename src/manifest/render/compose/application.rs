@@ -25,6 +25,8 @@ use std::path::Path;
 const BUILD: &str = "/build";
 /// The service's `env_file`, if one of those files does not exist.
 const MISSING_ENV_FILE: &str = "/env_file";
+/// Marks a service whose definition uses a variable that is not set.
+const USES_UNSET_VARIABLE: &str = "/uses-unset-variable";
 /// Below this key are the service's env files, by index.
 const OWN_ENV_FILES: &str = "/own-env-files";
 /// Below this key are the variables that only its env files set.
@@ -84,6 +86,9 @@ impl Project {
         deployment.places.insert(restart_key, deployment.place.clone());
 
         self.record_env_files(name, service, deployment);
+        if self.unset_variables_in(name).next().is_some() {
+            deployment.places.insert(USES_UNSET_VARIABLE.into(), deployment.place.clone());
+        }
         for variable in self.incomplete_environments.get(name).into_iter().flatten() {
             let place = self.place(name, "environment", variable);
             deployment.places.insert(format!("{INCOMPLETE}/{variable}"), place);
@@ -156,6 +161,11 @@ impl Object {
             }
         }
         Restart::Always
+    }
+
+    /// Whether the service may get values in production that the checkout does not have.
+    pub(super) fn may_lack_variables(&self) -> bool {
+        self.lacks_env_file() || self.places.contains_key(USES_UNSET_VARIABLE)
     }
 
     /// Whether a file in the service's `env_file` does not exist.

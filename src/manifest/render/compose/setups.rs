@@ -30,11 +30,13 @@ enum SetupKind {
 impl SetupKind {
     /// Returns `None` for a command that is no set-up.
     fn for_command(command: &ScriptCommand) -> Option<Self> {
-        const FORWARDED: [&str; 5] = ["replicaof", "slaveof", "monitor", "flushall", "flushdb"];
-        // A function of the script may pass its arguments on to `redis-cli`.
-        let is_wrapped = command.calls_recorded_script
+        const FORWARDED: [&str; 6] =
+            ["replicaof", "slaveof", "monitor", "flushall", "flushdb", "config"];
+        // Any function may send its arguments to Redis, for example with `nc`.
+        let is_forwarded = command.calls_recorded_script
             && FORWARDED.iter().any(|word| command.has_argument(word));
-        if !command.is_redis_cli() && !is_wrapped {
+        let may_reach_redis = command.may_run_redis_cli() || is_forwarded;
+        if !may_reach_redis {
             return None;
         }
 
@@ -79,6 +81,7 @@ impl Setup {
             roles.servers().map(|server| server.id.workload.clone()).collect();
 
         let mut named = named_servers(&command, roles);
+        let names_no_server = named.is_empty();
         let is_in_server = all_servers.contains(&service.key());
         if is_in_server {
             named.insert(service.key());
@@ -86,7 +89,8 @@ impl Setup {
         let may_mean_any_server = match kind {
             SetupKind::Replication | SetupKind::Monitoring => named.len() < 2,
             SetupKind::Persistence | SetupKind::Flush => {
-                named.is_empty() && has_unknown_host(&command)
+                let may_be_in_network_of_server = !is_in_server && has_local_host(&command);
+                names_no_server && (may_be_in_network_of_server || has_unknown_host(&command))
             }
         };
         let servers = if may_mean_any_server { all_servers } else { named };
@@ -175,6 +179,10 @@ fn ignored_setups(set: &ManifestSet, roles: &Roles) -> Vec<Setup> {
         let commands = index.commands(&workload);
         let forms_cluster = commands.iter().any(ScriptCommand::creates_cluster);
         for command in commands {
+            // A variable that the checkout lacks may switch any branch on.
+            if command.is_unreachable && !service.may_lack_variables() {
+                continue;
+            }
             let Some(mut setup) = Setup::new(command, service, roles) else { continue };
             // A run repeats the set-up of a Cluster at `down, up`, and sees what it deletes there.
             if forms_cluster && setup.kind == SetupKind::Flush {
@@ -195,18 +203,25 @@ fn sets_master(line: &str) -> bool {
     names_command && !has_words(line, "no one") && !has_words(line, "config get")
 }
 
-/// Whether the host is a variable, an address or `localhost`. A service that shares the network of
-/// a Redis reaches it at `localhost`, which is also the default of `redis-cli`.
+/// Whether the host is `localhost`, which is the default of `redis-cli`, or the container's name.
+/// A service that shares the network of a Redis reaches it there.
+fn has_local_host(command: &ScriptCommand) -> bool {
+    const LOCAL_NAMES: [&str; 5] = ["localhost", "127.0.0.1", "0.0.0.0", "HOSTNAME", "hostname"];
+    let Some(option) = command.redis_cli_host() else { return true };
+    possible_hosts(option).any(|host| LOCAL_NAMES.contains(&host))
+}
+
+/// Whether the command names its host by a variable or an address, which may mean any container.
 fn has_unknown_host(command: &ScriptCommand) -> bool {
-    let text = command.words.join(" ");
-    let has_default_host = !command.has_argument("-h") && !command.has_argument("-u");
-    let is_address = |host: &str| host == "localhost" || host.parse::<Ipv4Addr>().is_ok();
-    has_default_host || text.contains('$') || possible_hosts(&text).any(is_address)
+    let Some(option) = command.redis_cli_host() else { return false };
+    let is_address = possible_hosts(option).any(|host| host.parse::<Ipv4Addr>().is_ok());
+    (is_address || option.contains('$')) && !has_local_host(command)
 }
 
 /// Returns the workloads of the servers whose host names are in a command.
 fn named_servers(command: &ScriptCommand, roles: &Roles) -> BTreeSet<ObjectKey> {
-    let lines = command.lines();
+    let mut lines = command.lines();
+    lines.extend(command.redis_cli_host().map(str::to_owned));
     let hosts: Vec<&str> = lines.iter().flat_map(|line| possible_hosts(line)).collect();
     roles
         .servers()
@@ -241,6 +256,7 @@ mod tests {
     const ALL: &str = "a b master redis replica watcher";
 
     /// Adds the service `link` with this script, and returns the names of the marked servers.
+    /// `link` counts as a server itself if it runs a program that cannot be read.
     async fn marked_servers(servers: &str, script: &str) -> String {
         let text = format!("{servers}  link: {{image: 'redis:7', command: [sh, -c, '{script}']}}");
         let folder = tempfile::tempdir().expect("a folder");
@@ -309,6 +325,11 @@ mod tests {
     #[case::persistence("redis-cli -u redis://a:6379 config set appendonly no", "a")]
     #[case::a_permission("redis-cli -h a acl setuser app on +@all -flushall", "")]
     #[case::in_its_own_script("redis-server & redis-cli config set save 1; wait", "")]
+    #[case::by_its_own_name("redis-server & redis-cli -h $$(hostname -i) flushall; wait", "")]
+    #[case::from_a_server(
+        "redis-server & for h in a b; do redis-cli -h $$h flushall; done; wait",
+        "a b link master redis replica watcher"
+    )]
     #[case::on_localhost("redis-cli -h localhost flushall", ALL)]
     #[case::on_the_default_host("redis-cli flushall", ALL)]
     #[case::elsewhere("redis-cli -h cache.example.com flushall", "")]
@@ -318,6 +339,59 @@ mod tests {
         #[case] expected: &str,
     ) {
         assert_eq!(marked_servers(SERVERS, script).await, expected);
+    }
+
+    #[rstest::rstest]
+    #[case::a_function(r#"r() { redis-cli -h a "$$@"; }; r config set appendonly no"#, "a")]
+    #[case::one_argument(r#"r() { echo "$$1" | redis-cli -h a; }; r "config set save 1""#, "a")]
+    #[case::to_any_host(r#"r() { redis-cli -h "$$1" "$$2"; }; r "$$(cat /h)" flushall"#, ALL)]
+    #[case::two_functions(r#"f() { r "$$@"; }; r() { redis-cli "$$@"; }; f flushdb"#, ALL)]
+    #[case::a_retry(r#"retry() { "$$@" || "$$@"; }; retry redis-cli -h a flushall"#, "a")]
+    #[case::another_program("/wait-for-it.sh a:6379 -- redis-cli -h a flushall", "a link")]
+    #[case::a_looked_up_program("$$(which redis-cli) -h a flushall", "a link")]
+    #[case::a_message(r#"die() { echo "$$1"; exit 1; }; redis-cli ping || die "no flushall""#, "")]
+    #[case::without_redis_cli(r#"send() { echo "$$1" | nc a 6379; }; send FLUSHALL"#, ALL)]
+    #[tokio::test]
+    async fn a_set_up_is_found_behind_a_wrapper(#[case] script: &str, #[case] expected: &str) {
+        assert_eq!(marked_servers(SERVERS, script).await, expected);
+    }
+
+    #[rstest::rstest]
+    #[case::unset(r#"if [ -n "$$R" ]"#, "")]
+    #[case::not_in_the_checkout(r#"if [ "${UNSET_IN_TESTS}" = yes ]"#, "a")]
+    #[case::interpolated(r#"if test "${UNSET_IN_TESTS:-no}" = yes"#, "")]
+    #[case::off_by_default(r#"R=$${R:-no}; if [[ "$$R" == yes ]]"#, "")]
+    #[case::after_another_branch(r#"if [ -f /x ]; then true; elif [ "$$R" ]"#, "")]
+    #[case::on_by_default(r#"R=$${R:-yes}; if [ "$$R" = yes ]"#, "a")]
+    #[case::on_by_a_no_op(r#": "$${R:=yes}"; if [ "$$R" = yes ]"#, "a")]
+    #[case::negated(r#"if ! [ -n "$$R" ]"#, "a")]
+    #[case::one_of_two(r#"if [ -f /x ] || [ -n "$$R" ]"#, "a")]
+    #[case::unquoted("if [ -n $$R ]", "a")]
+    #[case::a_pattern("if [[ yes == y* ]]", "a")]
+    #[case::looked_up(r#"if [ "$$(cat /x)" = yes ]"#, "a")]
+    #[case::estimated(r#"if [ "$$(redis-cli -h a ping || echo down)" = PONG ]"#, "a")]
+    #[case::an_argument(r#"if [ "$$1" = --flush ]"#, "a")]
+    #[case::exported(r#"export $$(cat /shared/env); if [ -n "$$R" ]"#, "a")]
+    #[case::changed_in_a_branch(r#"R=1; if [ -f /x ]; then R=; fi; if [ -n "$$R" ]"#, "a")]
+    #[case::from_an_unknown_file(r#". /shared/env; if [ -n "$$R" ]"#, "a link")]
+    #[case::set_by_the_shell(r#"if [ "$$UID" = 0 ]"#, "a")]
+    #[case::after_the_branch(r#"if [ -n "$$R" ]; then true; fi; if [ -f /x ]"#, "a")]
+    #[tokio::test]
+    async fn a_branch_that_certainly_never_runs_is_no_set_up(
+        #[case] condition: &str,
+        #[case] expected: &str,
+    ) {
+        let script = format!("{condition}; then redis-cli -h a flushall; fi");
+        assert_eq!(marked_servers(SERVERS, &script).await, expected);
+    }
+
+    #[rstest::rstest]
+    #[case::a_command("redis-cli -h a flushall")]
+    #[case::a_substitution("reply=$$(redis-cli -h a flushall)")]
+    #[tokio::test]
+    async fn the_else_of_a_false_condition_runs(#[case] command: &str) {
+        let script = format!(r#"if [ -n "$$SKIP" ]; then true; else {command}; fi"#);
+        assert_eq!(marked_servers(SERVERS, &script).await, "a");
     }
 
     #[tokio::test]

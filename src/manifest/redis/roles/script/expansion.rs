@@ -77,8 +77,9 @@ impl ScriptReader<'_> {
     /// no items if the array is not defined or exceeds the budget.
     ///
     /// If something else is at the cursor, returns `None` and leaves the cursor where it is.
-    fn expand_array(&self, cursor: &mut ScriptCursor<'_>) -> Option<Vec<ScriptWord>> {
+    fn expand_array(&mut self, cursor: &mut ScriptCursor<'_>) -> Option<Vec<ScriptWord>> {
         let items = if cursor.consume("$@") || cursor.consume("$*") || cursor.consume("${@}") {
+            self.recorder.record_estimated_word();
             Some(&self.arguments)
         } else {
             self.arrays.get(cursor.take_array_name()?)
@@ -134,7 +135,8 @@ impl ScriptReader<'_> {
     /// Returns the value of `$1` to `$9`. It is empty for `$0` and for a missing argument. Inside a
     /// function it is unresolved, because it then refers to the function's arguments and not to the
     /// script's.
-    fn positional_parameter(&self, digit: char) -> String {
+    fn positional_parameter(&mut self, digit: char) -> String {
+        self.recorder.record_estimated_word();
         if self.function_depth.is_some() {
             return mark_unresolved(&digit.to_string());
         }
@@ -225,6 +227,7 @@ impl ScriptReader<'_> {
         self.group_outputs.push(TextParts::new());
         self.read_script(script, &line_above, arguments);
         let parts = self.group_outputs.pop().unwrap_or_default();
+        self.recorder.record_estimated_word();
 
         let output: String = parts.into_iter().map(|(text, _)| text).collect();
         if has_unresolved_part(&output) || output.is_empty() {

@@ -6,10 +6,12 @@
 //! stays unresolved, and the running Redis reports it later.
 //!
 //! This file splits a script into commands. `expansion` reads their words, and `command` and
-//! `output` model their effects. `recorder` lists the commands for callers that ask for them. A
-//! `Guard` has a budget for the text that is read, and stops a script that calls itself.
+//! `output` model their effects. `recorder` lists the commands for callers that ask for them, and
+//! `conditions` marks those that never run. A `Guard` has a budget for the text that is read, and
+//! stops a script that calls itself.
 
 mod command;
+mod conditions;
 mod expansion;
 mod output;
 mod recorder;
@@ -27,6 +29,7 @@ use crate::manifest::{
     object::guard::{Cost, Guard},
 };
 use command::{server_kind, stays_in_process};
+pub(crate) use conditions::PREDEFINED_VARIABLES;
 use recorder::CommandRecorder;
 pub(crate) use recorder::{ScriptCommand, has_words};
 pub(crate) use shell::ParentProcess;

@@ -4,7 +4,7 @@
 //! `echo` is a log message if its output goes to the container's log. It has an effect if its
 //! output is captured: by a file, a variable or another command.
 
-use super::{ScriptWord, without_marks};
+use super::{ScriptWord, conditions, without_marks};
 use crate::{base::products, manifest::Place};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,13 +29,37 @@ pub(crate) struct ScriptCommand {
     pub(crate) directory: Option<String>,
     /// The variables that it reads.
     pub(crate) variables: Vec<String>,
+    /// Whether a word comes from a `$(…)` or an argument of the script. Both are only estimated.
+    pub(super) has_estimated_words: bool,
     /// Whether it calls a script or a function whose commands are recorded too.
     pub(crate) calls_recorded_script: bool,
+    /// The function that it calls, if that runs `redis-cli` and so may pass the arguments on.
+    wrapper: Option<RedisCliWrapper>,
     /// An id of the innermost branch of an `if` or a `case` that the command is in. Commands of one
     /// branch have the same id. `None` outside any branch.
     pub(crate) branch: Option<usize>,
+    /// Whether it is in an `if` branch that certainly never runs.
+    pub(crate) is_unreachable: bool,
     /// Whether its output goes to a file, a variable or another command.
     is_captured: bool,
+}
+
+/// A function of a script that runs `redis-cli`.
+#[derive(Clone)]
+struct RedisCliWrapper {
+    /// The host or URL that it connects to. `None` if it names none, or several.
+    host: Option<String>,
+}
+
+impl RedisCliWrapper {
+    /// Returns `None` if no command of the function's body runs `redis-cli`.
+    fn from_body(body: &[ScriptCommand]) -> Option<Self> {
+        let calls = body.iter().filter(|command| command.may_run_redis_cli());
+        let mut hosts = calls.map(ScriptCommand::redis_cli_host);
+        let first_host = hosts.next()?;
+        let host = if hosts.all(|other| other == first_host) { first_host } else { None };
+        Some(Self { host: host.map(str::to_owned) })
+    }
 }
 
 impl ScriptCommand {
@@ -55,6 +79,26 @@ impl ScriptCommand {
 
     pub(crate) fn is_redis_cli(&self) -> bool {
         products::is_redis_with_suffix(self.program(), "-cli")
+    }
+
+    /// Whether `redis-cli` may get the arguments: directly, through a function, or through another
+    /// program, as in `xargs redis-cli del`. A variable such as `$CLI` may hold it too.
+    pub(crate) fn may_run_redis_cli(&self) -> bool {
+        let names_redis_cli = |word: &String| {
+            let name = word.rsplit('/').next().unwrap_or_default();
+            products::is_redis_with_suffix(name, "-cli")
+        };
+        let program = self.program().to_lowercase();
+        let is_in_variable = program.starts_with('$') && program.contains("cli");
+        self.wrapper.is_some() || is_in_variable || self.words.iter().any(names_redis_cli)
+    }
+
+    /// Returns the value of `-h` or `-u`, in the command or else in the function that it calls.
+    pub(crate) fn redis_cli_host(&self) -> Option<&str> {
+        match self.words.windows(2).find(|pair| pair[0] == "-h" || pair[0] == "-u") {
+            Some(pair) => Some(&pair[1]),
+            None => self.wrapper.as_ref()?.host.as_deref(),
+        }
     }
 
     /// Returns the command line and the input as lines, without comments.
@@ -109,6 +153,7 @@ pub(super) struct CurrentCommand {
     index: Option<usize>,
     /// The variables that it has read and that are not yet stored with a recorded command.
     variables: Vec<String>,
+    has_estimated_words: bool,
 }
 
 /// A `{`, `if`, `case` or loop that is not closed yet.
@@ -116,6 +161,14 @@ struct OpenBlock {
     first_command: usize,
     /// The function whose body the block is, if any.
     function: Option<String>,
+}
+
+/// A branch of an `if` or a `case` that is not closed yet.
+struct OpenBranch {
+    /// The index of its first command, which is also its id.
+    first_command: usize,
+    /// Whether it runs only if the one command before it succeeds.
+    has_simple_condition: bool,
 }
 
 /// Collects commands while a script is read. It records none until it is switched on.
@@ -131,9 +184,12 @@ pub(super) struct CommandRecorder {
     blocks: Vec<OpenBlock>,
     /// The indices of the commands in each function's body.
     functions: BTreeMap<String, Range<usize>>,
-    /// The id of each open branch, with the innermost last. The id is the index of its first
-    /// command.
-    branches: Vec<usize>,
+    /// The open branches, with the innermost last.
+    branches: Vec<OpenBranch>,
+    /// The index of the first command in the condition that is being read. `None` after a `!`.
+    condition_start: Option<usize>,
+    /// The indices of the commands in each closed branch that has a simple condition.
+    simple_branches: Vec<Range<usize>>,
 }
 
 impl CommandRecorder {
@@ -153,17 +209,36 @@ impl CommandRecorder {
         let ends_branch =
             self.is_in_case_pattern || matches!(word, "elif" | "else" | "fi" | "esac");
         if ends_branch {
-            self.branches.pop();
+            self.end_branch();
         }
 
         let is_pattern = self.is_in_case_pattern && word != "esac";
         let begins_branch = is_pattern || matches!(word, "then" | "else" | "case");
         if begins_branch {
-            self.branches.push(self.commands.len());
+            self.begin_branch(word);
         }
 
-        if matches!(word, "case" | "esac") {
-            self.is_in_case_pattern = word == "case";
+        match word {
+            "if" | "elif" => self.condition_start = Some(self.commands.len()),
+            "!" => self.condition_start = None,
+            "case" | "esac" => self.is_in_case_pattern = word == "case",
+            _ => {}
+        }
+    }
+
+    fn begin_branch(&mut self, keyword: &str) {
+        let first_command = self.commands.len();
+        let condition_length = self.condition_start.take().map(|start| first_command - start);
+        let has_simple_condition = keyword == "then" && condition_length == Some(1);
+        self.branches.push(OpenBranch { first_command, has_simple_condition });
+    }
+
+    fn end_branch(&mut self) {
+        let Some(branch) = self.branches.pop() else { return };
+        if branch.has_simple_condition {
+            // In `else x=$(a)`, the command `a` is recorded before the keyword is seen.
+            let end = self.current.first_included.max(branch.first_command);
+            self.simple_branches.push(branch.first_command..end);
         }
     }
 
@@ -189,6 +264,11 @@ impl CommandRecorder {
         if self.is_on {
             self.current.variables.push(name.to_owned());
         }
+    }
+
+    /// Records that the current command has a `$(…)`, or reads an argument of the script.
+    pub(super) fn record_estimated_word(&mut self) {
+        self.current.has_estimated_words = true;
     }
 
     /// Records an assignment as an `export` command with these arguments.
@@ -221,7 +301,8 @@ impl CommandRecorder {
             input: input.iter().map(|(text, _)| without_marks(text)).collect(),
             directory: directory.map(|(path, _)| without_marks(path)),
             variables: std::mem::take(&mut self.current.variables),
-            branch: self.branches.last().copied(),
+            has_estimated_words: self.current.has_estimated_words,
+            branch: self.branches.last().map(|branch| branch.first_command),
             ..ScriptCommand::default()
         };
         // In `case $1 in redis-server) …`, the pattern must not be taken for a program that is run.
@@ -306,16 +387,27 @@ impl CommandRecorder {
     /// Returns the recorded commands, without log messages and calls of functions that only log.
     pub(super) fn finish(mut self) -> Vec<ScriptCommand> {
         self.follow_function_calls();
+        conditions::mark_unreachable(&mut self.commands, &self.simple_branches);
 
         let mut logging_functions = BTreeSet::new();
+        let mut wrappers = BTreeMap::new();
         for (name, body) in self.functions {
-            if self.commands[body].iter().all(ScriptCommand::is_log_message) {
+            let body = &self.commands[body];
+            if body.iter().all(ScriptCommand::is_log_message) {
                 logging_functions.insert(name);
+            } else if let Some(wrapper) = RedisCliWrapper::from_body(body) {
+                wrappers.insert(name, wrapper);
             }
         }
 
+        for command in &mut self.commands {
+            command.wrapper = wrappers.get(command.program()).cloned();
+        }
         self.commands.retain(|command| {
-            !command.is_log_message() && !logging_functions.contains(command.program())
+            // `run() { echo "$*"; "$@"; }` seems only to log, because `"$@"` is not recorded.
+            let only_logs =
+                logging_functions.contains(command.program()) && !command.may_run_redis_cli();
+            !command.is_log_message() && !only_logs
         });
         self.commands
     }
