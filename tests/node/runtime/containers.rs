@@ -14,6 +14,7 @@ crate::tests![
     the_process_is_first_of_its_own_namespaces,
     a_container_runs_under_its_user_and_without_more_rights,
     what_cannot_be_run_is_said,
+    a_container_that_is_exiting_is_not_running,
     a_signal_without_a_handler_is_not_noticed_by_the_first_process,
     everything_in_a_container_ends_with_its_first_process,
     a_frozen_container_is_stopped_and_runs_on,
@@ -113,6 +114,36 @@ async fn what_cannot_be_run_is_said() -> Result<()> {
     let late = running.exec(&command, &[], &[], None).await;
     ensure!(matches!(late, Err(ExecError::NotRunning)), "{late:?}");
     Ok(())
+}
+
+async fn a_container_that_is_exiting_is_not_running() -> Result<()> {
+    let network = Network::new("exiting").await?;
+    let pod = Sandbox::create(&network, "pod", None).await?;
+    let running = pod.start(container("sleeper", &["sleep", "60"])).await?;
+
+    // The kernel lets the main process finish its exit only when this command has been reaped.
+    // Nothing polls the command after it has started, so nothing reaps it.
+    let command = ["sleep".to_owned(), "60".to_owned()];
+    let mut unreaped = Box::pin(running.exec(&command, &[], &[], None));
+    tokio::select! {
+        ended = &mut unreaped => anyhow::bail!("the command has ended: {ended:?}"),
+        started = until("the command to start", || running.processes().len() > 1) => started?,
+    }
+
+    running.signal(Signal::SIGKILL)?;
+    let mount_namespace = format!("/proc/{}/ns/mnt", running.pid());
+    until("the exit to begin", || std::fs::read_link(&mount_namespace).is_err()).await?;
+
+    let late = running.exec(&["true".to_owned()], &[], &[], None).await;
+    ensure!(matches!(late, Err(ExecError::NotRunning)), "{late:?}");
+    Ok(())
+}
+
+async fn until(awaited: &str, is_met: impl Fn() -> bool) -> Result<(), TimedOut> {
+    let poll = || async {
+        Ok(if is_met() { Look::Ready(()) } else { Look::NotYet("it has not happened".into()) })
+    };
+    Until::within(Duration::from_secs(30)).met(awaited, poll).await
 }
 
 async fn a_signal_without_a_handler_is_not_noticed_by_the_first_process() -> Result<()> {

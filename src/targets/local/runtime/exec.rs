@@ -200,9 +200,13 @@ impl Running {
         Err(ExecError::TimedOut { after: timeout })
     }
 
-    /// Whether the container's main process is gone or a zombie.
+    /// Whether the container's main process is gone, a zombie, or on its way to becoming one.
     fn main_process_is_dead(&self) -> bool {
-        processes::read_process(self.inner.pid).is_none_or(|process| process.state == 'Z')
+        // An exiting process loses its program first, then its namespaces. It becomes a zombie only
+        // after all other processes of its container have ended.
+        let program = fs::read_link(format!("/proc/{}/exe", self.inner.pid));
+        program.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            || processes::read_process(self.inner.pid).is_none_or(|process| process.state == 'Z')
     }
 }
 
