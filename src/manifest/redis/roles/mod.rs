@@ -42,8 +42,8 @@ use mounted::MountedFile;
 use program::ContainerStart;
 pub(crate) use proxy::{ListenerKind, Proxy, RedisListener, is_tunnel};
 pub(crate) use script::{
-    PREDEFINED_VARIABLES, ParentProcess, ScriptCommand, StartedProgram, commands_of, has_words,
-    server_commands, with_arguments,
+    PREDEFINED_VARIABLES, ParentProcess, RedisCliHost, ScriptCommand, StartedProgram, commands_of,
+    has_words, possible_hosts, server_commands, with_arguments,
 };
 pub use selectors::ServicePort;
 use service_links::ServiceLinks;

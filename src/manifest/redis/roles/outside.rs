@@ -386,7 +386,9 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let bind = bind.replace("PROJECT", &folder.path().to_string_lossy());
         let service = format!("image: 'redis:7', command: /c/r.conf, volumes: ['{bind}']");
-        let file = folder.path().join("compose.yaml");
+        // The path of the Compose file may have `..`, as in `verify ../project/compose.yaml`.
+        std::fs::create_dir(folder.path().join("other")).expect("a folder");
+        let file = folder.path().join("other/../compose.yaml");
         std::fs::write(&file, format!("services: {{store: {{{service}}}}}")).expect("a file");
 
         let roles = Roles::of(&ManifestSet::load(&file).await.expect("a set"));

@@ -86,7 +86,9 @@ impl Project {
         deployment.places.insert(restart_key, deployment.place.clone());
 
         self.record_env_files(name, service, deployment);
-        if self.unset_variables_in(name).next().is_some() {
+        // An entry such as `environment: [RESET]` has no value if its variable is unset.
+        let passes_unset_variable = map(service, "/environment").values().any(Value::is_null);
+        if passes_unset_variable || self.unset_variables_in(name).next().is_some() {
             deployment.places.insert(USES_UNSET_VARIABLE.into(), deployment.place.clone());
         }
         for variable in self.incomplete_environments.get(name).into_iter().flatten() {

@@ -7,7 +7,7 @@
 use super::Project;
 use crate::manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
-    redis::roles::{Monitor, ScriptCommand, Server, has_words},
+    redis::roles::{Monitor, RedisCliHost, ScriptCommand, Server, has_words, possible_hosts},
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
@@ -81,7 +81,6 @@ impl Setup {
             roles.servers().map(|server| server.id.workload.clone()).collect();
 
         let mut named = named_servers(&command, roles);
-        let names_no_server = named.is_empty();
         let is_in_server = all_servers.contains(&service.key());
         if is_in_server {
             named.insert(service.key());
@@ -89,8 +88,7 @@ impl Setup {
         let may_mean_any_server = match kind {
             SetupKind::Replication | SetupKind::Monitoring => named.len() < 2,
             SetupKind::Persistence | SetupKind::Flush => {
-                let may_be_in_network_of_server = !is_in_server && has_local_host(&command);
-                names_no_server && (may_be_in_network_of_server || has_unknown_host(&command))
+                may_reach_any_server(&command, is_in_server, roles)
             }
         };
         let servers = if may_mean_any_server { all_servers } else { named };
@@ -203,39 +201,42 @@ fn sets_master(line: &str) -> bool {
     names_command && !has_words(line, "no one") && !has_words(line, "config get")
 }
 
-/// Whether the host is `localhost`, which is the default of `redis-cli`, or the container's name.
-/// A service that shares the network of a Redis reaches it there.
-fn has_local_host(command: &ScriptCommand) -> bool {
-    const LOCAL_NAMES: [&str; 5] = ["localhost", "127.0.0.1", "0.0.0.0", "HOSTNAME", "hostname"];
-    let Some(option) = command.redis_cli_host() else { return true };
-    possible_hosts(option).any(|host| LOCAL_NAMES.contains(&host))
+/// Whether a command may connect to a server that it does not name.
+fn may_reach_any_server(command: &ScriptCommand, is_in_server: bool, roles: &Roles) -> bool {
+    // The host may be an argument of a function.
+    let names_server = command.lines().iter().any(|line| servers_in(line, roles).next().is_some());
+
+    command.redis_cli_hosts().iter().any(|host| match host {
+        // A service that shares the network of a Redis reaches it on localhost.
+        RedisCliHost::Local => !is_in_server && !names_server,
+        RedisCliHost::Named(host) => {
+            let is_known_server = servers_in(host, roles).next().is_some();
+            is_variable_or_address(host) && !is_known_server && !names_server
+        }
+        RedisCliHost::Any => true,
+    })
 }
 
-/// Whether the command names its host by a variable or an address, which may mean any container.
-fn has_unknown_host(command: &ScriptCommand) -> bool {
-    let Some(option) = command.redis_cli_host() else { return false };
-    let is_address = possible_hosts(option).any(|host| host.parse::<Ipv4Addr>().is_ok());
-    (is_address || option.contains('$')) && !has_local_host(command)
+fn is_variable_or_address(host: &str) -> bool {
+    host.contains('$') || possible_hosts(host).any(|part| part.parse::<Ipv4Addr>().is_ok())
 }
 
-/// Returns the workloads of the servers whose host names are in a command.
+/// Returns the workloads of the servers whose host names are in a command or in its function.
 fn named_servers(command: &ScriptCommand, roles: &Roles) -> BTreeSet<ObjectKey> {
     let mut lines = command.lines();
-    lines.extend(command.redis_cli_host().map(str::to_owned));
-    let hosts: Vec<&str> = lines.iter().flat_map(|line| possible_hosts(line)).collect();
-    roles
-        .servers()
-        .filter(|server| hosts.iter().any(|host| server.is_reached_by(host)))
-        .map(|server| server.id.workload.clone())
-        .collect()
+    for host in command.redis_cli_hosts() {
+        if let RedisCliHost::Named(name) = host {
+            lines.push(name);
+        }
+    }
+
+    let servers = lines.iter().flat_map(|line| servers_in(line, roles));
+    servers.map(|server| server.id.workload.clone()).collect()
 }
 
-/// Returns the parts of a line that may be host names. The scheme of a URL is none.
-fn possible_hosts(line: &str) -> impl Iterator<Item = &str> {
-    let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
-    line.split_whitespace()
-        .map(|word| word.split_once("://").map_or(word, |(_, address)| address))
-        .flat_map(move |word| word.split(is_separator))
+/// Returns the servers whose host names are in a line.
+fn servers_in<'r>(line: &'r str, roles: &'r Roles) -> impl Iterator<Item = &'r Server> {
+    roles.servers().filter(|server| possible_hosts(line).any(|host| server.is_reached_by(host)))
 }
 
 #[cfg(test)]
@@ -330,6 +331,12 @@ mod tests {
         "redis-server & for h in a b; do redis-cli -h $$h flushall; done; wait",
         "a b link master redis replica watcher"
     )]
+    #[case::by_a_branch("H=a; if [ -f /x ]; then H=b; fi; redis-cli -h $$H flushall", ALL)]
+    #[case::by_a_default("H=$${H:-a}; redis-cli -h $$H flushall", "a")]
+    #[case::by_its_own_address(
+        "redis-server & IP=$$(hostname -i); redis-cli -h $$IP flushall; wait",
+        ""
+    )]
     #[case::on_localhost("redis-cli -h localhost flushall", ALL)]
     #[case::on_the_default_host("redis-cli flushall", ALL)]
     #[case::elsewhere("redis-cli -h cache.example.com flushall", "")]
@@ -346,6 +353,24 @@ mod tests {
     #[case::one_argument(r#"r() { echo "$$1" | redis-cli -h a; }; r "config set save 1""#, "a")]
     #[case::to_any_host(r#"r() { redis-cli -h "$$1" "$$2"; }; r "$$(cat /h)" flushall"#, ALL)]
     #[case::two_functions(r#"f() { r "$$@"; }; r() { redis-cli "$$@"; }; f flushdb"#, ALL)]
+    #[case::in_a_loop(
+        r#"r() { redis-cli -h "$$h" "$$@"; }; for h in a b; do r flushall; done"#,
+        ALL
+    )]
+    #[case::a_changed_host(r#"H=a; r() { redis-cli -h $$H "$$@"; }; H=b; r flushall"#, ALL)]
+    #[case::two_hosts(r#"r() { redis-cli -h a "$$@"; redis-cli -h b "$$@"; }; r flushall"#, "a b")]
+    #[case::two_hosts_from_a_server(
+        r#"r() { redis-cli -h a "$$@"; redis-cli -h b "$$@"; }; redis-server & r flushall; wait"#,
+        "a b link"
+    )]
+    #[case::a_nested_function(
+        r#"b() { redis-cli -h b "$$@"; }; r() { redis-cli -h a "$$@"; b "$$@"; }; r flushall"#,
+        ALL
+    )]
+    #[case::a_nested_message(
+        r#"log() { echo "$$1"; }; r() { log start; redis-cli -h a "$$@"; }; r flushall"#,
+        "a"
+    )]
     #[case::a_retry(r#"retry() { "$$@" || "$$@"; }; retry redis-cli -h a flushall"#, "a")]
     #[case::another_program("/wait-for-it.sh a:6379 -- redis-cli -h a flushall", "a link")]
     #[case::a_looked_up_program("$$(which redis-cli) -h a flushall", "a link")]
@@ -361,6 +386,10 @@ mod tests {
     #[case::not_in_the_checkout(r#"if [ "${UNSET_IN_TESTS}" = yes ]"#, "a")]
     #[case::interpolated(r#"if test "${UNSET_IN_TESTS:-no}" = yes"#, "")]
     #[case::off_by_default(r#"R=$${R:-no}; if [[ "$$R" == yes ]]"#, "")]
+    #[case::exported_default(r#"export R=$${R:-no}; if [ "$$R" = yes ]"#, "")]
+    #[case::logged(r#"echo "R=$$R"; if [ -n "$$R" ]"#, "")]
+    #[case::an_array(r#"R=(a b); if [ -n "$$R" ]"#, "a")]
+    #[case::on_by_a_message(r#"echo "$${R:=yes}"; if [ "$$R" = yes ]"#, "a")]
     #[case::after_another_branch(r#"if [ -f /x ]; then true; elif [ "$$R" ]"#, "")]
     #[case::on_by_default(r#"R=$${R:-yes}; if [ "$$R" = yes ]"#, "a")]
     #[case::on_by_a_no_op(r#": "$${R:=yes}"; if [ "$$R" = yes ]"#, "a")]
@@ -383,6 +412,18 @@ mod tests {
     ) {
         let script = format!("{condition}; then redis-cli -h a flushall; fi");
         assert_eq!(marked_servers(SERVERS, &script).await, expected);
+    }
+
+    #[tokio::test]
+    async fn a_variable_that_compose_passes_through_may_be_set_in_production() {
+        let servers = r#"services:
+  a: {image: 'redis:7'}
+  reset:
+    image: 'redis:7'
+    environment: [UNSET_IN_TESTS]
+    command: [sh, -c, 'if [ -n "$$UNSET_IN_TESTS" ]; then redis-cli -h a flushall; fi']
+"#;
+        assert_eq!(marked_servers(servers, "true").await, "a");
     }
 
     #[rstest::rstest]

@@ -255,7 +255,7 @@ fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
 /// Whether a bound path is absolute, and not in the project's folder as `${PWD}/conf` is.
 fn is_outside_project(host_path: &str, project_folder: &Path) -> bool {
     let is_inside = std::path::absolute(project_folder)
-        .is_ok_and(|folder| Path::new(host_path).starts_with(folder));
+        .is_ok_and(|folder| Path::new(host_path).starts_with(files::normalize_path(&folder)));
     is_rooted(host_path) && !is_inside
 }
 

@@ -33,17 +33,19 @@ pub(crate) const PREDEFINED_VARIABLES: &[&str] = &[
 ];
 
 /// Marks the commands of each branch whose condition is certainly false. The condition of a branch
-/// is the one command before it.
+/// is the one command before it. Call [`mark_changed_variables`] first.
 pub(super) fn mark_unreachable(commands: &mut [ScriptCommand], branches: &[Range<usize>]) {
     if commands.iter().any(may_set_any_variable) {
         return;
     }
 
-    let uncertain = uncertain_variables(commands);
     for branch in branches {
         let condition = &commands[branch.start - 1];
+        let reads_predefined =
+            condition.variables.iter().any(|name| PREDEFINED_VARIABLES.contains(&name.as_str()));
         let is_certain = !condition.has_estimated_words
-            && condition.variables.iter().all(|name| !uncertain.contains(name));
+            && !condition.reads_changed_variable
+            && !reads_predefined;
         if is_certain && is_failing_test(condition) {
             for command in &mut commands[branch.clone()] {
                 command.is_unreachable = true;
@@ -61,29 +63,40 @@ fn may_set_any_variable(command: &ScriptCommand) -> bool {
     }
 }
 
-/// Returns the names of the variables that may differ from the values in the manifests.
-fn uncertain_variables(commands: &[ScriptCommand]) -> BTreeSet<String> {
-    let mut uncertain: BTreeSet<String> =
-        PREDEFINED_VARIABLES.iter().map(ToString::to_string).collect();
+/// Marks the commands that read a variable which the script may change. `changed` has the variables
+/// that are known to change, although no command names them.
+pub(super) fn mark_changed_variables(
+    commands: &mut [ScriptCommand],
+    mut changed: BTreeSet<String>,
+) {
+    changed.extend(changed_variables(commands));
+    for command in commands {
+        command.reads_changed_variable =
+            command.variables.iter().any(|name| changed.contains(name));
+    }
+}
+
+/// Returns the variables that a command may change, other than by giving them a default.
+fn changed_variables(commands: &[ScriptCommand]) -> BTreeSet<String> {
+    let mut changed = BTreeSet::new();
     let mut read_before: BTreeSet<&String> = BTreeSet::new();
+    // `export NAME=value` is recorded twice, as a command and as an assignment.
+    let mut defaults: BTreeSet<&String> = BTreeSet::new();
 
     for command in commands {
-        // `: "${NAME:=default}"` assigns without an argument that names the variable.
-        if command.program() == ":" {
-            uncertain.extend(command.variables.iter().cloned());
-        }
-
         // Any argument counts, which covers `NAME=1`, `read NAME` and `unset NAME`.
-        for argument in command.arguments() {
+        let arguments = if command.program() == "echo" { &[] } else { command.arguments() };
+        for argument in arguments {
             let name = argument.split(['=', '+']).next().unwrap_or_default().to_owned();
-            let only_sets_default = !read_before.contains(&name) && assigns_default(command, &name);
-            if !only_sets_default {
-                uncertain.insert(name);
+            if !read_before.contains(&name) && assigns_default(command, &name) {
+                defaults.insert(argument);
+            } else if !defaults.contains(argument) {
+                changed.insert(name);
             }
         }
         read_before.extend(&command.variables);
     }
-    uncertain
+    changed
 }
 
 /// Whether the command is like `NAME=${NAME:-default}`, outside any branch.
@@ -101,7 +114,7 @@ fn is_failing_test(command: &ScriptCommand) -> bool {
         return false;
     };
 
-    // `$` begins an unknown value. The others begin a pattern.
+    // `$` begins an unknown value. `*`, `?`, `[` and `(` begin a pattern.
     if operands.iter().any(|word| word.contains(['$', '*', '?', '[', '('])) {
         return false;
     }

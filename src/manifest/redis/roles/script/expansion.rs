@@ -175,6 +175,10 @@ impl ScriptReader<'_> {
 
         let operand = modifier.trim_start_matches([':', '-', '=', '+', '?']);
         let operator = &modifier[..modifier.len() - operand.len()];
+        if operator.ends_with('=') {
+            self.recorder.record_implicit_assignment(name);
+        }
+
         match operator {
             // `${NAME}`
             "" if modifier.is_empty() => value,

@@ -6,15 +6,16 @@
 //! stays unresolved, and the running Redis reports it later.
 //!
 //! This file splits a script into commands. `expansion` reads their words, and `command` and
-//! `output` model their effects. `recorder` lists the commands for callers that ask for them, and
-//! `conditions` marks those that never run. A `Guard` has a budget for the text that is read, and
-//! stops a script that calls itself.
+//! `output` model their effects. `recorder` lists the commands for callers that ask for them,
+//! `conditions` marks those that never run, and `redis_cli` finds their hosts. A `Guard` has a
+//! budget for the text that is read, and stops a script that calls itself.
 
 mod command;
 mod conditions;
 mod expansion;
 mod output;
 mod recorder;
+mod redis_cli;
 mod shell;
 mod text;
 
@@ -32,6 +33,7 @@ use command::{server_kind, stays_in_process};
 pub(crate) use conditions::PREDEFINED_VARIABLES;
 use recorder::CommandRecorder;
 pub(crate) use recorder::{ScriptCommand, has_words};
+pub(crate) use redis_cli::{RedisCliHost, possible_hosts};
 pub(crate) use shell::ParentProcess;
 use shell::ShellBehavior;
 use std::{collections::BTreeMap, ops::Range};
@@ -439,6 +441,7 @@ impl<'r> ScriptReader<'r> {
             }
         }
 
+        self.recorder.record_implicit_assignment(name);
         self.recorder.record_assignment(&items[first_new..]);
         let is_piped = false;
         let output_file = None;

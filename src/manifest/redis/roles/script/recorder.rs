@@ -4,8 +4,8 @@
 //! `echo` is a log message if its output goes to the container's log. It has an effect if its
 //! output is captured: by a file, a variable or another command.
 
-use super::{ScriptWord, conditions, without_marks};
-use crate::{base::products, manifest::Place};
+use super::{RedisCliHost, ScriptWord, conditions, redis_cli, without_marks};
+use crate::manifest::Place;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -29,12 +29,14 @@ pub(crate) struct ScriptCommand {
     pub(crate) directory: Option<String>,
     /// The variables that it reads.
     pub(crate) variables: Vec<String>,
+    /// Whether the script changes one of them. Its words then show only one of the possible values.
+    pub(super) reads_changed_variable: bool,
     /// Whether a word comes from a `$(…)` or an argument of the script. Both are only estimated.
     pub(super) has_estimated_words: bool,
     /// Whether it calls a script or a function whose commands are recorded too.
     pub(crate) calls_recorded_script: bool,
-    /// The function that it calls, if that runs `redis-cli` and so may pass the arguments on.
-    wrapper: Option<RedisCliWrapper>,
+    /// If it calls a function that runs `redis-cli`, the hosts that may get its arguments.
+    pub(super) wrapper_hosts: Vec<RedisCliHost>,
     /// An id of the innermost branch of an `if` or a `case` that the command is in. Commands of one
     /// branch have the same id. `None` outside any branch.
     pub(crate) branch: Option<usize>,
@@ -42,24 +44,6 @@ pub(crate) struct ScriptCommand {
     pub(crate) is_unreachable: bool,
     /// Whether its output goes to a file, a variable or another command.
     is_captured: bool,
-}
-
-/// A function of a script that runs `redis-cli`.
-#[derive(Clone)]
-struct RedisCliWrapper {
-    /// The host or URL that it connects to. `None` if it names none, or several.
-    host: Option<String>,
-}
-
-impl RedisCliWrapper {
-    /// Returns `None` if no command of the function's body runs `redis-cli`.
-    fn from_body(body: &[ScriptCommand]) -> Option<Self> {
-        let calls = body.iter().filter(|command| command.may_run_redis_cli());
-        let mut hosts = calls.map(ScriptCommand::redis_cli_host);
-        let first_host = hosts.next()?;
-        let host = if hosts.all(|other| other == first_host) { first_host } else { None };
-        Some(Self { host: host.map(str::to_owned) })
-    }
 }
 
 impl ScriptCommand {
@@ -75,30 +59,6 @@ impl ScriptCommand {
     /// Whether one argument is this word, ignoring case.
     pub(crate) fn has_argument(&self, word: &str) -> bool {
         self.arguments().iter().any(|argument| argument.eq_ignore_ascii_case(word))
-    }
-
-    pub(crate) fn is_redis_cli(&self) -> bool {
-        products::is_redis_with_suffix(self.program(), "-cli")
-    }
-
-    /// Whether `redis-cli` may get the arguments: directly, through a function, or through another
-    /// program, as in `xargs redis-cli del`. A variable such as `$CLI` may hold it too.
-    pub(crate) fn may_run_redis_cli(&self) -> bool {
-        let names_redis_cli = |word: &String| {
-            let name = word.rsplit('/').next().unwrap_or_default();
-            products::is_redis_with_suffix(name, "-cli")
-        };
-        let program = self.program().to_lowercase();
-        let is_in_variable = program.starts_with('$') && program.contains("cli");
-        self.wrapper.is_some() || is_in_variable || self.words.iter().any(names_redis_cli)
-    }
-
-    /// Returns the value of `-h` or `-u`, in the command or else in the function that it calls.
-    pub(crate) fn redis_cli_host(&self) -> Option<&str> {
-        match self.words.windows(2).find(|pair| pair[0] == "-h" || pair[0] == "-u") {
-            Some(pair) => Some(&pair[1]),
-            None => self.wrapper.as_ref()?.host.as_deref(),
-        }
     }
 
     /// Returns the command line and the input as lines, without comments.
@@ -190,6 +150,9 @@ pub(super) struct CommandRecorder {
     condition_start: Option<usize>,
     /// The indices of the commands in each closed branch that has a simple condition.
     simple_branches: Vec<Range<usize>>,
+    /// The variables that are assigned without a command that names them: arrays, and those of
+    /// `${NAME:=default}`.
+    implicitly_assigned: BTreeSet<String>,
 }
 
 impl CommandRecorder {
@@ -264,6 +227,10 @@ impl CommandRecorder {
         if self.is_on {
             self.current.variables.push(name.to_owned());
         }
+    }
+
+    pub(super) fn record_implicit_assignment(&mut self, name: &str) {
+        self.implicitly_assigned.insert(name.to_owned());
     }
 
     /// Records that the current command has a `$(…)`, or reads an argument of the script.
@@ -387,26 +354,19 @@ impl CommandRecorder {
     /// Returns the recorded commands, without log messages and calls of functions that only log.
     pub(super) fn finish(mut self) -> Vec<ScriptCommand> {
         self.follow_function_calls();
+        conditions::mark_changed_variables(&mut self.commands, self.implicitly_assigned);
         conditions::mark_unreachable(&mut self.commands, &self.simple_branches);
 
-        let mut logging_functions = BTreeSet::new();
-        let mut wrappers = BTreeMap::new();
-        for (name, body) in self.functions {
-            let body = &self.commands[body];
-            if body.iter().all(ScriptCommand::is_log_message) {
-                logging_functions.insert(name);
-            } else if let Some(wrapper) = RedisCliWrapper::from_body(body) {
-                wrappers.insert(name, wrapper);
-            }
-        }
+        let (logging_functions, other_functions): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            self.functions.into_iter().partition(|(_, body)| {
+                self.commands[body.clone()].iter().all(ScriptCommand::is_log_message)
+            });
+        mark_wrapper_calls(&mut self.commands, &other_functions);
 
-        for command in &mut self.commands {
-            command.wrapper = wrappers.get(command.program()).cloned();
-        }
         self.commands.retain(|command| {
             // `run() { echo "$*"; "$@"; }` seems only to log, because `"$@"` is not recorded.
             let only_logs =
-                logging_functions.contains(command.program()) && !command.may_run_redis_cli();
+                logging_functions.contains_key(command.program()) && !command.may_run_redis_cli();
             !command.is_log_message() && !only_logs
         });
         self.commands
@@ -425,6 +385,22 @@ impl CommandRecorder {
             if call.is_captured && captured_functions.insert(call.program().to_owned()) {
                 self.mark_captured(body);
             }
+        }
+    }
+}
+
+/// Gives each call of one of these functions the hosts that `redis-cli` connects to in its body.
+fn mark_wrapper_calls(commands: &mut [ScriptCommand], functions: &BTreeMap<String, Range<usize>>) {
+    let is_function_call = |command: &ScriptCommand| functions.contains_key(command.program());
+    let mut hosts_by_function = BTreeMap::new();
+    for (name, body) in functions {
+        let hosts = redis_cli::wrapper_hosts(&commands[body.clone()], is_function_call);
+        hosts_by_function.insert(name.as_str(), hosts);
+    }
+
+    for command in commands {
+        if let Some(hosts) = hosts_by_function.get(command.program()) {
+            command.wrapper_hosts.clone_from(hosts);
         }
     }
 }
