@@ -455,8 +455,9 @@ pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, 
     // Whether the last option still lacks its value. `--port` does, but `"--port 6379"` does not.
     let mut expects_value = false;
 
-    for (argument, place) in arguments {
-        if let Some(option) = argument.strip_prefix("--") {
+    for (index, (argument, place)) in arguments.iter().enumerate() {
+        let is_value = expects_value && is_taken_as_value(arguments, index);
+        if !is_value && let Some(option) = argument.strip_prefix("--") {
             // `--sentinel` selects the mode, and is not a setting.
             if option != "sentinel" {
                 lines.push((option.to_owned(), place.clone()));
@@ -473,6 +474,18 @@ pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, 
         }
     }
     lines
+}
+
+/// Whether an argument that may look like an option is the value of the option before it. With an
+/// empty variable, `--requirepass $P --masterauth $P` gives Redis 7 the password `--masterauth`.
+fn is_taken_as_value(arguments: &[(String, Place)], index: usize) -> bool {
+    let word_at = |index: usize| arguments.get(index).map(|(word, _)| word.as_str());
+    // `--save` alone turns snapshots off.
+    let follows_save = index.checked_sub(1).and_then(word_at) == Some("--save");
+    // With values of its own, Redis refuses the line. The option without a value then explains why.
+    let has_values = word_at(index + 1).is_some_and(|next| !next.starts_with("--"));
+
+    !follows_save && !has_values && word_at(index) != Some("--sentinel")
 }
 
 #[cfg(test)]
@@ -554,6 +567,20 @@ mod tests {
         assert!(config.is_on("appendonly", false));
         assert_eq!(config.saves(), []);
         assert_eq!(config.value("requirepass"), Some("a b"));
+    }
+
+    #[rstest]
+    #[case("--requirepass --masterauth", &[r#"requirepass "--masterauth""#])]
+    #[case("--requirepass --x --port 1", &[r#"requirepass "--x""#, r#"port "1""#])]
+    #[case("--requirepass --port 1", &["requirepass", r#"port "1""#])]
+    #[case("--save --requirepass", &["save", "requirepass"])]
+    #[case("--requirepass --sentinel", &["requirepass"])]
+    fn an_option_without_a_value_takes_the_next(#[case] command: &str, #[case] expected: &[&str]) {
+        let arguments: Vec<_> =
+            command.split(' ').map(|word| (word.to_owned(), Place::default())).collect();
+        let lines: Vec<String> =
+            arguments_to_lines(&arguments).into_iter().map(|(line, _)| line).collect();
+        assert_eq!(lines, expected);
     }
 
     #[rstest]
