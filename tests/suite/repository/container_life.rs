@@ -496,6 +496,27 @@ fn an_address_is_the_host_if_its_ports_are_published(
     assert_eq!(is_refused, !is_host, "{output}");
 }
 
+#[rstest]
+#[case::on_the_host("host", "--cluster-announce-ip 127.0.0.1", 3, true)]
+#[case::without_an_announcement("host", "", 3, false)]
+#[case::alone("host", "--cluster-announce-ip 127.0.0.1", 1, false)]
+#[case::broken_in_docker_too("bridge", "--cluster-announce-ip 127.0.0.1", 3, false)]
+fn cluster_nodes_that_meet_on_a_shared_loopback_are_not_tested(
+    #[case] network_mode: &str,
+    #[case] option: &str,
+    #[case] nodes: u16,
+    #[case] is_refused: bool,
+) {
+    let node = |port: u16| {
+        let start = format!("command: --cluster-enabled yes --port {port} {option}");
+        format!("  n{port}: {{image: 'redis:7', network_mode: {network_mode}, {start}}}\n")
+    };
+    let services: String = (7001..7001 + nodes).map(node).collect();
+
+    let output = run(&format!("services:\n{services}"), "", "check compose.yaml").output;
+    assert_eq!(output.contains("announces 127.0.0.1 to Cluster nodes"), is_refused, "{output}");
+}
+
 #[test]
 #[ignore = "slow: runs a Cluster"]
 fn a_service_creates_a_cluster_at_the_address_of_the_host() {

@@ -280,7 +280,7 @@ impl Project {
 }
 
 /// Whether a `network_mode` is `host`, `service:NAME` or `container:NAME`.
-fn shares_network_stack(mode: &str) -> bool {
+pub(super) fn shares_network_stack(mode: &str) -> bool {
     mode == HOST_MODE || mode.contains(':')
 }
 

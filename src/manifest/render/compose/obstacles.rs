@@ -5,12 +5,12 @@
 //! An obstacle is returned as its location and that reason. A service or file is unread if it could
 //! not be read in full, for example because an `include` is missing.
 
-use super::{Project, fields, storage};
+use super::{Project, dns::is_loopback, fields, network::shares_network_stack, storage};
 use crate::{
     base::root::Under as _,
     manifest::{
         ManifestError, Place, Roles,
-        object::json::{list, map},
+        object::json::{list, map, text},
         redis::roles::Server,
     },
 };
@@ -130,11 +130,27 @@ impl Project {
             return Some((unread.place.clone(), reason));
         }
 
-        let has_peers = has_master && roles.servers().count() > 1;
-        let field = unsupported_field(&self.model["services"][name], has_peers)?;
+        let service = &self.model["services"][name];
+        let has_other_servers = roles.servers().count() > 1;
+        if has_other_servers && let Some(address) = announced_shared_loopback(service, server) {
+            let reason = format!(
+                "{name} announces {address} to Cluster nodes that share its network, but here each \
+                 has its own; test a copy without `cluster-announce-ip`"
+            );
+            return Some((self.place(name, "network_mode", ""), reason));
+        }
+
+        let field = unsupported_field(service, has_master && has_other_servers)?;
         let reason = format!("`{field}` of {name} is not supported here; test a copy without it");
         Some((self.place(name, field, ""), reason))
     }
+}
+
+/// Returns the loopback address that a Cluster node announces, if others share it in Docker.
+fn announced_shared_loopback<'s>(service: &Value, server: &'s Server) -> Option<&'s str> {
+    let address = server.config.value("cluster-announce-ip")?;
+    let is_shared = shares_network_stack(text(service, "/network_mode"));
+    (is_shared && is_loopback(address)).then_some(address)
 }
 
 /// Returns the first field of a server that a run cannot reproduce. The network fields only matter
