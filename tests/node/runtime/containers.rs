@@ -141,7 +141,11 @@ async fn a_container_that_is_exiting_is_not_running() -> Result<()> {
 
 async fn until(awaited: &str, is_met: impl Fn() -> bool) -> Result<(), TimedOut> {
     let poll = || async {
-        Ok(if is_met() { Look::Ready(()) } else { Look::NotYet("it has not happened".into()) })
+        Ok(if is_met() {
+            Look::Ready(())
+        } else {
+            Look::NotYet("the processes are unchanged".into())
+        })
     };
     Until::within(Duration::from_secs(30)).met(awaited, poll).await
 }

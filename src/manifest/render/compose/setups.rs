@@ -4,7 +4,7 @@
 //! Docker repeats such a set-up at each `up`. A run starts few services beside the servers, and
 //! takes their layout and persistence from their own settings. So these servers get no verdict.
 
-use super::Project;
+use super::{Project, addresses::HOST_NAME};
 use crate::manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
     redis::roles::{Monitor, RedisCliHost, ScriptCommand, Server, has_words, possible_hosts},
@@ -206,19 +206,26 @@ fn may_reach_any_server(command: &ScriptCommand, is_in_server: bool, roles: &Rol
     // The host may be an argument of a function.
     let names_server = command.lines().iter().any(|line| servers_in(line, roles).next().is_some());
 
-    command.redis_cli_hosts().iter().any(|host| match host {
-        // A service that shares the network of a Redis reaches it on localhost.
-        RedisCliHost::Local => !is_in_server && !names_server,
-        RedisCliHost::Named(host) => {
-            let is_known_server = servers_in(host, roles).next().is_some();
-            is_variable_or_address(host) && !is_known_server && !names_server
+    for host in command.redis_cli_hosts() {
+        let is_open = match &host {
+            RedisCliHost::Any => return true,
+            // A service that shares the network of a Redis reaches it on localhost.
+            RedisCliHost::Local => !is_in_server,
+            RedisCliHost::Named(name) => {
+                may_lead_to_any_container(name) && servers_in(name, roles).next().is_none()
+            }
+        };
+        if is_open && !names_server {
+            return true;
         }
-        RedisCliHost::Any => true,
-    })
+    }
+    false
 }
 
-fn is_variable_or_address(host: &str) -> bool {
-    host.contains('$') || possible_hosts(host).any(|part| part.parse::<Ipv4Addr>().is_ok())
+/// Whether a host is a variable, an address, or the Docker host with its published ports.
+fn may_lead_to_any_container(host: &str) -> bool {
+    let is_address = |part: &str| part == HOST_NAME || part.parse::<Ipv4Addr>().is_ok();
+    host.contains('$') || possible_hosts(host).any(is_address)
 }
 
 /// Returns the workloads of the servers whose host names are in a command or in its function.
@@ -332,6 +339,10 @@ mod tests {
         "a b link master redis replica watcher"
     )]
     #[case::by_a_branch("H=a; if [ -f /x ]; then H=b; fi; redis-cli -h $$H flushall", ALL)]
+    #[case::by_an_unset_variable("redis-cli -h $$UNSET -p 6379 flushall", ALL)]
+    #[case::through_the_host("redis-cli -h host.docker.internal flushall", ALL)]
+    #[case::each_database("for db in 0 1; do redis-cli -h a -n $$db flushdb; done", "a")]
+    #[case::by_its_service_name("redis-server & P=1; redis-cli -h link -a $$P flushall; wait", "")]
     #[case::by_a_default("H=$${H:-a}; redis-cli -h $$H flushall", "a")]
     #[case::by_its_own_address(
         "redis-server & IP=$$(hostname -i); redis-cli -h $$IP flushall; wait",
@@ -365,7 +376,25 @@ mod tests {
     )]
     #[case::a_nested_function(
         r#"b() { redis-cli -h b "$$@"; }; r() { redis-cli -h a "$$@"; b "$$@"; }; r flushall"#,
+        "a b"
+    )]
+    #[case::a_later_function(
+        r#"r() { redis-cli -h a "$$@"; b "$$@"; }; b() { redis-cli -h b "$$@"; }; r flushall"#,
         ALL
+    )]
+    #[case::defined_twice(
+        r#"r() { redis-cli -h a "$$@"; }; r flushall; r() { redis-cli -h b "$$@"; }"#,
+        "a b"
+    )]
+    #[case::an_unset_host(r#"r() { redis-cli -h $$UNSET -p 6379 "$$@"; }; r flushall"#, ALL)]
+    #[case::a_local_host(
+        r#"r() { local h=$$1; shift; redis-cli -h $$h "$$@"; }; r a flushall"#,
+        "a"
+    )]
+    #[case::all_arguments(r#"r() { redis-cli -h "$$@"; }; r a flushall"#, "a")]
+    #[case::its_own_retry(
+        r#"t() { "$$@" || sleep 1; }; r() { t redis-cli "$$@"; }; redis-server & r flushdb; wait"#,
+        ""
     )]
     #[case::a_nested_message(
         r#"log() { echo "$$1"; }; r() { log start; redis-cli -h a "$$@"; }; r flushall"#,

@@ -33,19 +33,23 @@ pub(crate) const PREDEFINED_VARIABLES: &[&str] = &[
 ];
 
 /// Marks the commands of each branch whose condition is certainly false. The condition of a branch
-/// is the one command before it. Call [`mark_changed_variables`] first.
-pub(super) fn mark_unreachable(commands: &mut [ScriptCommand], branches: &[Range<usize>]) {
+/// is the one command before it.
+pub(super) fn mark_unreachable(
+    commands: &mut [ScriptCommand],
+    branches: &[Range<usize>],
+    changed_variables: &BTreeSet<String>,
+) {
     if commands.iter().any(may_set_any_variable) {
         return;
     }
 
+    let may_differ = |name: &String| {
+        changed_variables.contains(name) || PREDEFINED_VARIABLES.contains(&name.as_str())
+    };
     for branch in branches {
         let condition = &commands[branch.start - 1];
-        let reads_predefined =
-            condition.variables.iter().any(|name| PREDEFINED_VARIABLES.contains(&name.as_str()));
-        let is_certain = !condition.has_estimated_words
-            && !condition.reads_changed_variable
-            && !reads_predefined;
+        let is_certain =
+            !condition.has_estimated_words && !condition.variables.iter().any(may_differ);
         if is_certain && is_failing_test(condition) {
             for command in &mut commands[branch.clone()] {
                 command.is_unreachable = true;
@@ -63,21 +67,8 @@ fn may_set_any_variable(command: &ScriptCommand) -> bool {
     }
 }
 
-/// Marks the commands that read a variable which the script may change. `changed` has the variables
-/// that are known to change, although no command names them.
-pub(super) fn mark_changed_variables(
-    commands: &mut [ScriptCommand],
-    mut changed: BTreeSet<String>,
-) {
-    changed.extend(changed_variables(commands));
-    for command in commands {
-        command.reads_changed_variable =
-            command.variables.iter().any(|name| changed.contains(name));
-    }
-}
-
 /// Returns the variables that a command may change, other than by giving them a default.
-fn changed_variables(commands: &[ScriptCommand]) -> BTreeSet<String> {
+pub(super) fn changed_variables(commands: &[ScriptCommand]) -> BTreeSet<String> {
     let mut changed = BTreeSet::new();
     let mut read_before: BTreeSet<&String> = BTreeSet::new();
     // `export NAME=value` is recorded twice, as a command and as an assignment.

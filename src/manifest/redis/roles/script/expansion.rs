@@ -14,6 +14,8 @@ impl ScriptReader<'_> {
     /// Reads one word of the script, and appends the words that it expands to. An empty variable
     /// expands to none, and an array or an unquoted variable may expand to several.
     pub(super) fn read_word(&mut self, cursor: &mut ScriptCursor<'_>, words: &mut Vec<ScriptWord>) {
+        self.recorder.begin_word(words);
+
         let place = cursor.place();
         let mut word = String::new();
         let mut open_quote = None;

@@ -4,7 +4,11 @@
 //! `echo` is a log message if its output goes to the container's log. It has an effect if its
 //! output is captured: by a file, a variable or another command.
 
-use super::{RedisCliHost, ScriptWord, conditions, redis_cli, without_marks};
+use super::{
+    RedisCliHost, ScriptWord, conditions,
+    redis_cli::{self, FunctionDefinition, HostSource},
+    without_marks,
+};
 use crate::manifest::Place;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,14 +33,13 @@ pub(crate) struct ScriptCommand {
     pub(crate) directory: Option<String>,
     /// The variables that it reads.
     pub(crate) variables: Vec<String>,
-    /// Whether the script changes one of them. Its words then show only one of the possible values.
-    pub(super) reads_changed_variable: bool,
+    pub(super) host_source: HostSource,
     /// Whether a word comes from a `$(…)` or an argument of the script. Both are only estimated.
     pub(super) has_estimated_words: bool,
     /// Whether it calls a script or a function whose commands are recorded too.
     pub(crate) calls_recorded_script: bool,
     /// If it calls a function that runs `redis-cli`, the hosts that may get its arguments.
-    pub(super) wrapper_hosts: Vec<RedisCliHost>,
+    pub(super) wrapper_hosts: BTreeSet<RedisCliHost>,
     /// An id of the innermost branch of an `if` or a `case` that the command is in. Commands of one
     /// branch have the same id. `None` outside any branch.
     pub(crate) branch: Option<usize>,
@@ -71,6 +74,13 @@ impl ScriptCommand {
     /// argument, such as the expression of `sed`.
     pub(crate) fn contains_words(&self, words: &str) -> bool {
         self.lines().iter().any(|line| has_words(line, words))
+    }
+
+    /// Whether it is a log message, or calls one of these functions, which only log.
+    fn only_logs(&self, logging_functions: &BTreeSet<String>) -> bool {
+        // `run() { echo "$*"; "$@"; }` seems only to log, because `"$@"` is not recorded.
+        let calls_logger = logging_functions.contains(self.program()) && !self.may_run_redis_cli();
+        self.is_log_message() || calls_logger
     }
 
     fn is_log_message(&self) -> bool {
@@ -113,6 +123,7 @@ pub(super) struct CurrentCommand {
     index: Option<usize>,
     /// The variables that it has read and that are not yet stored with a recorded command.
     variables: Vec<String>,
+    host_source: HostSource,
     has_estimated_words: bool,
 }
 
@@ -142,8 +153,7 @@ pub(super) struct CommandRecorder {
     commands: Vec<ScriptCommand>,
     current: CurrentCommand,
     blocks: Vec<OpenBlock>,
-    /// The indices of the commands in each function's body.
-    functions: BTreeMap<String, Range<usize>>,
+    functions: Vec<FunctionDefinition>,
     /// The open branches, with the innermost last.
     branches: Vec<OpenBranch>,
     /// The index of the first command in the condition that is being read. `None` after a `!`.
@@ -215,17 +225,24 @@ impl CommandRecorder {
                 let Some(block) = self.blocks.pop() else { return };
                 self.current.first_included = block.first_command;
                 if let Some(name) = block.function {
-                    self.functions.insert(name, block.first_command..self.commands.len());
+                    let body = block.first_command..self.commands.len();
+                    self.functions.push(FunctionDefinition { name, body });
                 }
             }
             _ => {}
         }
     }
 
+    /// Records the start of a word. `words` are those of the current command so far.
+    pub(super) fn begin_word(&mut self, words: &[ScriptWord]) {
+        self.current.host_source.begin_word(words.last().map(|(word, _)| word.as_str()));
+    }
+
     /// Records that the current command reads this variable.
     pub(super) fn record_variable(&mut self, name: &str) {
         if self.is_on {
             self.current.variables.push(name.to_owned());
+            self.current.host_source.record_variable(name);
         }
     }
 
@@ -268,6 +285,7 @@ impl CommandRecorder {
             input: input.iter().map(|(text, _)| without_marks(text)).collect(),
             directory: directory.map(|(path, _)| without_marks(path)),
             variables: std::mem::take(&mut self.current.variables),
+            host_source: self.current.host_source.clone(),
             has_estimated_words: self.current.has_estimated_words,
             branch: self.branches.last().map(|branch| branch.first_command),
             ..ScriptCommand::default()
@@ -354,53 +372,48 @@ impl CommandRecorder {
     /// Returns the recorded commands, without log messages and calls of functions that only log.
     pub(super) fn finish(mut self) -> Vec<ScriptCommand> {
         self.follow_function_calls();
-        conditions::mark_changed_variables(&mut self.commands, self.implicitly_assigned);
-        conditions::mark_unreachable(&mut self.commands, &self.simple_branches);
 
-        let (logging_functions, other_functions): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            self.functions.into_iter().partition(|(_, body)| {
-                self.commands[body.clone()].iter().all(ScriptCommand::is_log_message)
-            });
-        mark_wrapper_calls(&mut self.commands, &other_functions);
+        let mut changed_variables = conditions::changed_variables(&self.commands);
+        changed_variables.append(&mut self.implicitly_assigned);
+        conditions::mark_unreachable(&mut self.commands, &self.simple_branches, &changed_variables);
+        for command in &mut self.commands {
+            command.host_source.apply_changes(&changed_variables);
+        }
 
-        self.commands.retain(|command| {
-            // `run() { echo "$*"; "$@"; }` seems only to log, because `"$@"` is not recorded.
-            let only_logs =
-                logging_functions.contains_key(command.program()) && !command.may_run_redis_cli();
-            !command.is_log_message() && !only_logs
-        });
+        let mut logging_functions = BTreeSet::new();
+        let mut other_functions = Vec::new();
+        for function in self.functions {
+            if self.commands[function.body.clone()].iter().all(ScriptCommand::is_log_message) {
+                logging_functions.insert(function.name);
+            } else {
+                other_functions.push(function);
+            }
+        }
+        // A name that is defined twice only logs if both definitions do.
+        for function in &other_functions {
+            logging_functions.remove(&function.name);
+        }
+
+        redis_cli::mark_wrapper_calls(&mut self.commands, &other_functions);
+        self.commands.retain(|command| !command.only_logs(&logging_functions));
         self.commands
     }
 
     /// Marks each call of a function whose commands are recorded too. If the output of a call is
     /// captured, so is that of the commands in the function.
     fn follow_function_calls(&mut self) {
+        let bodies: BTreeMap<String, Range<usize>> =
+            self.functions.iter().map(|it| (it.name.clone(), it.body.clone())).collect();
         let mut captured_functions = BTreeSet::new();
         // Go backwards. A function is defined before its callers, so if `f` calls `g`, the call of
         // `g` is marked as captured before the loop reaches it.
         for index in (0..self.commands.len()).rev() {
             let call = &mut self.commands[index];
-            let Some(body) = self.functions.get(call.program()).cloned() else { continue };
+            let Some(body) = bodies.get(call.program()).cloned() else { continue };
             call.calls_recorded_script = true;
             if call.is_captured && captured_functions.insert(call.program().to_owned()) {
                 self.mark_captured(body);
             }
-        }
-    }
-}
-
-/// Gives each call of one of these functions the hosts that `redis-cli` connects to in its body.
-fn mark_wrapper_calls(commands: &mut [ScriptCommand], functions: &BTreeMap<String, Range<usize>>) {
-    let is_function_call = |command: &ScriptCommand| functions.contains_key(command.program());
-    let mut hosts_by_function = BTreeMap::new();
-    for (name, body) in functions {
-        let hosts = redis_cli::wrapper_hosts(&commands[body.clone()], is_function_call);
-        hosts_by_function.insert(name.as_str(), hosts);
-    }
-
-    for command in commands {
-        if let Some(hosts) = hosts_by_function.get(command.program()) {
-            command.wrapper_hosts.clone_from(hosts);
         }
     }
 }

@@ -2,12 +2,17 @@
 
 use super::ScriptCommand;
 use crate::base::products;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
+const HOST_OPTIONS: [&str; 2] = ["-h", "-u"];
 /// The names by which a container reaches itself, and the sources of its own name.
 const LOCAL_NAMES: [&str; 5] = ["localhost", "127.0.0.1", "0.0.0.0", "HOSTNAME", "hostname"];
 
 /// The host that one `redis-cli` connects to.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RedisCliHost {
     /// The container itself, which is the default.
     Local,
@@ -15,6 +20,37 @@ pub(crate) enum RedisCliHost {
     Named(String),
     /// The host may differ from one call to the next.
     Any,
+}
+
+/// Where the word after a command's `-h` or `-u` comes from.
+#[derive(Clone, Default)]
+pub(super) struct HostSource {
+    is_being_read: bool,
+    variables: Vec<String>,
+    /// Whether the word may have another value in the container than the reader has given it.
+    is_uncertain: bool,
+}
+
+impl HostSource {
+    /// Records the start of a word. `previous` is the last word of the command so far.
+    pub(super) fn begin_word(&mut self, previous: Option<&str>) {
+        let follows_option = previous.is_some_and(|word| HOST_OPTIONS.contains(&word));
+        // In `-h $UNSET -p 6379`, the host expands to no word, so `-p` follows the option too.
+        if follows_option && self.is_being_read && !self.variables.is_empty() {
+            self.is_uncertain = true;
+        }
+        self.is_being_read = follows_option;
+    }
+
+    pub(super) fn record_variable(&mut self, name: &str) {
+        if self.is_being_read {
+            self.variables.push(name.to_owned());
+        }
+    }
+
+    pub(super) fn apply_changes(&mut self, changed_variables: &BTreeSet<String>) {
+        self.is_uncertain |= self.variables.iter().any(|name| changed_variables.contains(name));
+    }
 }
 
 impl ScriptCommand {
@@ -28,31 +64,30 @@ impl ScriptCommand {
         let calls_wrapper = !self.wrapper_hosts.is_empty();
         let program = self.program().to_lowercase();
         let is_in_variable = program.starts_with('$') && program.contains("cli");
-        let is_in_words = self.words.iter().any(|word| {
-            let name = word.rsplit('/').next().unwrap_or_default();
-            products::is_redis_with_suffix(name, "-cli")
-        });
+        let is_in_words = self.words.iter().any(|word| is_redis_cli_path(word));
 
         calls_wrapper || is_in_variable || is_in_words
     }
 
     /// Returns the host that the command names, or else the hosts of the function that it calls.
-    pub(crate) fn redis_cli_hosts(&self) -> Vec<RedisCliHost> {
+    pub(crate) fn redis_cli_hosts(&self) -> BTreeSet<RedisCliHost> {
         match self.own_host() {
-            Some(host) => vec![host],
-            None if self.wrapper_hosts.is_empty() => vec![RedisCliHost::Local],
+            Some(host) => BTreeSet::from([host]),
+            None if self.wrapper_hosts.is_empty() => BTreeSet::from([RedisCliHost::Local]),
             None => self.wrapper_hosts.clone(),
         }
     }
 
     /// Returns `None` if the command has neither `-h` nor `-u`.
     fn own_host(&self) -> Option<RedisCliHost> {
-        let option = self.words.iter().position(|word| word == "-h" || word == "-u")?;
-        let value = self.words.get(option + 1).map_or("", String::as_str);
+        let option = self.words.iter().position(|word| HOST_OPTIONS.contains(&word.as_str()))?;
+        // In a function, `-h "$@"` is read as `-h` alone.
+        let value = self.words.get(option + 1).map_or("$@", String::as_str);
+        let is_unresolved = value.contains('$');
 
         if possible_hosts(value).any(|host| LOCAL_NAMES.contains(&host)) {
             Some(RedisCliHost::Local)
-        } else if value.is_empty() || self.reads_changed_variable {
+        } else if value.is_empty() || (self.host_source.is_uncertain && !is_unresolved) {
             Some(RedisCliHost::Any)
         } else {
             Some(RedisCliHost::Named(value.to_owned()))
@@ -60,19 +95,51 @@ impl ScriptCommand {
     }
 }
 
-/// Returns the hosts to which a function may send its arguments, or none if its body does not run
-/// `redis-cli`. `is_function_call` tells whether a command calls another function.
-pub(super) fn wrapper_hosts(
-    body: &[ScriptCommand],
-    is_function_call: impl Fn(&ScriptCommand) -> bool,
-) -> Vec<RedisCliHost> {
-    let calls = body.iter().filter(|command| command.may_run_redis_cli());
-    let mut hosts: Vec<RedisCliHost> = calls.flat_map(ScriptCommand::redis_cli_hosts).collect();
+fn is_redis_cli_path(word: &str) -> bool {
+    let name = word.rsplit('/').next().unwrap_or_default();
+    products::is_redis_with_suffix(name, "-cli")
+}
 
-    if !hosts.is_empty() && body.iter().any(is_function_call) {
-        hosts.push(RedisCliHost::Any);
+/// One definition of a shell function. A script may define a name more than once.
+pub(super) struct FunctionDefinition {
+    pub(super) name: String,
+    /// The indices of its commands.
+    pub(super) body: Range<usize>,
+}
+
+type HostsByFunction<'d> = BTreeMap<&'d str, BTreeSet<RedisCliHost>>;
+
+/// Gives each call of a function the hosts to which that function may send its arguments.
+pub(super) fn mark_wrapper_calls(
+    commands: &mut [ScriptCommand],
+    definitions: &[FunctionDefinition],
+) {
+    let names: BTreeSet<&str> = definitions.iter().map(|it| it.name.as_str()).collect();
+    let mut hosts_by_function = HostsByFunction::new();
+
+    for definition in definitions {
+        let body = &mut commands[definition.body.clone()];
+        set_wrapper_hosts(body, &hosts_by_function);
+        let calls = body.iter().filter(|command| command.may_run_redis_cli());
+        let mut hosts: BTreeSet<_> = calls.flat_map(ScriptCommand::redis_cli_hosts).collect();
+
+        // The hosts of a function that is defined further down are not known yet.
+        let is_defined_later = |name| names.contains(name) && !hosts_by_function.contains_key(name);
+        if !hosts.is_empty() && body.iter().map(ScriptCommand::program).any(is_defined_later) {
+            hosts.insert(RedisCliHost::Any);
+        }
+        hosts_by_function.entry(&definition.name).or_default().extend(hosts);
     }
-    hosts
+
+    set_wrapper_hosts(commands, &hosts_by_function);
+}
+
+fn set_wrapper_hosts(commands: &mut [ScriptCommand], hosts_by_function: &HostsByFunction<'_>) {
+    for command in commands {
+        if let Some(hosts) = hosts_by_function.get(command.program()) {
+            command.wrapper_hosts.clone_from(hosts);
+        }
+    }
 }
 
 /// Returns the parts of a line that may be host names. The scheme of a URL is none.
