@@ -105,7 +105,8 @@ fn read_config(
     }
 
     let Some(launch) = &inspected.start.likely_launch else { return config };
-    read_command_line(launch, disk, &mut config);
+    let working_directory = WorkingDirectory::find(inspected);
+    read_command_line(launch, &working_directory, disk, &mut config);
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
     // value of our own. The user's real value is unknown, so the setting is marked as unresolved.
@@ -116,7 +117,6 @@ fn read_config(
         }
     }
 
-    let working_directory = WorkingDirectory::find(inspected);
     outside::record_unavailable_file(
         index,
         container,
@@ -127,7 +127,12 @@ fn read_config(
 }
 
 /// Adds the config file and the options of the server's command line to `config`.
-fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &mut Config) {
+fn read_command_line(
+    launch: &ServerLaunch,
+    directory: &WorkingDirectory,
+    disk: &ContainerDisk<'_>,
+    config: &mut Config,
+) {
     let guard = Guard::default();
     let open_file = |path: &str| disk.open(path);
 
@@ -147,7 +152,7 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
             options
         }
         Some(((first, argument_place), options)) if !first.starts_with('-') => {
-            config.include(first, argument_place, &guard, &open_file);
+            config.include(&directory.locate(first, disk), argument_place, &guard, &open_file);
             options
         }
         _ => launch.arguments.as_slice(),
@@ -211,6 +216,14 @@ impl WorkingDirectory {
                 is_set_by_script: false,
             },
         }
+    }
+
+    /// Returns the path by which `disk` knows a file. A mounted file has an absolute path, and one
+    /// that a script writes has the path that the script uses.
+    fn locate(&self, file: &str, disk: &ContainerDisk<'_>) -> String {
+        let absolute = data::normalize_path(&resolve_path(&self.path, file));
+        let needs_absolute_path = disk.open(file).is_none() && disk.open(&absolute).is_some();
+        if needs_absolute_path { absolute } else { file.to_owned() }
     }
 
     /// Returns why the path is only a guess, or `None` if it is known.
@@ -453,5 +466,32 @@ impl Monitor {
         usize::from(!self.host.contains('$'))
             + usize::from(self.port.is_some())
             + usize::from(self.quorum.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::manifest::{ManifestSet, Roles};
+
+    #[rstest::rstest]
+    #[case::in_the_data_directory("command: redis-server conf/r.conf", "/data/conf", true)]
+    #[case::with_a_dot("command: redis-server ./r.conf", "/data", true)]
+    #[case::in_the_working_dir("command: redis-server r.conf, working_dir: /c", "/c", true)]
+    #[case::after_cd("command: sh -c 'cd /c; exec redis-server r.conf'", "/c", true)]
+    #[case::elsewhere("command: redis-server r.conf", "/c", false)]
+    #[tokio::test]
+    async fn a_relative_config_file_is_read_from_the_working_directory(
+        #[case] start: &str,
+        #[case] mounted_in: &str,
+        #[case] is_read: bool,
+    ) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let service = format!("image: 'redis:7', {start}, volumes: ['./r:{mounted_in}/r.conf']");
+        let file = folder.path().join("compose.yaml");
+        std::fs::write(&file, format!("services: {{store: {{{service}}}}}")).expect("a file");
+        std::fs::write(folder.path().join("r"), "replicaof master 6379\n").expect("a file");
+
+        let roles = Roles::of(&ManifestSet::load(&file).await.expect("a set"));
+        assert_eq!(roles.redis[0].replicates, is_read, "{:?}", roles.redis[0].server.config);
     }
 }
