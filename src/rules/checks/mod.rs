@@ -257,8 +257,10 @@ impl<'a> ManifestFacts<'a> {
     /// Whether this Redis has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
         let config = &self.redis.server.config;
-        // A password that is only known at run time counts too.
-        let may_have_password = self.known_setting_or("requirepass", "") != Some("");
+        // A password that is only known at run time counts too. The name of an option, which
+        // `--requirepass` takes in the place of an empty variable, protects nothing.
+        let protects = |password: &str| !password.is_empty() && !password.starts_with("--");
+        let may_have_password = self.known_setting_or("requirepass", "").is_none_or(protects);
         may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
     }
 

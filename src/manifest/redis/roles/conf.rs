@@ -482,7 +482,7 @@ fn is_taken_as_value(arguments: &[(String, Place)], index: usize) -> bool {
     let word_at = |index: usize| arguments.get(index).map(|(word, _)| word.as_str());
     // `--save` alone turns snapshots off.
     let follows_save = index.checked_sub(1).and_then(word_at) == Some("--save");
-    // With values of its own, Redis refuses the line. The option without a value then explains why.
+    // If values follow, Redis refuses the line. Both options are kept, to report the empty one.
     let has_values = word_at(index + 1).is_some_and(|next| !next.starts_with("--"));
 
     !follows_save && !has_values && word_at(index) != Some("--sentinel")

@@ -587,6 +587,7 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 #[case("application: {REDIS_HOST: redis}", "; reached by Pod default/shop; no password")]
 #[case("application: {REDIS_URL: 'redis://redis:1'}", "; Pod default/shop may fail to reach it")]
 #[case("service: {type: NodePort}", "; open to other machines; no password")]
+#[case("service: {type: NodePort}\nredis.conf: requirepass --masterauth", "; no password")]
 #[case("service: {selector: {app: other}}", "; no Service leads to it")]
 fn one_line_says_what_redis_keeps_and_who_reaches_it(#[case] example: &str, #[case] words: &str) {
     let set = set(example);
