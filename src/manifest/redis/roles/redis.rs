@@ -152,7 +152,12 @@ fn read_command_line(
             options
         }
         Some(((first, argument_place), options)) if !first.starts_with('-') => {
-            config.include(&directory.locate(first, disk), argument_place, &guard, &open_file);
+            config.include(
+                &directory.path_on_disk(first, disk),
+                argument_place,
+                &guard,
+                &open_file,
+            );
             options
         }
         _ => launch.arguments.as_slice(),
@@ -220,7 +225,7 @@ impl WorkingDirectory {
 
     /// Returns the path by which `disk` knows a file. A mounted file has an absolute path, and one
     /// that a script writes has the path that the script uses.
-    fn locate(&self, file: &str, disk: &ContainerDisk<'_>) -> String {
+    fn path_on_disk(&self, file: &str, disk: &ContainerDisk<'_>) -> String {
         let absolute = data::normalize_path(&resolve_path(&self.path, file));
         let needs_absolute_path = disk.open(file).is_none() && disk.open(&absolute).is_some();
         if needs_absolute_path { absolute } else { file.to_owned() }
@@ -478,6 +483,11 @@ mod tests {
     #[case::with_a_dot("command: redis-server ./r.conf", "/data", true)]
     #[case::in_the_working_dir("command: redis-server r.conf, working_dir: /c", "/c", true)]
     #[case::after_cd("command: sh -c 'cd /c; exec redis-server r.conf'", "/c", true)]
+    #[case::edited(
+        "command: sh -c 'sed -i /replicaof/d r.conf; redis-server r.conf'",
+        "/data",
+        false
+    )]
     #[case::elsewhere("command: redis-server r.conf", "/c", false)]
     #[tokio::test]
     async fn a_relative_config_file_is_read_from_the_working_directory(
