@@ -513,7 +513,8 @@ fn cluster_nodes_that_meet_on_a_shared_loopback_are_not_tested(
     };
     let services: String = (7001..7001 + nodes).map(node).collect();
 
-    let output = run(&format!("services:\n{services}"), "", "check compose.yaml").output;
+    let compose = format!("services:\n{services}  cache: {{image: 'redis:7'}}\n");
+    let output = run(&compose, "", "check compose.yaml").output;
     assert_eq!(output.contains("announces 127.0.0.1 to Cluster nodes"), is_refused, "{output}");
 }
 

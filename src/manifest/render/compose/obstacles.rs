@@ -131,8 +131,8 @@ impl Project {
         }
 
         let service = &self.model["services"][name];
-        let has_other_servers = roles.servers().count() > 1;
-        if has_other_servers && let Some(address) = announced_shared_loopback(service, server) {
+        let has_other_nodes = roles.redis.iter().filter(|redis| redis.is_cluster()).count() > 1;
+        if has_other_nodes && let Some(address) = announced_shared_loopback(service, server) {
             let reason = format!(
                 "{name} announces {address} to Cluster nodes that share its network, but here each \
                  has its own; test a copy without `cluster-announce-ip`"
@@ -140,7 +140,8 @@ impl Project {
             return Some((self.place(name, "network_mode", ""), reason));
         }
 
-        let field = unsupported_field(service, has_master && has_other_servers)?;
+        let has_peers = has_master && roles.servers().count() > 1;
+        let field = unsupported_field(service, has_peers)?;
         let reason = format!("`{field}` of {name} is not supported here; test a copy without it");
         Some((self.place(name, field, ""), reason))
     }
