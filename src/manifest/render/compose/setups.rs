@@ -207,7 +207,7 @@ fn may_reach_any_server(command: &ScriptCommand, is_in_server: bool, roles: &Rol
     let names_server = command.lines().iter().any(|line| servers_in(line, roles).next().is_some());
 
     for host in command.redis_cli_hosts() {
-        let is_open = match &host {
+        let may_be_any_server = match &host {
             RedisCliHost::Any => return true,
             // A service that shares the network of a Redis reaches it on localhost.
             RedisCliHost::Local => !is_in_server,
@@ -215,7 +215,7 @@ fn may_reach_any_server(command: &ScriptCommand, is_in_server: bool, roles: &Rol
                 may_lead_to_any_container(name) && servers_in(name, roles).next().is_none()
             }
         };
-        if is_open && !names_server {
+        if may_be_any_server && !names_server {
             return true;
         }
     }
@@ -343,6 +343,11 @@ mod tests {
     #[case::through_the_host("redis-cli -h host.docker.internal flushall", ALL)]
     #[case::each_database("for db in 0 1; do redis-cli -h a -n $$db flushdb; done", "a")]
     #[case::by_its_service_name("redis-server & P=1; redis-cli -h link -a $$P flushall; wait", "")]
+    #[case::with_a_password("for h in a b; do redis-cli -h $$h -a redis flushall; done", ALL)]
+    #[case::in_a_command_variable(
+        r#"H=a; if [ -f /x ]; then H=b; fi; CLI="redis-cli -h $$H"; $$CLI flushall"#,
+        ALL
+    )]
     #[case::by_a_default("H=$${H:-a}; redis-cli -h $$H flushall", "a")]
     #[case::by_its_own_address(
         "redis-server & IP=$$(hostname -i); redis-cli -h $$IP flushall; wait",

@@ -377,7 +377,7 @@ impl CommandRecorder {
         changed_variables.append(&mut self.implicitly_assigned);
         conditions::mark_unreachable(&mut self.commands, &self.simple_branches, &changed_variables);
         for command in &mut self.commands {
-            command.host_source.apply_changes(&changed_variables);
+            command.doubt_host(&changed_variables);
         }
 
         let mut logging_functions = BTreeSet::new();

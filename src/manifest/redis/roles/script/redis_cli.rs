@@ -26,6 +26,8 @@ pub(crate) enum RedisCliHost {
 #[derive(Clone, Default)]
 pub(super) struct HostSource {
     is_being_read: bool,
+    /// `false` if the option and its value come out of one variable, as in `$CLI flushall`.
+    is_written_out: bool,
     variables: Vec<String>,
     /// Whether the word may have another value in the container than the reader has given it.
     is_uncertain: bool,
@@ -40,6 +42,7 @@ impl HostSource {
             self.is_uncertain = true;
         }
         self.is_being_read = follows_option;
+        self.is_written_out |= follows_option;
     }
 
     pub(super) fn record_variable(&mut self, name: &str) {
@@ -47,13 +50,16 @@ impl HostSource {
             self.variables.push(name.to_owned());
         }
     }
-
-    pub(super) fn apply_changes(&mut self, changed_variables: &BTreeSet<String>) {
-        self.is_uncertain |= self.variables.iter().any(|name| changed_variables.contains(name));
-    }
 }
 
 impl ScriptCommand {
+    /// Marks the host as uncertain if it depends on one of these variables.
+    pub(super) fn doubt_host(&mut self, changed_variables: &BTreeSet<String>) {
+        let source = &mut self.host_source;
+        let variables = if source.is_written_out { &source.variables } else { &self.variables };
+        source.is_uncertain |= variables.iter().any(|name| changed_variables.contains(name));
+    }
+
     pub(crate) fn is_redis_cli(&self) -> bool {
         products::is_redis_with_suffix(self.program(), "-cli")
     }
@@ -83,11 +89,12 @@ impl ScriptCommand {
         let option = self.words.iter().position(|word| HOST_OPTIONS.contains(&word.as_str()))?;
         // In a function, `-h "$@"` is read as `-h` alone.
         let value = self.words.get(option + 1).map_or("$@", String::as_str);
-        let is_unresolved = value.contains('$');
+        // The callers of a function show which host they pass to it.
+        let is_argument = matches!(value.as_bytes(), [b'$', b'@' | b'1'..=b'9']);
 
         if possible_hosts(value).any(|host| LOCAL_NAMES.contains(&host)) {
             Some(RedisCliHost::Local)
-        } else if value.is_empty() || (self.host_source.is_uncertain && !is_unresolved) {
+        } else if value.is_empty() || (self.host_source.is_uncertain && !is_argument) {
             Some(RedisCliHost::Any)
         } else {
             Some(RedisCliHost::Named(value.to_owned()))
