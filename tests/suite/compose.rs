@@ -114,6 +114,19 @@ async fn a_mounted_folder_shows_its_files_without_the_hidden_ones() {
     assert_eq!(files.keys().collect::<Vec<_>>(), ["compose.yaml", "redis.conf"]);
 }
 
+#[rstest]
+#[case::a_label("store")]
+#[case::with_dots("store.example.lan")]
+#[case::with_an_underscore("store_1")]
+fn a_container_has_its_hostname_in_its_hosts_file(#[case] hostname: &str) {
+    let start = format!("grep -qw {hostname} /etc/hosts && exec redis-server --appendonly yes");
+    let service = format!("image: 'redis:7', hostname: {hostname}, command: [sh, -c, '{start}']");
+    let folder = folder(&[("compose.yaml", &format!("services: {{redis: {{{service}}}}}"))]);
+
+    let output = verify(folder.path(), &["compose.yaml", "--event", "container-killed"]);
+    assert_eq!(output.status.code(), Some(0), "{}", report(&output));
+}
+
 /// A folder with data stays, a volume in memory does not, and a container keeps its own files until
 /// it is made anew.
 #[rstest]

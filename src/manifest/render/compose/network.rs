@@ -15,7 +15,7 @@ use super::{
     is_redis_service,
     names::{HOST_ANNOTATION, rename_hosts, reserve_host_substitute, words_with_dash},
     port::{ComposePort, port_entries},
-    service::replicas,
+    service::{POD_POINTER, replicas},
 };
 use crate::manifest::{
     Object, Place,
@@ -60,6 +60,7 @@ impl Project {
         let mut assigned_hosts: HashSet<String> =
             services.keys().map(|name| name.to_lowercase()).collect();
         let mut substitutes = HashMap::new();
+        let mut hostnames = HashMap::new();
         for ((name, service), hosts) in services.iter().zip(&hosts_per_service) {
             let mut own_hosts = vec![name.as_str()];
             for host in with_aliases(service, hosts) {
@@ -73,6 +74,9 @@ impl Project {
             for host in own_hosts {
                 let substitute = reserve_host_substitute(&host.to_lowercase(), &mut taken_words);
                 objects.push(self.headless_service(name, host, &substitute));
+                if service["hostname"] == host {
+                    hostnames.insert(name.as_str(), substitute.clone());
+                }
 
                 let is_renamed = !substitute.eq_ignore_ascii_case(host);
                 // A name without a letter, such as `1`, looks like any number in a command.
@@ -87,6 +91,7 @@ impl Project {
         }
 
         rename_hosts(objects, &substitutes);
+        add_missing_hostnames(objects, &hostnames);
     }
 
     /// Returns the names that a service has on all its networks. A container name that Compose
@@ -275,6 +280,17 @@ impl Project {
             if let Some(places) = marks.remove(object.service_name()) {
                 object.places.extend(places);
             }
+        }
+    }
+}
+
+/// Gives a pod the substitute of a `hostname` that Kubernetes does not allow, such as `redis.lan`.
+/// As in Docker, that name is then in its `/etc/hosts`, and resolves from the start.
+fn add_missing_hostnames(objects: &mut [Object], substitutes_by_service: &HashMap<&str, String>) {
+    for object in objects {
+        let Some(substitute) = substitutes_by_service.get(object.service_name()) else { continue };
+        if let Some(Value::Object(pod)) = object.json.pointer_mut(POD_POINTER) {
+            pod.entry("hostname").or_insert_with(|| json!(substitute));
         }
     }
 }
