@@ -259,7 +259,7 @@ impl<'a> ManifestFacts<'a> {
         let config = &self.redis.server.config;
         // A password that is only known at run time counts too. The name of an option, which
         // `--requirepass` takes in the place of an empty variable, protects nothing.
-        let protects = |password: &str| !password.is_empty() && !password.starts_with("--");
+        let protects = |password: &str| !password.is_empty() && !is_option_name(password);
         let may_have_password = self.known_setting_or("requirepass", "").is_none_or(protects);
         may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
     }
@@ -349,4 +349,10 @@ impl<'a> ManifestFacts<'a> {
             .map(|probe| commands_of(json::list(probe, "/exec/command")))
             .unwrap_or_default()
     }
+}
+
+/// Whether a word looks like `--masterauth`. A generated password may begin with dashes too.
+fn is_option_name(word: &str) -> bool {
+    let Some(name) = word.strip_prefix("--") else { return false };
+    name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-')
 }

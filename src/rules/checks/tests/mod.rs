@@ -598,6 +598,16 @@ fn one_line_says_what_redis_keeps_and_who_reaches_it(#[case] example: &str, #[ca
     assert!(lines.len() == 1 && lines[0].text.contains(words), "{lines:#?}");
 }
 
+#[test]
+fn a_generated_password_may_begin_with_dashes() {
+    let set = set("service: {type: NodePort}\nredis.conf: requirepass --Xy7example");
+    let applications = ApplicationAnalysis::from_set(&set);
+    let (_, lines) = predict(&ObjectIndex::new(&set), &Roles::of(&set), |redis| {
+        applications.usage(redis, None, true)
+    });
+    assert!(lines.len() == 1 && !lines[0].text.contains("no password"), "{lines:#?}");
+}
+
 const ONLY_DATA: &str = "volumeMounts: [{name: data, mountPath: /data}]";
 const NO_CONFIG: &str =
     "container: {args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}";
