@@ -8,6 +8,8 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
+    Box::pin(run.remove_compose_setups()).await?;
+
     let view_before = run.view();
     let all_servers = &view_before.members;
 

@@ -123,19 +123,37 @@ impl SurvivalRun {
         }
     }
 
+    /// Removes the containers of the cluster's set-ups, as `docker compose down` does. One that
+    /// still runs would otherwise act on the new nodes.
+    pub(in crate::survival) async fn remove_compose_setups(&self) -> Result {
+        for setup in self.compose_setups(&self.view()) {
+            self.remove_setup(setup).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the Compose services that form a cluster. Empty if the view has no cluster node.
+    fn compose_setups(&self, view: &HealthView) -> Vec<&Object> {
+        if self.cluster_nodes(view).is_empty() {
+            return Vec::new();
+        }
+        let mut setups = setup::cluster_setups(&self.plan.set, &self.plan.roles);
+        setups.retain(|setup| setup.is_of_compose());
+        setups
+    }
+
     /// Runs the set-up of a cluster again after `docker compose down`, as `docker compose up` does.
     /// `before` is the view from before `down`.
     pub(in crate::survival) async fn form_cluster_after_compose_down(
         &self,
         before: &HealthView,
     ) -> Result {
-        let old_nodes = self.cluster_nodes(before);
-        let mut setups = setup::cluster_setups(&self.plan.set, &self.plan.roles);
-        setups.retain(|setup| setup.is_of_compose());
-        if old_nodes.is_empty() || setups.is_empty() {
+        let mut setups = self.compose_setups(before);
+        if setups.is_empty() {
             return Ok(());
         }
 
+        let old_nodes = self.cluster_nodes(before);
         let nodes = self.await_replacements(&old_nodes).await?;
         setups.retain(|setup| self.plan.can_run(setup));
         if nodes.len() < old_nodes.len() {
@@ -157,9 +175,9 @@ impl SurvivalRun {
             if has_slots(&nodes) {
                 // It is expected to fail on a formed cluster. A retry, which Docker would not make,
                 // could reset the nodes while their data is read.
-                self.rerun_setup(&setup.without_retries()).await?;
+                self.start_setup(&setup.without_retries()).await?;
             } else {
-                self.rerun_setup(setup).await?;
+                self.start_setup(setup).await?;
             }
         }
         // If the cluster is formed already, a set-up may still reset it. The nodes do not show
@@ -340,13 +358,23 @@ impl SurvivalRun {
 
     /// Deletes a set-up and applies it again, as its owner would once the nodes are up.
     async fn rerun_setup(&self, setup: &Object) -> Result<EarlyStart> {
-        let key = setup.key();
         let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();
 
+        self.remove_setup(setup).await?;
+        self.start_setup(setup).await?;
+        Ok(self.early_start(&setup.key(), log))
+    }
+
+    /// Deletes a set-up, and waits until its pods are gone.
+    async fn remove_setup(&self, setup: &Object) -> Result {
+        let key = setup.key();
         self.delete_object(&key).await?;
-        self.await_no_pods(&key).await?;
+        self.await_no_pods(&key).await
+    }
+
+    async fn start_setup(&self, setup: &Object) -> Result {
         self.target().apply(std::slice::from_ref(setup)).await?;
-        Ok(self.early_start(&key, log))
+        Ok(())
     }
 
     /// Returns the failure of the first set-up that has been started, or `None` if none has.

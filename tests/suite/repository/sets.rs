@@ -351,10 +351,12 @@ fn a_pass_names_the_set_up_of_a_single_redis_only_if_it_crashed(
     );
 }
 
-#[test]
+#[rstest]
+#[case::after_the_set_up_ended(format!("until {CREATE}; do sleep 1; done"))]
+#[case::while_it_ran_until_down(format!("while true; do {CREATE}; sleep 0.1; done"))]
 #[ignore = "slow: runs a Redis Cluster"]
-fn the_report_says_that_the_run_formed_the_cluster_after_up() {
-    let script = format!("mkdir /state/done || exit 1; until {CREATE}; do sleep 1; done");
+fn the_report_says_that_the_run_formed_the_cluster_after_up(#[case] create_loop: String) {
+    let script = format!("mkdir /state/done || exit 1; {create_loop}");
     let repository = cluster(Some(&script));
     let edits = "s/volumes: .[^ ]*data.., //; s|join: {|join: {volumes: [data-a:/state], |";
     repository.shell(&format!("sed -i '{edits}' compose.yaml")).passes();
