@@ -230,6 +230,12 @@ fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
 
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
+fn the_line_for_one_node_has_no_up_that_would_start_the_set_up() {
+    cluster(Some(CREATE)).run("verify . --event container-killed").is(0, &["kill a, up a ("]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
 fn a_set_up_that_keeps_running_after_up_qualifies_the_pass() {
     cluster(Some(&format!("until {CREATE}; do sleep 1; done; exec sleep 600")))
         .run("verify . --event all-pods-deleted")

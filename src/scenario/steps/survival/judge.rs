@@ -25,7 +25,7 @@ use crate::{
         deployment::obstacle,
         observation::{CrashRecord, EventObservation},
         result::EventVerdict,
-        run::{SurvivalPlan, SurvivalRun, why_event_cannot_happen},
+        run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
     },
     targets::RefusedObject,
     verdicts::{
@@ -131,10 +131,19 @@ impl World {
 
         let set = self.stage.set().ok()?;
         let service = set.get(&redis.workload)?.written_name();
-        let with_service = |command: &str| {
-            if command == "up" { command.to_owned() } else { format!("{command} {service}") }
-        };
-        Some(commands.split(", ").map(with_service).collect::<Vec<_>>().join(", "))
+        // A plain `up` would also start a Cluster's set-up again, which the event does not do.
+        let roles = self.stage.roles().ok()?;
+        let may_start_all = cluster_setups(&set, &roles).is_empty();
+
+        let mut for_service = Vec::new();
+        for command in commands.split(", ") {
+            if command == "up" && may_start_all {
+                for_service.push(command.to_owned());
+            } else {
+                for_service.push(format!("{command} {service}"));
+            }
+        }
+        Some(for_service.join(", "))
     }
 
     /// Whether this Redis is one of several servers that belong together. That is the condition
