@@ -163,6 +163,23 @@ fn sentinel(pod: &str, monitor: &Value) -> Value {
         "state": {"sentinel": {"monitors": [monitor]}}})
 }
 
+#[rstest]
+#[case::as_declared(1, true)]
+#[case::two_did_not_start(3, false)]
+fn too_few_sentinels_are_blamed_only_if_all_of_them_ran(
+    #[case] replicas: u64,
+    #[case] is_blamed: bool,
+) {
+    let manifests = MANIFESTS
+        .replace("FIELDS", PASSWORD)
+        .replace("spec:\n  template:", &format!("spec:\n  replicas: {replicas}\n  template:"));
+    let changes = json!({"/before/view/members/1/state/sentinel/monitors/0/quorum": 2});
+
+    let found = diagnosis_of(&manifests, &changes, &[NOT_PROMOTED]).findings;
+
+    assert_eq!(ids(&found).contains(&"sentinel-quorum-unreachable"), is_blamed, "{found:?}");
+}
+
 fn sentinel_log(pod: &str, id: &str) -> Value {
     json!({"pod": pod, "container": "sentinel", "lines": [format!("1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is {id}")]})
 }

@@ -83,7 +83,12 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
     let (sentinel, monitor) = before.monitors().min_by_key(|(_, monitor)| monitor.quorum)?;
     let server = facts.server_of(sentinel);
 
+    // If a Sentinel did not run even before the event, the manifests' numbers are not the cause.
     let total = before.sentinels().count() as u64;
+    if count_pods(facts.sentinels().into_iter()).is_some_and(|declared| declared > total) {
+        return None;
+    }
+
     let voter_count = context.voter_count();
     let quorum = monitor.quorum;
     let majority = majority_of(total);
