@@ -36,12 +36,7 @@ const GATEWAY_KINDS: [&str; 8] = [
 /// Reports a port that Compose publishes, or else the first Kubernetes object that exposes Redis.
 /// It reads only the manifests.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let server = &facts.redis.server;
-    // `port 0` turns the plain port off. Then a client certificate protects Redis like a password.
-    let is_tls_only = server.tls.is_some() && server.port == 0;
-    let needs_certificate =
-        is_tls_only && server.config.is_on("tls-auth-clients", /* default */ true);
-    if facts.has_login() || needs_certificate {
+    if !facts.lets_anyone_in() {
         return None;
     }
 

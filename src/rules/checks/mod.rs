@@ -256,12 +256,30 @@ impl<'a> ManifestFacts<'a> {
 
     /// Whether this Redis has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
-        let config = &self.redis.server.config;
-        // A password that is only known at run time counts too. The name of an option, which
-        // `--requirepass` takes in the place of an empty variable, protects nothing.
-        let protects = |password: &str| !password.is_empty() && !is_option_name(password);
-        let may_have_password = self.known_setting_or("requirepass", "").is_none_or(protects);
-        may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
+        // A password that is only known at run time counts too.
+        let password = self.known_setting_or("requirepass", "");
+        let may_have_password = password.is_none_or(|password| !password.is_empty());
+        may_have_password || self.has_acl_users()
+    }
+
+    /// Whether a stranger needs neither a login nor a certificate. The name of an option, which
+    /// `--requirepass` takes in the place of an empty variable, is a password that protects nothing.
+    pub(super) fn lets_anyone_in(&self) -> bool {
+        let server = &self.redis.server;
+        // `port 0` turns the plain port off. Then a client certificate protects like a password.
+        let is_tls_only = server.tls.is_some() && server.port == 0;
+        let is_on_by_default = true;
+        if is_tls_only && server.config.is_on("tls-auth-clients", is_on_by_default) {
+            return false;
+        }
+
+        let password = self.known_setting_or("requirepass", "");
+        let has_no_secret = password.is_some_and(|word| word.is_empty() || is_option_name(word));
+        has_no_secret && !self.has_acl_users()
+    }
+
+    fn has_acl_users(&self) -> bool {
+        ["user", "aclfile"].iter().any(|name| self.redis.server.config.setting(name).is_some())
     }
 
     /// Returns whether the append-only file is on, and whether snapshots are on. `None` if that is

@@ -535,12 +535,7 @@ fn describe_reach(
         parts.push("open to other machines".to_owned());
     }
 
-    let server = &facts.redis.server;
-    let has_only_tls = server.tls.is_some() && server.port == 0;
-    let is_on_by_default = true;
-    let needs_certificate =
-        has_only_tls && server.config.is_on("tls-auth-clients", is_on_by_default);
-    if !facts.has_login() && !needs_certificate {
+    if facts.lets_anyone_in() {
         parts.push("no password".to_owned());
     }
     parts.join("; ")

@@ -608,6 +608,12 @@ fn a_generated_password_may_begin_with_dashes() {
     assert!(lines.len() == 1 && !lines[0].text.contains("no password"), "{lines:#?}");
 }
 
+#[test]
+fn protected_mode_takes_the_name_of_an_option_for_a_password() {
+    let set = set("redis.conf: |\n  protected-mode yes\n  requirepass --masterauth");
+    assert!(findings(&set).iter().all(|finding| finding.id != "protected-mode"));
+}
+
 const ONLY_DATA: &str = "volumeMounts: [{name: data, mountPath: /data}]";
 const NO_CONFIG: &str =
     "container: {args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}";
