@@ -259,7 +259,6 @@ impl DataFiles {
             return DataFileEffect::None;
         }
 
-        // This is the argument of the script's last `cd` before the command.
         let directory = command.directory.as_deref().unwrap_or_default();
         let path_after_cd = Path::new(directory).join(word);
         let path =

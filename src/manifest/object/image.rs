@@ -79,6 +79,11 @@ const RELAYS: [&str; 9] =
     ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
 
 impl ImageRef {
+    /// Whether this is `busybox` or `alpine`, which set no working directory and no variables.
+    pub(crate) fn is_shell_only(&self) -> bool {
+        matches!(self.repository.as_str(), "library/busybox" | "library/alpine")
+    }
+
     /// Returns the family of the image, even if it comes from a mirror. Returns `None` for an image
     /// of any other vendor.
     pub(crate) fn family(&self) -> Option<ImageFamily> {

@@ -417,14 +417,25 @@ fn servers_that_another_service_links_are_not_tested_as_separate_ones(
     assert_eq!(answer.output.contains("another service's setup"), exit == 4, "{}", answer.output);
 }
 
-#[test]
-fn a_redis_that_a_mounted_script_flushes_at_each_up_is_not_tested() {
-    let text = "volumes: {data: {}}
+#[rstest]
+#[case::by_its_path("redis:7.0", "/seed.sh", "command: sh /seed.sh")]
+#[case::in_the_working_dir("redis:7.0", "/s/seed.sh", "working_dir: /s, command: sh seed.sh")]
+#[case::after_cd("redis:7.0", "/s/seed.sh", "command: sh -c 'cd /s && ./seed.sh'")]
+#[case::at_the_root("alpine:3", "/seed.sh", "command: sh seed.sh")]
+#[case::in_the_path("alpine:3", "/usr/local/bin/seed", "command: seed")]
+fn a_redis_that_a_mounted_script_flushes_at_each_up_is_not_tested(
+    #[case] image: &str,
+    #[case] path: &str,
+    #[case] start: &str,
+) {
+    let text = format!(
+        "volumes: {{data: {{}}}}
 services:
-  store: {image: 'redis:7.0', volumes: ['data:/data'], command: --appendonly yes}
-  seed: {image: 'redis:7.0', volumes: ['./seed.sh:/seed.sh'], command: sh /seed.sh}
-";
-    Repository::of(&[("compose.yaml", text), ("seed.sh", "redis-cli -h store flushall\n")])
+  store: {{image: 'redis:7.0', volumes: ['data:/data'], command: --appendonly yes}}
+  seed: {{image: '{image}', volumes: ['./seed.sh:{path}'], {start}}}
+"
+    );
+    Repository::of(&[("compose.yaml", &text), ("seed.sh", "redis-cli -h store flushall\n")])
         .run("verify . --event pod-deleted")
         .is(4, &["another service's setup"]);
 }

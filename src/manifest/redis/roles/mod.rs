@@ -279,7 +279,9 @@ impl Roles {
                 continue;
             }
 
+            let launch = inspected.start.likely_launch.as_ref();
             let disk = ContainerDisk {
+                directory: launch.and_then(|launch| launch.directory.clone()),
                 container: Some(&inspected.container),
                 mounted: &inspected.files,
                 written: &mut written_files,

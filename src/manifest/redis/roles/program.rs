@@ -115,8 +115,7 @@ fn has_only_sentinel_port(container: &Container<'_>) -> bool {
 /// known to set none that matter.
 pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     let image = container.image();
-    !image.is_official()
-        && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
+    !image.is_official() && !image.is_shell_only()
 }
 
 /// Returns a script reader that knows the container's variables and files, and the command that the
@@ -148,7 +147,12 @@ pub(super) fn prepare_reader<'r>(
     // `$(HOSTNAME)` in `command` and `args`, so it is added only after those are expanded.
     values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
 
-    let disk = ContainerDisk { container: Some(container), mounted: files, written: written_files };
+    let disk = ContainerDisk {
+        container: Some(container),
+        mounted: files,
+        written: written_files,
+        directory: None,
+    };
     let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
     reader.guard = guard.clone();
     // Many images have a `docker-entrypoint.sh`. A call of it counts as a start of Redis only if

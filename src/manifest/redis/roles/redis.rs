@@ -8,7 +8,7 @@
 use super::{
     Config, ContainerId, InspectedContainer, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT,
     Sentinel, Server, Setting, Tls, Unknown, Variable, conf, data,
-    disk::ContainerDisk,
+    disk::{ContainerDisk, resolve_path},
     entrypoint, environment,
     mounted::{self, MountedFile},
     outside,
@@ -23,7 +23,6 @@ use crate::{
         object::guard::Guard,
     },
 };
-use serde_json::Value;
 
 /// The settings that, together with `dir`, decide which data a Redis keeps.
 const DATA_SETTINGS: [&str; 3] = ["appendonly", "save", "maxmemory"];
@@ -44,7 +43,7 @@ pub(super) fn describe_redis(
     let config = read_config(index, inspected, disk);
     let port = redis_port(container, &config);
 
-    let working_directory = WorkingDirectory::find(inspected);
+    let working_directory = WorkingDirectory::find(&inspected.container, disk);
     // A relative or unset `dir` depends on the working directory, which may be unknown too.
     let dir = config.value("dir").unwrap_or_default();
     let mut unknown_dir = config.unknown("dir");
@@ -105,8 +104,7 @@ fn read_config(
     }
 
     let Some(launch) = &inspected.start.likely_launch else { return config };
-    let working_directory = WorkingDirectory::find(inspected);
-    read_command_line(launch, &working_directory, disk, &mut config);
+    read_command_line(launch, disk, &mut config);
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
     // value of our own. The user's real value is unknown, so the setting is marked as unresolved.
@@ -120,19 +118,14 @@ fn read_config(
     outside::record_unavailable_file(
         index,
         container,
-        &without_marks(&working_directory.path),
+        &without_marks(&disk.working_directory()),
         &mut config,
     );
     config
 }
 
 /// Adds the config file and the options of the server's command line to `config`.
-fn read_command_line(
-    launch: &ServerLaunch,
-    directory: &WorkingDirectory,
-    disk: &ContainerDisk<'_>,
-    config: &mut Config,
-) {
+fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &mut Config) {
     let guard = Guard::default();
     let open_file = |path: &str| disk.open(path);
 
@@ -152,12 +145,10 @@ fn read_command_line(
             options
         }
         Some(((first, argument_place), options)) if !first.starts_with('-') => {
-            config.include(
-                &directory.path_on_disk(first, disk),
-                argument_place,
-                &guard,
-                &open_file,
-            );
+            // A missing file is reported by the path that the command line gives.
+            let exists = disk.open(first).is_some();
+            let path = if exists { disk.absolute_path(first) } else { first.clone() };
+            config.include(&path, argument_place, &guard, &open_file);
             options
         }
         _ => launch.arguments.as_slice(),
@@ -201,34 +192,12 @@ struct WorkingDirectory {
 }
 
 impl WorkingDirectory {
-    fn find(inspected: &InspectedContainer<'_>) -> Self {
-        let container = &inspected.container;
-        let image_default =
-            if container.image().family() == Some(ImageFamily::Bitnami) { "/" } else { "/data" };
-        let initial =
-            container.json.get("workingDir").and_then(Value::as_str).unwrap_or(image_default);
-
-        let launch = inspected.start.likely_launch.as_ref();
-        match launch.and_then(|launch| launch.directory.as_ref()) {
-            Some((folder, place)) => Self {
-                path: resolve_path(initial, folder),
-                place: place.clone(),
-                is_set_by_script: true,
-            },
-            None => Self {
-                path: initial.to_owned(),
-                place: container.workload.object.place_of(&container.pointer),
-                is_set_by_script: false,
-            },
-        }
-    }
-
-    /// Returns the path by which `disk` knows a file. A mounted file has an absolute path, and one
-    /// that a script writes has the path that the script uses.
-    fn path_on_disk(&self, file: &str, disk: &ContainerDisk<'_>) -> String {
-        let absolute = data::normalize_path(&resolve_path(&self.path, file));
-        let needs_absolute_path = disk.open(file).is_none() && disk.open(&absolute).is_some();
-        if needs_absolute_path { absolute } else { file.to_owned() }
+    fn find(container: &Container<'_>, disk: &ContainerDisk<'_>) -> Self {
+        let place = match &disk.directory {
+            Some((_, place)) => place.clone(),
+            None => container.workload.object.place_of(&container.pointer),
+        };
+        Self { path: disk.working_directory(), place, is_set_by_script: disk.directory.is_some() }
     }
 
     /// Returns why the path is only a guess, or `None` if it is known.
@@ -249,11 +218,6 @@ impl WorkingDirectory {
         };
         Some(Unknown { why, place: self.place.clone() })
     }
-}
-
-/// Resolves a path as a process in this directory would.
-fn resolve_path(directory: &str, path: &str) -> String {
-    if path.starts_with('/') { path.to_owned() } else { format!("{directory}/{path}") }
 }
 
 /// Returns the password that clients must give, traced back to its Secret where that is possible.
@@ -483,11 +447,18 @@ mod tests {
     #[case::with_a_dot("command: redis-server ./r.conf", "/data", true)]
     #[case::in_the_working_dir("command: redis-server r.conf, working_dir: /c", "/c", true)]
     #[case::after_cd("command: sh -c 'cd /c; exec redis-server r.conf'", "/c", true)]
+    #[case::after_two_cds("command: sh -c 'cd /c; cd d; exec redis-server r.conf'", "/c/d", true)]
     #[case::edited(
-        "command: sh -c 'sed -i /replicaof/d r.conf; redis-server r.conf'",
+        "command: sh -c 'sed -i s/^port.*// r.conf; redis-server r.conf'",
+        "/data",
+        true
+    )]
+    #[case::overwritten(
+        "command: sh -c 'echo port 1 > r.conf; redis-server /data/r.conf'",
         "/data",
         false
     )]
+    #[case::copied("command: sh -c 'cp /c/r.conf .; redis-server r.conf'", "/c", true)]
     #[case::elsewhere("command: redis-server r.conf", "/c", false)]
     #[tokio::test]
     async fn a_relative_config_file_is_read_from_the_working_directory(

@@ -127,7 +127,7 @@ impl ScriptReader<'_> {
         input: TextParts,
         is_in_background: bool,
     ) -> TextParts {
-        self.recorder.record_command(&words, &input, self.directory.as_ref());
+        self.recorder.record_command(&words, &input, self.disk.directory.as_ref());
 
         let name = file_name(path);
         match name {
@@ -163,7 +163,7 @@ impl ScriptReader<'_> {
                 let arguments = self.arguments.clone();
                 self.read_script(&pieces.join(" "), &line_above(place), arguments);
             }
-            "cd" => self.directory = words.get(1).cloned(),
+            "cd" => self.disk.change_directory(target_of_cd(&words, place)),
             "." | "source" => {
                 words.remove(0);
                 let must_exist = true;
@@ -187,7 +187,10 @@ impl ScriptReader<'_> {
                 // A script that can be read shows by itself what it starts. Only any other program
                 // is judged by its words.
                 let server_words = server_command_line(path, &words);
+                let directory = self.disk.directory.clone();
                 let was_followed = self.follow_script(name, words);
+                // The script runs in a process of its own, so its `cd` ends with it.
+                self.disk.directory = directory;
                 if !was_followed && let Some(server_words) = server_words {
                     self.record_launch(server_words, place, input, is_in_background);
                 }
@@ -201,14 +204,20 @@ impl ScriptReader<'_> {
     fn follow_script(&mut self, name: &str, mut words: Vec<ScriptWord>) -> bool {
         let is_shell = matches!(name, "sh" | "bash" | "ash" | "dash" | "su" | "busybox");
         if !is_shell {
-            let (path, _) = &words[0];
+            let (path, _) = &mut words[0];
+            let is_bare_name = !path.contains('/') && !has_unresolved_part(path);
+            if is_bare_name {
+                // A name such as `mkdir` that no file holds is taken for an ordinary program.
+                let Some(found) = self.disk.find_program(path) else { return false };
+                *path = found;
+            }
+
             let is_known_program = is_system_program(path)
                 || server_kind(path).is_some()
                 || name == "docker-entrypoint.sh";
             // A call such as `/opt/start.sh` or `$SCRIPT` may do anything, so it is recorded as
-            // missing if we cannot read it. A bare name such as `mkdir` is taken for an ordinary
-            // program.
-            let must_exist = has_unresolved_part(path) || (path.contains('/') && !is_known_program);
+            // missing if we cannot read it.
+            let must_exist = has_unresolved_part(path) || !is_known_program;
             return self.read_script_file(words, must_exist);
         }
 
@@ -217,11 +226,10 @@ impl ScriptReader<'_> {
             return true;
         }
 
-        // The command is like `bash -e start.sh`. Drop the options, and then the shell itself.
-        words.retain(|(word, _)| !word.starts_with('-'));
-        words.remove(0);
+        // The command is like `bash -e start.sh --port 1`. Drop the shell and its own options.
+        let script_words = words.into_iter().skip(1).skip_while(|(word, _)| word.starts_with('-'));
         let must_exist = true;
-        self.read_script_file(words, must_exist)
+        self.read_script_file(script_words.collect(), must_exist)
     }
 
     /// Reads the script of `sh -c`. The operands are the script, its `$0`, and its arguments.
@@ -288,7 +296,7 @@ impl ScriptReader<'_> {
             place: place.clone(),
             input,
             is_temporary: is_in_background || is_daemon,
-            directory: self.directory.clone(),
+            directory: self.disk.directory.clone(),
             parent: ParentProcess::None,
         });
     }
@@ -296,6 +304,12 @@ impl ScriptReader<'_> {
 
 fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
+}
+
+/// Returns the directory that a `cd` command changes to. It is unresolved for `cd` and `cd -`.
+fn target_of_cd(words: &[ScriptWord], place: &Place) -> ScriptWord {
+    let operand = words.iter().skip(1).find(|(word, _)| !word.starts_with('-'));
+    operand.cloned().unwrap_or_else(|| (mark_unresolved("PWD"), place.clone()))
 }
 
 fn line_above(place: &Place) -> Place {

@@ -106,7 +106,7 @@ pub(super) struct ServerLaunch {
     /// Whether the server runs in the background or as a daemon. Scripts start such a server to
     /// load or write a file.
     pub(super) is_temporary: bool,
-    /// The argument of the last `cd` before the command, if there was one.
+    /// Where the `cd` commands before the command have led, if there were any.
     pub(super) directory: Option<ScriptWord>,
     /// The process that stands between the server and the container's signals, if any.
     pub(super) parent: ParentProcess,
@@ -133,8 +133,6 @@ pub(super) struct ScriptReader<'r> {
     /// `Some` while the body of a function is read, where `$1` is unknown. The number is the length
     /// of `group_outputs` at the function's start, and shows which `}` ends it.
     function_depth: Option<usize>,
-    /// The argument of the last `cd`.
-    directory: Option<ScriptWord>,
     /// The output of each open group, such as `{ … }` or `$(…)`, with the innermost last. The first
     /// entry is the output of the container itself.
     group_outputs: Vec<TextParts>,
@@ -222,7 +220,6 @@ impl<'r> ScriptReader<'r> {
             arguments: Vec::new(),
             arrays: BTreeMap::new(),
             function_depth: None,
-            directory: None,
             group_outputs: vec![TextParts::new()],
             guard: Guard::default(),
             recorder: CommandRecorder::default(),
@@ -232,7 +229,7 @@ impl<'r> ScriptReader<'r> {
 
     /// Creates a reader that has no mounted files, and to which all variables are unknown.
     fn without_container(written: &'r mut WrittenFiles) -> Self {
-        let disk = ContainerDisk { container: None, mounted: &[], written };
+        let disk = ContainerDisk { container: None, mounted: &[], written, directory: None };
         let image_sets_variables = true;
         Self::new(disk, BTreeMap::new(), image_sets_variables)
     }
@@ -248,7 +245,7 @@ impl<'r> ScriptReader<'r> {
     /// log messages.
     pub(super) fn list_commands(&mut self, words: Vec<ScriptWord>) -> Vec<ScriptCommand> {
         self.recorder.is_on = true;
-        self.directory = None;
+        self.disk.directory = None;
         self.read_start_command(words);
         std::mem::take(&mut self.recorder).finish()
     }
@@ -325,7 +322,8 @@ impl<'r> ScriptReader<'r> {
     fn read_commands(&mut self, cursor: &mut ScriptCursor<'_>) -> Vec<ServerSpans> {
         let mut command = PendingCommand::default();
         let mut server_starts = Vec::new();
-        let mut open_subshells = 0_usize;
+        // For each open subshell, the working directory outside of it.
+        let mut outer_directories = Vec::new();
 
         while let Some(letter) = self.peek(cursor) {
             match letter {
@@ -351,14 +349,14 @@ impl<'r> ScriptReader<'r> {
                 // A subshell is read like the group `{ … }`.
                 '(' => {
                     cursor.skip(1);
-                    open_subshells += 1;
+                    outer_directories.push(self.disk.directory.clone());
                     self.recorder.record_keyword("{");
                     self.group_outputs.push(TextParts::new());
                 }
-                ')' if open_subshells > 0 => {
+                ')' if !outer_directories.is_empty() => {
                     cursor.skip(1);
-                    open_subshells -= 1;
                     server_starts.extend(self.finish_command(&mut command));
+                    self.disk.directory = outer_directories.pop().flatten();
                     // The `)` may also end a `case` pattern that is written as `(master)`.
                     self.recorder.is_in_case_pattern = false;
                     // The next command is a `}`, which closes the group and takes any redirection
@@ -510,7 +508,7 @@ impl<'r> ScriptReader<'r> {
         if words.is_empty() && output_path.is_some() {
             // A redirection alone empties its file, as `: > file` does.
             let no_op = [(":".to_owned(), Place::default())];
-            self.recorder.record_command(&no_op, &[], self.directory.as_ref());
+            self.recorder.record_command(&no_op, &[], self.disk.directory.as_ref());
             let feeds_pipe = false;
             self.recorder.end_command(feeds_pipe, output_path);
         }

@@ -103,11 +103,6 @@ impl ScriptReader<'_> {
                     let edited = apply_sed_to_parts(parts, &expressions, &self.guard);
                     let appends = false;
                     self.disk.write(path, edited, appends);
-                } else if !path.starts_with('/') {
-                    // The path may name a mounted file, whose content is unknown from here on.
-                    let unknown = mark_unresolved(&format!("(sed {path})")) + "\n";
-                    let appends = false;
-                    self.disk.write(path, vec![(unknown, line_above.clone())], appends);
                 }
             }
             return TextParts::new();

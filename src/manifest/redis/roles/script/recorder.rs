@@ -29,7 +29,7 @@ pub(crate) struct ScriptCommand {
     input: String,
     /// The file that its output is redirected to.
     pub(crate) output: Option<String>,
-    /// The argument of the last `cd`.
+    /// Where the `cd` commands before it have led, if there were any.
     pub(crate) directory: Option<String>,
     /// The variables that it reads.
     pub(crate) variables: Vec<String>,

@@ -28,7 +28,12 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
         ("CLUSTER".to_owned(), mark_unresolved("CLUSTER")),
     ]);
     let mut reader = ScriptReader::new(
-        ContainerDisk { container: Some(&container), mounted: &files, written: &mut written },
+        ContainerDisk {
+            container: Some(&container),
+            mounted: &files,
+            written: &mut written,
+            directory: None,
+        },
         known,
         image_sets,
     );
@@ -59,6 +64,11 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
 #[case::what_a_program_prints("M=$(redis-cli info)\nredis-server \"x$M\"", &["x$(redis-cli info)"])]
 #[case::another_file_goes_on(". /env\nredis-server $FROM", &["file"])]
 #[case::another_script("exec /run.sh x --port 2", &["--port|2"])]
+#[case::a_relative_script("cd /; sh run.sh x --port 2; ./run.sh x --port 3", &["--port|2", "--port|3"])]
+#[case::a_bare_name_is_not_looked_up_there("cd /; run.sh x --port 2", &[])]
+#[case::a_script_in_the_path("echo redis-server a > /usr/local/bin/go; go", &["a"])]
+#[case::cd_ends_with_its_process("cd /; (cd /a); D=$(cd /b); sh -c 'cd /c'; sh run.sh x a", &["a"])]
+#[case::cd_in_a_sourced_file("echo cd / > /cd.sh; . /cd.sh; sh run.sh x a", &["a"])]
 #[case::wrappers("exec nice -n 5 setpriv --reuid redis env A=b timeout 9 /usr/bin/redis-server a", &["a"])]
 #[case::a_wrapper_with_a_value("taskset -c 0 redis-server a; gosu redis dumb-init -- redis-server b; tini -s sh -c 'redis-server c'", &["a", "b", "c"])]
 #[case::the_entrypoint("exec docker-entrypoint.sh --port 1", &["--port|1"])]
