@@ -40,7 +40,7 @@ use disk::{ContainerDisk, WrittenFiles};
 pub use environment::Variable;
 use mounted::MountedFile;
 use program::ContainerStart;
-pub(crate) use proxy::{ListenerKind, Proxy, RedisListener, is_tunnel};
+pub(crate) use proxy::{ListenerKind, Proxy, RedisListener, is_admin_console, is_tunnel};
 pub(crate) use script::{
     PREDEFINED_VARIABLES, ParentProcess, RedisCliHost, ScriptCommand, StartedProgram, commands_of,
     has_words, possible_hosts, server_commands, with_arguments,

@@ -15,7 +15,7 @@ use crate::manifest::{
     object::{index, json},
 };
 use config::{ProxyKind, RoutePurpose, Upstream};
-pub(crate) use gateways::is_tunnel;
+pub(crate) use gateways::{is_admin_console, is_tunnel};
 pub(crate) use listeners::{ListenerKind, RedisListener};
 
 /// A container that forwards clients to Redis. It may be listed in [`Roles::clients`] as well.
