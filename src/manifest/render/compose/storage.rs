@@ -25,6 +25,7 @@ use crate::{
 };
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeMap,
     fs, io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
@@ -95,50 +96,61 @@ enum FileStore {
 
 /// The content of a mounted file, or of the files in a mounted folder.
 struct MountedContent {
-    /// The text of each file, with the location that it comes from.
-    texts: Vec<(Place, String)>,
-    /// The permissions of the files.
-    mode: u32,
-    /// The key in the ConfigMap or Secret if a single file is mounted, and `None` for a folder.
+    /// The files, by their keys in the ConfigMap or Secret.
+    files: BTreeMap<String, BoundFile>,
+    /// The key of the file if a single one is mounted, and `None` for a folder.
     single_key: Option<String>,
+}
+
+struct BoundFile {
+    text: String,
+    source: Place,
+    mode: u32,
 }
 
 impl MountedContent {
     /// Content for a single file that does not exist on disk.
     fn from_text(key: &str, text: &str, place: Place) -> Self {
-        Self {
-            texts: vec![(place, text.to_owned())],
-            mode: READABLE_BY_ALL,
-            single_key: Some(key.to_owned()),
-        }
+        let file = BoundFile { text: text.to_owned(), source: place, mode: READABLE_BY_ALL };
+        Self { files: BTreeMap::from([(key.to_owned(), file)]), single_key: Some(key.to_owned()) }
     }
 
-    /// Reads a file, or the files of a folder. All get the permissions of the first file, plus read
-    /// permission for all users.
+    /// Reads a file, or the files of a folder. Each keeps its permissions, plus read permission for
+    /// all users.
     fn read(path: &Path, root: &BaseFolder) -> Result<Self, ManifestError> {
         let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
-        let paths = if path.under(root).is_dir() {
-            visible_files(path, root).map_err(unreadable)?
+        let (paths, single_key) = if path.under(root).is_dir() {
+            (visible_files(path, root).map_err(unreadable)?, None)
         } else {
-            vec![path.to_owned()]
+            (vec![path.to_owned()], Some(config_map_key(path)))
         };
 
-        let mut mode = READABLE_BY_ALL;
-        let mut single_key = None;
-        if let Some(first) = paths.first() {
-            let metadata = fs::metadata(first.under(root)).map_err(unreadable)?;
-            mode |= metadata.permissions().mode() & PERMISSION_BITS;
-            let is_single_file = first == path;
-            if is_single_file {
-                single_key = Some(config_map_key(first));
-            }
+        let mut files = BTreeMap::new();
+        for path in &paths {
+            let metadata = fs::metadata(path.under(root)).map_err(unreadable)?;
+            let file = BoundFile {
+                text: files::read_text(path, root)?,
+                source: Place::of_file(path),
+                mode: READABLE_BY_ALL | (metadata.permissions().mode() & PERMISSION_BITS),
+            };
+            files.insert(config_map_key(path), file);
         }
+        Ok(Self { files, single_key })
+    }
 
-        let mut texts = Vec::new();
-        for file in &paths {
-            texts.push((Place::of_file(file), files::read_text(file, root)?));
+    /// Returns the fields of a volume that give the files their permissions. It lists the files only
+    /// if these differ.
+    fn permissions(&self) -> Value {
+        let first_mode = self.files.values().next().map_or(READABLE_BY_ALL, |file| file.mode);
+        let mut fields = json!({ "defaultMode": first_mode });
+
+        if self.files.values().any(|file| file.mode != first_mode) {
+            let items = self.files.iter();
+            fields["items"] = items
+                .map(|(key, file)| json!({ "key": key, "path": key, "mode": file.mode }))
+                .collect();
         }
-        Ok(Self { texts, mode, single_key })
+        fields
     }
 }
 
@@ -433,7 +445,7 @@ impl ServiceConverter<'_> {
         target: &MountTarget<'_>,
     ) {
         let name = to_kubernetes_name(&format!("{}-{}", self.deployment.name(), target.path));
-        let volume = store.volume(&name, content.mode);
+        let volume = store.volume(&name, &content);
         let single_key = content.single_key.clone();
         self.mounted_objects.push(store.object(&name, content, &target.place));
 
@@ -491,11 +503,14 @@ impl ServiceConverter<'_> {
 
 impl FileStore {
     /// Returns a pod volume that refers to the object with this name.
-    fn volume(self, name: &str, mode: u32) -> Value {
-        match self {
-            Self::ConfigMap => json!({ "configMap": { "name": name, "defaultMode": mode } }),
-            Self::Secret => json!({ "secret": { "secretName": name, "defaultMode": mode } }),
-        }
+    fn volume(self, name: &str, content: &MountedContent) -> Value {
+        let (field, name_field) = match self {
+            Self::ConfigMap => ("configMap", "name"),
+            Self::Secret => ("secret", "secretName"),
+        };
+        let mut source = content.permissions();
+        source[name_field] = json!(name);
+        json!({ field: source })
     }
 
     /// Returns the ConfigMap or Secret that holds the content.
@@ -508,8 +523,7 @@ impl FileStore {
             json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name }, field: {} });
         let mut object = Object::made(json, place.clone());
 
-        for (source, text) in content.texts {
-            let key = content.single_key.clone().unwrap_or_else(|| config_map_key(&source.file));
+        for (key, BoundFile { text, source, .. }) in content.files {
             let json_pointer = pointer::join(&format!("/{field}"), &key);
             pointer::set(&mut object.json, &json_pointer, json!(text));
             object.places.insert(json_pointer, source);

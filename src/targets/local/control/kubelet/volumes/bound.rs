@@ -4,10 +4,13 @@
 //! here as a ConfigMap with an annotation that holds its path on the host. The services get one
 //! writable copy of it, which outlives their containers as the original would.
 
-use super::super::super::{
-    super::runtime::{Mount, storage},
-    json::{key_of, list, text},
-    store::ClusterStore,
+use super::{
+    super::super::{
+        super::runtime::{Mount, storage},
+        json::{key_of, list, text},
+        store::ClusterStore,
+    },
+    content::{DEFAULT_FILE_MODE, mode_or},
 };
 use crate::manifest::compose::BOUND_PATH_ANNOTATION;
 use serde_json::{Map, Value};
@@ -80,11 +83,7 @@ fn redirect_to_copy(
     // its own that is never mounted, so no container can replace the file with a symlink.
     let mut hasher = DefaultHasher::new();
     (namespace, host_path, single_file, config_map["data"].to_string()).hash(&mut hasher);
-    let mode = volume["configMap"]["defaultMode"]
-        .as_u64()
-        .and_then(|mode| u32::try_from(mode).ok())
-        .unwrap_or(0o644);
-    let folder = ensure_copy(cluster_name, hasher.finish(), files, mode)?;
+    let folder = ensure_copy(cluster_name, hasher.finish(), files, &volume["configMap"])?;
 
     mount.read_only = volume_mount["readOnly"] == true;
     if !mount.read_only {
@@ -98,11 +97,12 @@ fn redirect_to_copy(
 }
 
 /// Returns the folder of the copy with this ID. Only the first call creates and fills it.
+/// `source` is the `configMap` field of the volume.
 fn ensure_copy(
     cluster_name: &str,
     id: u64,
     files: &Map<String, Value>,
-    mode: u32,
+    source: &Value,
 ) -> io::Result<PathBuf> {
     let _filling = FILL_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let folder =
@@ -116,9 +116,16 @@ fn ensure_copy(
     for (name, content) in files {
         let file = folder.join(name);
         fs::write(&file, content.as_str().unwrap_or_default())?;
-        fs::set_permissions(&file, Permissions::from_mode(mode & 0o777))?;
+        fs::set_permissions(&file, Permissions::from_mode(file_mode(source, name) & 0o777))?;
     }
     Ok(folder)
+}
+
+/// Returns the mode that a volume's `configMap` field gives to the file with this key.
+fn file_mode(source: &Value, key: &str) -> u32 {
+    let default_mode = mode_or(source, "/defaultMode", DEFAULT_FILE_MODE);
+    let item = list(source, "/items").iter().find(|item| item["key"] == key);
+    item.map_or(default_mode, |item| mode_or(item, "/mode", default_mode))
 }
 
 /// Gives a copy to the first non-root user that mounts it writable, on the assumption that this

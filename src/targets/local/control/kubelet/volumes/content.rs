@@ -19,7 +19,7 @@ use std::{
     slice,
 };
 
-const DEFAULT_FILE_MODE: u32 = 0o644;
+pub(super) const DEFAULT_FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
 /// The mode bits that an `fsGroup` adds to a file: read access for the owner and the group.
 const GROUP_FILE_BITS: u32 = 0o440;
@@ -75,7 +75,7 @@ pub(super) fn volume_files(
     Ok(files)
 }
 
-fn mode_or(object: &Value, pointer: &str, default: u32) -> u32 {
+pub(super) fn mode_or(object: &Value, pointer: &str, default: u32) -> u32 {
     number(object, pointer).and_then(|mode| u32::try_from(mode).ok()).unwrap_or(default)
 }
 
