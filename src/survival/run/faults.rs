@@ -140,6 +140,7 @@ impl SurvivalRun {
             .iter()
             .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose));
         if is_graceful && are_compose_services {
+            self.keep_compose_addresses(members).await?;
             // A Compose service runs here as a Deployment. Deleting its pod would start the new one
             // while the old one still shuts down, which Compose never does. A restart of the
             // Deployment, which has the strategy `Recreate`, keeps the two apart.

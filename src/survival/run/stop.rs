@@ -211,9 +211,9 @@ impl SurvivalRun {
     }
 
     /// Makes the deletion of these Compose containers act like `docker compose down` and `up`, if
-    /// the target can. Does nothing for other pods.
-    pub(in crate::survival) async fn prepare_compose_down(&self, members: &[Member]) -> Result {
-        for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
+    /// the target can. Docker gives out the lowest free address, which is usually the old one.
+    pub(super) async fn keep_compose_addresses(&self, members: &[Member]) -> Result {
+        for member in members {
             let container = self.deployment.container(member);
             let result = self.target().order(&container, Order::Remove).await;
             // A target that follows this order gives the next pod the same address. One that does
