@@ -541,6 +541,14 @@ impl ContainerLog {
             .rfind(|line| ERROR_MARKERS.iter().any(|marker| line.contains(marker)))
     }
 
+    /// Whether the log ends with a failure of `apt-get` or `apk`.
+    pub(crate) fn ends_with_failed_install(&self) -> bool {
+        let Some(line) = self.lines.last() else { return false };
+        let is_from_apt = line.starts_with("E: ");
+        let is_from_apk = line.contains("required by: world[");
+        is_from_apt || is_from_apk || matches!(missing_command(line), Some("apt-get" | "apk"))
+    }
+
     /// Whether a shell reported a missing program.
     pub(crate) fn lacks_program(&self) -> bool {
         // If a script's command is broken over two lines without a `\`, the shell runs the second

@@ -4,7 +4,7 @@
 //! A [`ScriptCommand`] is one command that a container runs, as read from its `command`, `args` and
 //! mounted scripts.
 
-use super::roles::{Redis, Script, ScriptCommand, Server, Variable, Volume};
+use super::roles::{Redis, Script, ScriptCommand, Server, Variable, Volume, possible_hosts};
 use crate::{
     base::products,
     manifest::{Container, Object, ObjectIndex, Roles, Workload, pointer},
@@ -200,7 +200,7 @@ impl Roles {
             || create_commands.iter().any(|command| first_named_node(command, &nodes).is_some());
         if commands_show_membership {
             let command =
-                create_commands.iter().find(|command| names_node(command, &redis.server))?;
+                create_commands.iter().find(|command| command.names_node(&redis.server))?;
             return first_named_node(command, &nodes);
         }
 
@@ -221,13 +221,19 @@ fn is_too_small_for_cluster(node: &Redis) -> bool {
     node.server.replicas.is_some_and(|pods| pods < SMALLEST_CLUSTER)
 }
 
-fn names_node(command: &ScriptCommand, node: &Server) -> bool {
-    command.node_hosts().into_iter().any(|host| node.is_reached_by(host))
+impl ScriptCommand {
+    /// Whether the command gives the node as `HOST:PORT`, or looks its address up, as in
+    /// `$(dig +short HOST):PORT`.
+    pub(crate) fn names_node(&self, node: &Server) -> bool {
+        let lookups = self.words.iter().filter(|word| word.starts_with("$("));
+        let looked_up_hosts = lookups.flat_map(|word| possible_hosts(word));
+        self.node_hosts().into_iter().chain(looked_up_hosts).any(|host| node.is_reached_by(host))
+    }
 }
 
 /// Returns the position of the first of `nodes` that the command names.
 fn first_named_node(command: &ScriptCommand, nodes: &[(usize, &Redis)]) -> Option<usize> {
-    let (position, _) = nodes.iter().find(|(_, node)| names_node(command, &node.server))?;
+    let (position, _) = nodes.iter().find(|(_, node)| command.names_node(&node.server))?;
     Some(*position)
 }
 

@@ -416,9 +416,13 @@ fn startup_severity(observation: &EventObservation, problem: &HealthProblem) -> 
 }
 
 /// Returns the severity of a Redis Cluster that the manifests did not form. It is a warning if they
-/// have no Job for that, and an error if their Job clearly failed.
+/// have no Job that can run here, and an error if their Job clearly failed.
 fn unformed_cluster_severity(observation: &EventObservation) -> Severity {
     let Some((_, log)) = &observation.failed_job else { return Severity::Warning };
+    // A run may have neither the image's package manager nor a way to its servers.
+    if log.ends_with_failed_install() {
+        return Severity::Warning;
+    }
 
     // If the Job's image is not available, local programs run in its place, and may lack a tool.
     let may_lack_tool = log.lines.is_empty() || log.lacks_program();

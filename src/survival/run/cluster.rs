@@ -17,7 +17,7 @@ use crate::{
         assumption::{Assumption, AssumptionKind, VerdictEffect},
         wait::Poll,
     },
-    manifest::{Object, ObjectKey},
+    manifest::{Object, ObjectKey, roles::ScriptCommand},
     survival::{
         Result, SurvivalError,
         observation::{ContainerLog, EarlyStart, SettledState},
@@ -325,7 +325,9 @@ impl SurvivalRun {
         // The manifests have not formed the cluster, so the run does it.
         let failed_setup =
             self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
-        self.create_cluster(&nodes).await?;
+        for nodes_of_cluster in self.split_into_clusters(nodes)? {
+            self.create_cluster(&nodes_of_cluster).await?;
+        }
 
         let until_ms = self.deployment.now_ms() + self.timeouts.margin_ms;
         self.watch(async |view| {
@@ -397,6 +399,27 @@ impl SurvivalRun {
             log: ContainerLog::default(),
             exit_code: None,
         })
+    }
+
+    /// Groups the nodes by the `--cluster create` command that names them. They stay together unless
+    /// each group is large enough for a cluster, and no node is left over.
+    fn split_into_clusters(&self, nodes: Vec<Member>) -> Result<Vec<Vec<Member>>> {
+        let mut commands = setup::all_commands(&self.plan.set);
+        commands.retain(ScriptCommand::creates_cluster);
+
+        let mut nodes_by_command: BTreeMap<usize, Vec<Member>> = BTreeMap::new();
+        for node in &nodes {
+            let server = &self.deployment.server(node)?.role;
+            let Some(index) = commands.iter().position(|command| command.names_node(server)) else {
+                return Ok(vec![nodes]);
+            };
+            nodes_by_command.entry(index).or_default().push(node.clone());
+        }
+
+        if nodes_by_command.values().any(|group| group.len() < MIN_MASTERS) {
+            return Ok(vec![nodes]);
+        }
+        Ok(nodes_by_command.into_values().collect())
     }
 
     /// Forms a cluster from these nodes, as `redis-cli --cluster create` does.

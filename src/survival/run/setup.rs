@@ -110,11 +110,15 @@ pub(super) fn server_workload_forming_cluster<'s>(
     None
 }
 
+/// Returns the commands of all workloads.
+pub(super) fn all_commands(set: &ManifestSet) -> Vec<ScriptCommand> {
+    let index = ObjectIndex::new(set);
+    set.workloads().flat_map(|workload| index.commands(&workload)).collect()
+}
+
 /// Whether the manifests would form the cluster without replicas.
 pub(super) fn asks_for_masters_only(set: &ManifestSet) -> bool {
-    let index = ObjectIndex::new(set);
-    let commands: Vec<ScriptCommand> =
-        set.workloads().flat_map(|workload| index.commands(&workload)).collect();
+    let commands = all_commands(set);
     commands.iter().any(ScriptCommand::creates_only_masters)
         && !commands.iter().any(ScriptCommand::adds_replicas)
 }

@@ -466,6 +466,62 @@ fn a_replica_finds_a_master_that_publishes_only_another_port() {
 }
 
 #[test]
+fn a_removed_container_comes_back_at_its_address() {
+    let text = "volumes: {data: {}}
+services:
+  a: {image: 'redis:7.0', volumes: ['data:/data'], command: --repl-diskless-sync-delay 0}
+  b:
+    image: 'redis:7.0'
+    depends_on: [a]
+    command: [sh, -c, 'until set -- $$(getent hosts a) && test $$1; do sleep 0.1; done; exec redis-server --replicaof $$1 6379']
+";
+    Repository::of(&[("compose.yaml", text)])
+        .run("verify . --event pod-deleted")
+        .is(0, &["keeps all 300 writes"]);
+}
+
+#[rstest]
+#[case::after_a_plain_file("start.sh", 0, "keeps all 300 writes")]
+#[case::only_another_file("a.txt", 1, "permission denied")]
+fn each_file_of_a_bound_folder_keeps_its_permissions(
+    #[case] executable: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let text = "services:
+  store: {image: 'redis:7.0', volumes: ['./bin:/project'], working_dir: /project, entrypoint: ./start.sh}
+";
+    let script = "#!/bin/sh\nexec redis-server --dir /data --appendonly yes\n";
+    let repository =
+        Repository::of(&[("compose.yaml", text), ("bin/a.txt", "a"), ("bin/start.sh", script)]);
+    repository.shell(&format!("chmod -x bin/* && chmod +x bin/{executable}")).passes();
+
+    repository.run("verify . --event container-killed").is(exit, &[words]);
+}
+
+#[test]
+#[ignore = "slow: runs two Redis Clusters"]
+fn the_run_forms_each_cluster_of_a_set_up_that_cannot_install_its_tools() {
+    let options = "--appendonly yes --cluster-enabled yes --cluster-node-timeout 2000";
+    let mut text = "services:\n".to_owned();
+    let mut script = "apt-get install -y no-such-package".to_owned();
+    for nodes in [["a", "b", "c"], ["d", "e", "f"]] {
+        script += " && redis-cli --cluster-yes --cluster create";
+        for node in nodes {
+            text += &format!("  {node}: {{image: 'redis:7.0', command: {options}}}\n");
+            script += &format!(" $$(dig +short {node}):6379");
+        }
+    }
+    text += &format!("  join: {{image: 'redis:7.0', command: [sh, -c, '{script}']}}\n");
+
+    let answer =
+        Repository::of(&[("compose.yaml", &text)]).run("verify . --event container-killed");
+
+    answer.is(0, &["warning[cluster-not-formed]", "service join exited", "keeps all 900 writes"]);
+    answer.is(0, &["service a is tested in the place of b, c", "in the place of e, f"]);
+}
+
+#[test]
 fn the_heading_names_the_file_of_its_redis() {
     let pod = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, configMap: {name: conf}}], containers: [\
         {name: a, image: 'redis:7.0', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";

@@ -6,7 +6,7 @@
 mod namespace;
 mod system;
 
-use super::{roles::ScriptCommand, stand_in::typos::is_typo_of};
+use super::stand_in::typos::is_typo_of;
 use crate::{
     base::products,
     manifest::{
@@ -200,7 +200,7 @@ impl<'s> RedisDependencies<'s> {
             }
         }
         for service in index.manifests.workloads() {
-            if is_cluster_creator(index, &service) {
+            if is_cluster_creator(index, roles, &service) {
                 needed.add_workload(&service.object.key());
             }
         }
@@ -471,16 +471,22 @@ fn may_set_up_redis(job: &Workload<'_>) -> bool {
         && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
-/// Whether the workload is a Compose service that creates a Redis Cluster through the fixed
-/// addresses of the project or the ports of the host. A service that names only other addresses is
-/// left out, because on a Kubernetes target it would reach machines outside the run.
-fn is_cluster_creator(index: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
-    let lifecycle = service.object.compose_lifecycle();
-    let uses_known_address = lifecycle.is_some_and(|lifecycle| lifecycle.wiring.uses.is_some());
+/// Whether the workload is a Compose service that creates a Redis Cluster from the names of its
+/// nodes, the fixed addresses of the project or the ports of the host. A service that names only
+/// other addresses is left out, because on a Kubernetes target it would reach machines outside the
+/// run.
+fn is_cluster_creator(index: &ObjectIndex<'_>, roles: &Roles, service: &Workload<'_>) -> bool {
+    let Some(lifecycle) = service.object.compose_lifecycle() else { return false };
     let has_tools = service.containers().any(|container| container.image().family().is_some());
-    uses_known_address
-        && has_tools
-        && index.commands(service).iter().any(ScriptCommand::creates_cluster)
+    if !has_tools {
+        return false;
+    }
+
+    let uses_known_address = lifecycle.wiring.uses.is_some();
+    let commands = index.commands(service);
+    commands.iter().filter(|command| command.creates_cluster()).any(|command| {
+        uses_known_address || roles.servers().any(|server| command.names_node(server))
+    })
 }
 
 #[cfg(test)]
