@@ -80,6 +80,9 @@ pub(crate) struct EventObservation {
     /// The exit code of `failed_job`, if it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failed_job_exit: Option<i32>,
+    /// Whether `failed_job` ended because it could not install a package.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) failed_job_cannot_install: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) early_starts: Vec<EarlyStart>,
     /// The *set-ups* that ran a second time, such as `Deployment default/join`. A set-up is a

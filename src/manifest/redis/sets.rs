@@ -225,8 +225,8 @@ impl ScriptCommand {
     /// Whether the command gives the node as `HOST:PORT`, or looks its address up, as in
     /// `$(dig +short HOST):PORT`.
     pub(crate) fn names_node(&self, node: &Server) -> bool {
-        let lookups = self.words.iter().filter(|word| word.starts_with("$("));
-        let looked_up_hosts = lookups.flat_map(|word| possible_hosts(word));
+        let lookups = self.words.iter().filter_map(|word| word.rsplit_once("):"));
+        let looked_up_hosts = lookups.flat_map(|(lookup, _port)| possible_hosts(lookup));
         self.node_hosts().into_iter().chain(looked_up_hosts).any(|host| node.is_reached_by(host))
     }
 }

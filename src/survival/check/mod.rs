@@ -420,7 +420,7 @@ fn startup_severity(observation: &EventObservation, problem: &HealthProblem) -> 
 fn unformed_cluster_severity(observation: &EventObservation) -> Severity {
     let Some((_, log)) = &observation.failed_job else { return Severity::Warning };
     // A run may have neither the image's package manager nor a way to its servers.
-    if log.ends_with_failed_install() {
+    if observation.failed_job_cannot_install {
         return Severity::Warning;
     }
 

@@ -118,6 +118,8 @@ impl SurvivalRun {
                 observation.formed_cluster = true;
                 observation.failed_job_exit =
                     failed_setup.as_ref().and_then(|setup| setup.exit_code);
+                observation.failed_job_cannot_install =
+                    failed_setup.as_ref().is_some_and(|setup| setup.cannot_install);
                 observation.failed_job = failed_setup.map(|setup| (setup.name, setup.log));
             }
         }
@@ -383,7 +385,10 @@ impl SurvivalRun {
     async fn first_failure(&self, setups: &[&Object]) -> Result<Option<FailedSetup>> {
         for setup in setups {
             if let Some(attempts) = SetupAttempts::fetch(self.target(), setup).await? {
-                return Ok(Some(attempts.read_failure(self.target(), setup).await));
+                let mut failure = attempts.read_failure(self.target(), setup).await;
+                failure.cannot_install = failure.log.ends_with_failed_install()
+                    && setup::installs_packages(&self.plan.set, setup);
+                return Ok(Some(failure));
             }
         }
         Ok(None)
@@ -398,6 +403,7 @@ impl SurvivalRun {
             name: workload.name().to_owned(),
             log: ContainerLog::default(),
             exit_code: None,
+            cannot_install: false,
         })
     }
 

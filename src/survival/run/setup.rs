@@ -6,7 +6,10 @@
 
 use super::logs;
 use crate::{
-    manifest::{ManifestSet, Object, ObjectIndex, Roles, Workload, json, roles::ScriptCommand},
+    manifest::{
+        ManifestSet, Object, ObjectIndex, Roles, Workload, json,
+        roles::{Script, ScriptCommand},
+    },
     survival::{Result, observation::ContainerLog},
     targets::{
         ContainerRef, Target, pod_belongs_to,
@@ -110,6 +113,23 @@ pub(super) fn server_workload_forming_cluster<'s>(
     None
 }
 
+/// Whether the set-up calls a package manager that its image may have.
+pub(super) fn installs_packages(set: &ManifestSet, setup: &Object) -> bool {
+    let Some(workload) = Workload::of(setup) else { return false };
+    let index = ObjectIndex::new(set);
+
+    for container in workload.containers() {
+        let image = container.image();
+        let is_in_image =
+            |program: &str| !image.is_official() || image.is_alpine() == (program == "apk");
+        let commands = Script::all_commands(&index, &container);
+        if commands.iter().any(|it| it.is_package_manager() && is_in_image(it.program())) {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns the commands of all workloads.
 pub(super) fn all_commands(set: &ManifestSet) -> Vec<ScriptCommand> {
     let index = ObjectIndex::new(set);
@@ -130,6 +150,8 @@ pub(super) struct FailedSetup {
     pub(super) log: ContainerLog,
     /// The exit code of the last attempt that ended. `None` if the first attempt still runs.
     pub(super) exit_code: Option<i32>,
+    /// Whether it ended because it could not install a package.
+    pub(super) cannot_install: bool,
 }
 
 /// The attempts of a set-up workload so far. Each run of its container, in any of its pods, is one
@@ -236,7 +258,12 @@ impl SetupAttempts {
             Some(log) => logs::read(target, &log.container, log.is_previous).await,
             None => ContainerLog::default(),
         };
-        FailedSetup { name: setup.name().to_owned(), log, exit_code: self.exit_code }
+        FailedSetup {
+            name: setup.name().to_owned(),
+            log,
+            exit_code: self.exit_code,
+            cannot_install: false,
+        }
     }
 }
 

@@ -504,7 +504,7 @@ fn each_file_of_a_bound_folder_keeps_its_permissions(
 fn the_run_forms_each_cluster_of_a_set_up_that_cannot_install_its_tools() {
     let options = "--appendonly yes --cluster-enabled yes --cluster-node-timeout 2000";
     let mut text = "services:\n".to_owned();
-    let mut script = "apt-get install -y no-such-package".to_owned();
+    let mut script = "apt-get install -y dnsutils".to_owned();
     for nodes in [["a", "b", "c"], ["d", "e", "f"]] {
         script += " && redis-cli --cluster-yes --cluster create";
         for node in nodes {
@@ -519,6 +519,14 @@ fn the_run_forms_each_cluster_of_a_set_up_that_cannot_install_its_tools() {
 
     answer.is(0, &["warning[cluster-not-formed]", "service join exited", "keeps all 900 writes"]);
     answer.is(0, &["service a is tested in the place of b, c", "in the place of e, f"]);
+}
+
+#[rstest]
+#[case::an_error_of_its_own("redis-cli --cluster create a:6379 || echo E: failed; exit 1", 1)]
+#[case::the_tool_of_another_image("apk add bind-tools && redis-cli --cluster create a:6379", 4)]
+#[ignore = "slow: runs a Redis Cluster"]
+fn only_a_real_package_manager_excuses_a_failed_set_up(#[case] script: &str, #[case] exit: i32) {
+    cluster(Some(script)).run("verify . --event container-killed").is(exit, &[]);
 }
 
 #[test]

@@ -6,12 +6,12 @@
 
 use super::{Project, addresses::HOST_NAME};
 use crate::manifest::{
-    ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     redis::roles::{Monitor, RedisCliHost, ScriptCommand, Server, has_words, possible_hosts},
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-const FLUSHES: [&str; 2] = ["flushall", "flushdb"];
+const FLUSHES: [&str; 3] = ["flushall", "flushdb", "cluster reset"];
 const PERSISTENCE_CHANGES: [&str; 3] =
     ["config set appendonly", "config set appendfsync", "config set save"];
 
@@ -23,7 +23,7 @@ enum SetupKind {
     Monitoring,
     /// `CONFIG SET` changes what Redis writes to disk.
     Persistence,
-    /// `FLUSHALL` or `FLUSHDB` deletes keys.
+    /// `FLUSHALL`, `FLUSHDB` or `CLUSTER RESET` deletes keys.
     Flush,
 }
 
@@ -175,7 +175,7 @@ fn ignored_setups(set: &ManifestSet, roles: &Roles) -> Vec<Setup> {
         }
 
         let commands = index.commands(&workload);
-        let forms_cluster = commands.iter().any(ScriptCommand::creates_cluster);
+        let is_repeated = is_runnable_cluster_setup(&workload, &commands);
         for command in commands {
             // A variable that the checkout lacks may switch any branch on.
             if command.is_unreachable && !service.may_lack_variables() {
@@ -183,7 +183,7 @@ fn ignored_setups(set: &ManifestSet, roles: &Roles) -> Vec<Setup> {
             }
             let Some(mut setup) = Setup::new(command, service, roles) else { continue };
             // A run repeats the set-up of a Cluster at `down, up`, and sees what it deletes there.
-            if forms_cluster && setup.kind == SetupKind::Flush {
+            if is_repeated && setup.kind == SetupKind::Flush {
                 for node in roles.redis.iter().filter(|redis| redis.is_cluster()) {
                     setup.servers.remove(&node.server.id.workload);
                 }
@@ -194,6 +194,14 @@ fn ignored_setups(set: &ManifestSet, roles: &Roles) -> Vec<Setup> {
         }
     }
     setups
+}
+
+/// Whether the service forms a Cluster with the tools of a Redis image, and installs no others.
+fn is_runnable_cluster_setup(service: &Workload<'_>, commands: &[ScriptCommand]) -> bool {
+    let has_tools = service.containers().any(|container| container.image().family().is_some());
+    has_tools
+        && commands.iter().any(ScriptCommand::creates_cluster)
+        && !commands.iter().any(ScriptCommand::is_package_manager)
 }
 
 fn sets_master(line: &str) -> bool {
@@ -478,5 +486,9 @@ mod tests {
         let script = "redis-cli -h node flushall; redis-cli -h cache flushall; \
                       redis-cli --cluster create node:6379";
         assert_eq!(marked_servers(servers, script).await, "cache");
+
+        // A run cannot repeat this one.
+        let script = format!("apt-get install -y dnsutils; {script}");
+        assert_eq!(marked_servers(servers, &script).await, "node cache");
     }
 }

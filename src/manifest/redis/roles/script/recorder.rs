@@ -59,6 +59,10 @@ impl ScriptCommand {
         self.words.get(1..).unwrap_or_default()
     }
 
+    pub(crate) fn is_package_manager(&self) -> bool {
+        matches!(self.program(), "apk" | "apt" | "apt-get")
+    }
+
     /// Whether one argument is this word, ignoring case.
     pub(crate) fn has_argument(&self, word: &str) -> bool {
         self.arguments().iter().any(|argument| argument.eq_ignore_ascii_case(word))
