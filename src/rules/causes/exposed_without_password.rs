@@ -36,7 +36,7 @@ const GATEWAY_KINDS: [&str; 8] = [
 /// Reports a port that Compose publishes, or else the first Kubernetes object that exposes Redis.
 /// It reads only the manifests.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if !facts.lets_anyone_in() {
+    if !facts.allows_anonymous_access() {
         return None;
     }
 

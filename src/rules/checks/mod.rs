@@ -262,9 +262,9 @@ impl<'a> ManifestFacts<'a> {
         may_have_password || self.has_acl_users()
     }
 
-    /// Whether a stranger needs neither a login nor a certificate. The name of an option, which
+    /// Whether a client needs neither a login nor a certificate. The name of an option, which
     /// `--requirepass` takes in the place of an empty variable, is a password that protects nothing.
-    pub(super) fn lets_anyone_in(&self) -> bool {
+    pub(super) fn allows_anonymous_access(&self) -> bool {
         let server = &self.redis.server;
         // `port 0` turns the plain port off. Then a client certificate protects like a password.
         let is_tls_only = server.tls.is_some() && server.port == 0;

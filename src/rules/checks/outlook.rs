@@ -535,7 +535,7 @@ fn describe_reach(
         parts.push("open to other machines".to_owned());
     }
 
-    if facts.lets_anyone_in() {
+    if facts.allows_anonymous_access() {
         parts.push("no password".to_owned());
     }
     parts.join("; ")

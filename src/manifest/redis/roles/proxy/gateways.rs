@@ -32,7 +32,7 @@ pub(super) fn console_ports(container: &Container<'_>) -> Option<Vec<u16>> {
     Some(ports)
 }
 
-/// Whether the container is a console for administrators. Webdis is none: applications write
+/// Whether the container is a console for administrators. Webdis is not one: applications write
 /// through it.
 pub(crate) fn is_admin_console(container: &Container<'_>) -> bool {
     look_up_program(container, &CONSOLES).is_some() && !runs_any_of(container, &["webdis"])
