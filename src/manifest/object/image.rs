@@ -79,8 +79,8 @@ const RELAYS: [&str; 9] =
     ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
 
 impl ImageRef {
-    /// Whether this is `busybox` or `alpine`, which set no working directory and no variables.
-    pub(crate) fn is_shell_only(&self) -> bool {
+    /// These two images set no working directory and no variables.
+    pub(crate) fn is_busybox_or_alpine(&self) -> bool {
         matches!(self.repository.as_str(), "library/busybox" | "library/alpine")
     }
 

@@ -1,6 +1,7 @@
 //! Finds the volume behind a directory of a container, such as the data directory of Redis. This
 //! decides whether the files in that directory outlive the pod.
 
+use super::unresolved::has_unresolved_part;
 use crate::manifest::{Container, Object, ObjectIndex, ObjectKey, Place, Workload, json};
 use serde_json::Value;
 
@@ -283,8 +284,16 @@ fn describe_existing_volume(
 
 /// Returns the path with a leading slash, and without `.`, double slashes and a trailing slash.
 pub(super) fn normalize_path(path: &str) -> String {
-    let parts: Vec<&str> =
-        path.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
+        // A variable may stand for several folders, so `..` cannot undo it.
+        let is_known = |part: &&str| !part.contains('$') && !has_unresolved_part(part);
+        if part == ".." && parts.iter().all(is_known) {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
     format!("/{}", parts.join("/"))
 }
 

@@ -5,18 +5,16 @@
 use super::{
     data::normalize_path,
     mounted::{self, MountedFile},
-    script::ScriptWord,
-    unresolved::UNRESOLVED_START,
+    unresolved::{UNRESOLVED_START, has_unresolved_part},
 };
 use crate::{
     base::glob::Glob,
     manifest::{Container, ImageFamily, Place, object::guard::Guard},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The usual folders of `PATH`, in the order in which a shell searches them.
-const PROGRAM_FOLDERS: [&str; 6] =
-    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+/// The `PATH` of the usual images.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The content of a file or the output of a command, in parts that come from different locations.
 /// Each part has the location of the line above its first line.
@@ -31,21 +29,39 @@ pub(super) struct ContainerDisk<'d> {
     pub(super) container: Option<&'d Container<'d>>,
     pub(super) mounted: &'d [MountedFile],
     pub(super) written: &'d mut WrittenFiles,
-    /// Where a script's `cd` commands have led, and the location of the last one. A relative path
-    /// starts at the container's [`initial_directory`]. `None` before the first `cd`.
-    pub(super) directory: Option<ScriptWord>,
+    /// `None` before a script's first `cd`.
+    pub(super) directory: Option<ChangedDirectory>,
+    /// The paths that this container has written to.
+    written_paths: BTreeSet<String>,
 }
 
-/// Returns the directory in which a container starts. An unknown image is taken to be built on that
-/// of Redis.
-pub(super) fn initial_directory<'c>(container: &Container<'c>) -> &'c str {
+/// Where a script's `cd` commands have led.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ChangedDirectory {
+    /// A relative path starts at the directory in which the container starts.
+    pub(super) path: String,
+    /// The location of the last `cd`.
+    pub(super) place: Place,
+    /// The path to which `cd -` returns.
+    previous_path: String,
+    /// Whether a `cd` was in a branch or a function, and so may not have run.
+    is_conditional: bool,
+}
+
+/// Returns the directory in which a container starts, or `None` if only its image knows.
+fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
     if let Some(directory) = container.json["workingDir"].as_str() {
-        return directory;
+        return Some(directory);
     }
 
     let image = container.image();
-    let starts_at_root = image.family() == Some(ImageFamily::Bitnami) || image.is_shell_only();
-    if starts_at_root { "/" } else { "/data" }
+    if image.is_official() {
+        Some("/data")
+    } else if image.family() == Some(ImageFamily::Bitnami) || image.is_busybox_or_alpine() {
+        Some("/")
+    } else {
+        None
+    }
 }
 
 /// Joins a relative path to the directory. A path that begins with an unknown value may be absolute,
@@ -58,47 +74,110 @@ pub(super) fn resolve_path(directory: &str, path: &str) -> String {
     }
 }
 
-impl ContainerDisk<'_> {
-    /// Models `cd`.
-    pub(super) fn change_directory(&mut self, (path, place): ScriptWord) {
-        let path = match &self.directory {
-            Some((current, _)) => resolve_path(current, &path),
-            None => path,
-        };
-        self.directory = Some((path, place));
+impl<'d> ContainerDisk<'d> {
+    pub(super) fn new(
+        container: Option<&'d Container<'d>>,
+        mounted: &'d [MountedFile],
+        written: &'d mut WrittenFiles,
+    ) -> Self {
+        Self { container, mounted, written, directory: None, written_paths: BTreeSet::new() }
     }
 
-    /// Returns the working directory, which may have unresolved parts.
+    /// Models `cd TARGET`. `is_conditional` says whether the command may not run.
+    pub(super) fn change_directory(&mut self, target: &str, place: Place, is_conditional: bool) {
+        let current = self.directory.as_ref();
+        let previous_path = current.map_or(".", |current| &current.path).to_owned();
+        let path = match current {
+            Some(current) if target == "-" => current.previous_path.clone(),
+            Some(current) => resolve_path(&current.path, target),
+            None => target.to_owned(),
+        };
+
+        let is_conditional = is_conditional || current.is_some_and(|it| it.is_conditional);
+        self.directory = Some(ChangedDirectory { path, place, previous_path, is_conditional });
+    }
+
+    /// Returns the working directory, which may have unresolved parts. An unknown image is taken to
+    /// be built on that of Redis.
     pub(super) fn working_directory(&self) -> String {
-        let initial = self.container.map_or("/", initial_directory);
+        let initial = self.container.and_then(initial_directory).unwrap_or("/data");
         match &self.directory {
-            Some((path, _)) => resolve_path(initial, path),
+            Some(directory) => resolve_path(initial, &directory.path),
             None => initial.to_owned(),
         }
     }
 
+    /// Whether the path may lead elsewhere in the running container than in this model.
+    fn is_guessed(&self, path: &str) -> bool {
+        let mut path = path.to_owned();
+        if let Some(directory) = &self.directory {
+            if directory.is_conditional && !path.starts_with('/') {
+                return true;
+            }
+            path = resolve_path(&directory.path, &path);
+        }
+
+        let has_known_start = self.container.and_then(initial_directory).is_some();
+        has_unresolved_part(&path) || !(path.starts_with('/') || has_known_start)
+    }
+
     /// Returns the path from the root, unless its beginning is unknown.
-    pub(super) fn absolute_path(&self, path: &str) -> String {
+    fn absolute_path(&self, path: &str) -> String {
         let resolved = resolve_path(&self.working_directory(), path);
         if resolved.starts_with('/') { normalize_path(&resolved) } else { resolved }
     }
 
-    /// Returns the path of the file that a shell runs for this bare name, if the model has one.
-    pub(super) fn find_program(&self, name: &str) -> Option<String> {
-        let mut paths = PROGRAM_FOLDERS.iter().map(|folder| format!("{folder}/{name}"));
+    /// Returns the full path of an existing file. If `path` is only guessed, it may also mean the
+    /// one file of that name that this container has written.
+    pub(super) fn find_file(&self, path: &str) -> Option<String> {
+        let absolute = self.absolute_path(path);
+        if self.content(&absolute).is_some() {
+            return Some(absolute);
+        }
+        self.find_by_name(path, self.written_paths.iter())
+    }
+
+    /// Like [`Self::find_file`], but a guessed path may mean a mounted file too. So the `seed.sh` of
+    /// `cd "$(dirname "$0")"; sh seed.sh` is found.
+    pub(super) fn find_script(&self, path: &str) -> Option<String> {
+        let mounted_paths = self.mounted.iter().map(|file| &file.path);
+        self.find_file(path).or_else(|| self.find_by_name(path, mounted_paths))
+    }
+
+    /// Returns the only candidate with the file name of a guessed path.
+    fn find_by_name<'c>(
+        &self,
+        path: &str,
+        candidates: impl Iterator<Item = &'c String>,
+    ) -> Option<String> {
+        if !self.is_guessed(path) {
+            return None;
+        }
+
+        let mut matches = candidates.filter(|candidate| file_name(candidate) == file_name(path));
+        let found = matches.next()?;
+        if matches.next().is_some() { None } else { Some(found.clone()) }
+    }
+
+    /// Looks a bare name up in the folders of the container's `PATH`, and then in the usual ones.
+    pub(super) fn find_in_path(&self, name: &str, search_path: Option<&str>) -> Option<String> {
+        if name.contains('/') {
+            return None;
+        }
+
+        let folders = search_path.into_iter().chain([DEFAULT_PATH]).flat_map(|it| it.split(':'));
+        let mut paths = folders.map(|folder| format!("{}/{name}", folder.trim_end_matches('/')));
         paths.find(|path| self.content(path).is_some())
     }
 
     /// Returns the content of the file at a path, or `None` if there is no such file. For a pattern
     /// such as `/etc/redis/*.conf`, it joins the mounted files that match, in alphabetical order.
     pub(super) fn open(&self, path: &str) -> Option<TextParts> {
-        let is_pattern = path.contains(['*', '?']);
-        let path = self.absolute_path(path);
-        if !is_pattern {
-            return self.content(&path);
+        if !path.contains(['*', '?']) {
+            return self.content(&self.find_file(path)?);
         }
 
-        let pattern = Glob::shell(&path);
+        let pattern = Glob::shell(&self.absolute_path(path));
         let mut paths: Vec<&str> = self
             .mounted
             .iter()
@@ -119,10 +198,13 @@ impl ContainerDisk<'_> {
     }
 
     pub(super) fn write(&mut self, path: &str, parts: TextParts, appends: bool) {
-        let mut content =
-            if appends { self.open(path).unwrap_or_default() } else { TextParts::new() };
+        let existing = if appends { self.find_file(path) } else { None };
+        let mut content = existing.as_ref().and_then(|path| self.content(path)).unwrap_or_default();
         content.extend(parts);
-        self.written.insert(self.key(&self.absolute_path(path)), content);
+
+        let path = existing.unwrap_or_else(|| self.absolute_path(path));
+        self.written.insert(self.key(&path), content);
+        self.written_paths.insert(path);
     }
 
     /// Models `cp SOURCE TARGET`. Either may be a folder. The `guard` stops cycles and limits how

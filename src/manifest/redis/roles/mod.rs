@@ -279,13 +279,14 @@ impl Roles {
                 continue;
             }
 
-            let launch = inspected.start.likely_launch.as_ref();
-            let disk = ContainerDisk {
-                directory: launch.and_then(|launch| launch.directory.clone()),
-                container: Some(&inspected.container),
-                mounted: &inspected.files,
-                written: &mut written_files,
-            };
+            let mut disk = ContainerDisk::new(
+                Some(&inspected.container),
+                &inspected.files,
+                &mut written_files,
+            );
+            if let Some(launch) = &inspected.start.likely_launch {
+                disk.directory.clone_from(&launch.directory);
+            }
             match inspected.start.program {
                 StartedProgram::Redis => {
                     roles.redis.push(redis::describe_redis(index, &inspected, &disk));

@@ -115,7 +115,7 @@ fn has_only_sentinel_port(container: &Container<'_>) -> bool {
 /// known to set none that matter.
 pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     let image = container.image();
-    !image.is_official() && !image.is_shell_only()
+    !image.is_official() && !image.is_busybox_or_alpine()
 }
 
 /// Returns a script reader that knows the container's variables and files, and the command that the
@@ -147,12 +147,7 @@ pub(super) fn prepare_reader<'r>(
     // `$(HOSTNAME)` in `command` and `args`, so it is added only after those are expanded.
     values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
 
-    let disk = ContainerDisk {
-        container: Some(container),
-        mounted: files,
-        written: written_files,
-        directory: None,
-    };
+    let disk = ContainerDisk::new(Some(container), files, written_files);
     let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
     reader.guard = guard.clone();
     // Many images have a `docker-entrypoint.sh`. A call of it counts as a start of Redis only if

@@ -145,10 +145,7 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
             options
         }
         Some(((first, argument_place), options)) if !first.starts_with('-') => {
-            // A missing file is reported by the path that the command line gives.
-            let exists = disk.open(first).is_some();
-            let path = if exists { disk.absolute_path(first) } else { first.clone() };
-            config.include(&path, argument_place, &guard, &open_file);
+            config.include(first, argument_place, &guard, &open_file);
             options
         }
         _ => launch.arguments.as_slice(),
@@ -194,7 +191,7 @@ struct WorkingDirectory {
 impl WorkingDirectory {
     fn find(container: &Container<'_>, disk: &ContainerDisk<'_>) -> Self {
         let place = match &disk.directory {
-            Some((_, place)) => place.clone(),
+            Some(directory) => directory.place.clone(),
             None => container.workload.object.place_of(&container.pointer),
         };
         Self { path: disk.working_directory(), place, is_set_by_script: disk.directory.is_some() }
@@ -457,6 +454,11 @@ mod tests {
         "command: sh -c 'echo port 1 > r.conf; redis-server /data/r.conf'",
         "/data",
         false
+    )]
+    #[case::appended_to(
+        "command: [sh, -c, 'echo >x; f() { cd /tmp; }; cat /c/r.conf >>x; redis-server /data/x']",
+        "/c",
+        true
     )]
     #[case::copied("command: sh -c 'cp /c/r.conf .; redis-server r.conf'", "/c", true)]
     #[case::elsewhere("command: redis-server r.conf", "/c", false)]

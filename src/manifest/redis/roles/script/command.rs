@@ -163,7 +163,10 @@ impl ScriptReader<'_> {
                 let arguments = self.arguments.clone();
                 self.read_script(&pieces.join(" "), &line_above(place), arguments);
             }
-            "cd" => self.disk.change_directory(target_of_cd(&words, place)),
+            "cd" => {
+                let is_conditional = self.recorder.is_in_block();
+                self.disk.change_directory(&target_of_cd(&words), place.clone(), is_conditional);
+            }
             "." | "source" => {
                 words.remove(0);
                 let must_exist = true;
@@ -187,10 +190,8 @@ impl ScriptReader<'_> {
                 // A script that can be read shows by itself what it starts. Only any other program
                 // is judged by its words.
                 let server_words = server_command_line(path, &words);
-                let directory = self.disk.directory.clone();
-                let was_followed = self.follow_script(name, words);
-                // The script runs in a process of its own, so its `cd` ends with it.
-                self.disk.directory = directory;
+                let was_followed =
+                    self.in_child_process(|reader| reader.follow_script(name, words));
                 if !was_followed && let Some(server_words) = server_words {
                     self.record_launch(server_words, place, input, is_in_background);
                 }
@@ -208,7 +209,7 @@ impl ScriptReader<'_> {
             let is_bare_name = !path.contains('/') && !has_unresolved_part(path);
             if is_bare_name {
                 // A name such as `mkdir` that no file holds is taken for an ordinary program.
-                let Some(found) = self.disk.find_program(path) else { return false };
+                let Some(found) = self.find_in_path(path) else { return false };
                 *path = found;
             }
 
@@ -226,10 +227,12 @@ impl ScriptReader<'_> {
             return true;
         }
 
-        // The command is like `bash -e start.sh --port 1`. Drop the shell and its own options.
-        let script_words = words.into_iter().skip(1).skip_while(|(word, _)| word.starts_with('-'));
         let must_exist = true;
-        self.read_script_file(script_words.collect(), must_exist)
+        self.read_script_file(without_shell_options(words), must_exist)
+    }
+
+    fn find_in_path(&self, name: &str) -> Option<String> {
+        self.disk.find_in_path(name, self.variables.get("PATH").map(String::as_str))
     }
 
     /// Reads the script of `sh -c`. The operands are the script, its `$0`, and its arguments.
@@ -260,7 +263,9 @@ impl ScriptReader<'_> {
         }
 
         let (path, place) = words.remove(0);
-        let Some(parts) = self.read_file_within_budget(&path) else {
+        // `bash` and `.` also look for a bare name in `PATH`.
+        let found = self.disk.find_script(&path).or_else(|| self.find_in_path(&path));
+        let Some(parts) = self.read_file_within_budget(found.as_ref().unwrap_or(&path)) else {
             if must_exist {
                 self.missing_scripts.push((without_marks(&path), place));
             }
@@ -287,6 +292,13 @@ impl ScriptReader<'_> {
             return;
         }
 
+        // The config file gets its full path. A missing one is reported as it is written.
+        if let Some((config_file, _)) = words.first_mut()
+            && let Some(path) = self.disk.find_file(config_file)
+        {
+            *config_file = path;
+        }
+
         let is_sentinel = words.iter().any(|(word, _)| word == "--sentinel");
         let is_daemon =
             words.windows(2).any(|pair| pair[0].0 == "--daemonize" && pair[1].0 == "yes");
@@ -306,10 +318,23 @@ fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// Returns the directory that a `cd` command changes to. It is unresolved for `cd` and `cd -`.
-fn target_of_cd(words: &[ScriptWord], place: &Place) -> ScriptWord {
-    let operand = words.iter().skip(1).find(|(word, _)| !word.starts_with('-'));
-    operand.cloned().unwrap_or_else(|| (mark_unresolved("PWD"), place.clone()))
+/// Returns the operand of a `cd` command. Without one, the target is the unknown home directory.
+fn target_of_cd(words: &[ScriptWord]) -> String {
+    let mut arguments = words.iter().skip(1).map(|(word, _)| word);
+    let operand = arguments.find(|word| *word == "-" || !word.starts_with('-'));
+    operand.cloned().unwrap_or_else(|| mark_unresolved("HOME"))
+}
+
+/// Returns the script and its arguments from a command such as `bash -eo pipefail start.sh -v`.
+fn without_shell_options(words: Vec<ScriptWord>) -> Vec<ScriptWord> {
+    let mut words = words.into_iter().skip(1).peekable();
+    while let Some((option, _)) = words.next_if(|(word, _)| word.starts_with('-')) {
+        let takes_value = !option.starts_with("--") && option.ends_with(['o', 'O']);
+        if takes_value {
+            words.next();
+        }
+    }
+    words.collect()
 }
 
 fn line_above(place: &Place) -> Place {

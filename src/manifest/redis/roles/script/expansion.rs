@@ -231,10 +231,7 @@ impl ScriptReader<'_> {
 
         // The script's commands append their output to the last entry of `group_outputs`.
         self.group_outputs.push(TextParts::new());
-        // It runs in a subshell, so its `cd` ends with it.
-        let directory = self.disk.directory.clone();
-        self.read_script(script, &line_above, arguments);
-        self.disk.directory = directory;
+        self.in_child_process(|reader| reader.read_script(script, &line_above, arguments));
         let parts = self.group_outputs.pop().unwrap_or_default();
         self.recorder.record_estimated_word();
 

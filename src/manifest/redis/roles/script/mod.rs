@@ -20,7 +20,7 @@ mod shell;
 mod text;
 
 use super::{
-    disk::{ContainerDisk, TextParts, WrittenFiles},
+    disk::{ChangedDirectory, ContainerDisk, TextParts, WrittenFiles},
     unresolved::{
         UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
     },
@@ -107,7 +107,7 @@ pub(super) struct ServerLaunch {
     /// load or write a file.
     pub(super) is_temporary: bool,
     /// Where the `cd` commands before the command have led, if there were any.
-    pub(super) directory: Option<ScriptWord>,
+    pub(super) directory: Option<ChangedDirectory>,
     /// The process that stands between the server and the container's signals, if any.
     pub(super) parent: ParentProcess,
 }
@@ -229,7 +229,7 @@ impl<'r> ScriptReader<'r> {
 
     /// Creates a reader that has no mounted files, and to which all variables are unknown.
     fn without_container(written: &'r mut WrittenFiles) -> Self {
-        let disk = ContainerDisk { container: None, mounted: &[], written, directory: None };
+        let disk = ContainerDisk::new(None, &[], written);
         let image_sets_variables = true;
         Self::new(disk, BTreeMap::new(), image_sets_variables)
     }
@@ -248,6 +248,14 @@ impl<'r> ScriptReader<'r> {
         self.disk.directory = None;
         self.read_start_command(words);
         std::mem::take(&mut self.recorder).finish()
+    }
+
+    /// Reads commands that run in a process of their own, whose `cd` ends with it.
+    fn in_child_process<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+        let directory = self.disk.directory.clone();
+        let result = read(self);
+        self.disk.directory = directory;
+        result
     }
 
     /// Charges these words or file parts to the budget, and returns whether it covers them.

@@ -5,7 +5,7 @@
 //! output is captured: by a file, a variable or another command.
 
 use super::{
-    RedisCliHost, ScriptWord, conditions,
+    ChangedDirectory, RedisCliHost, ScriptWord, conditions,
     redis_cli::{self, FunctionDefinition, HostSource},
     without_marks,
 };
@@ -276,7 +276,7 @@ impl CommandRecorder {
         &mut self,
         words: &[ScriptWord],
         input: &[ScriptWord],
-        directory: Option<&ScriptWord>,
+        directory: Option<&ChangedDirectory>,
     ) {
         if !self.is_on {
             return;
@@ -287,7 +287,7 @@ impl CommandRecorder {
             words: words.iter().map(|(word, _)| without_marks(word)).collect(),
             place: place.clone(),
             input: input.iter().map(|(text, _)| without_marks(text)).collect(),
-            directory: directory.map(|(path, _)| without_marks(path)),
+            directory: directory.map(|directory| without_marks(&directory.path)),
             variables: std::mem::take(&mut self.current.variables),
             host_source: self.current.host_source.clone(),
             has_estimated_words: self.current.has_estimated_words,

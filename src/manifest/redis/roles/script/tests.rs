@@ -28,12 +28,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
         ("CLUSTER".to_owned(), mark_unresolved("CLUSTER")),
     ]);
     let mut reader = ScriptReader::new(
-        ContainerDisk {
-            container: Some(&container),
-            mounted: &files,
-            written: &mut written,
-            directory: None,
-        },
+        ContainerDisk::new(Some(&container), &files, &mut written),
         known,
         image_sets,
     );
@@ -69,6 +64,14 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
 #[case::a_script_in_the_path("echo redis-server a > /usr/local/bin/go; go", &["a"])]
 #[case::cd_ends_with_its_process("cd /; (cd /a); D=$(cd /b); sh -c 'cd /c'; sh run.sh x a", &["a"])]
 #[case::cd_in_a_sourced_file("echo cd / > /cd.sh; . /cd.sh; sh run.sh x a", &["a"])]
+#[case::the_parent_folder("cd /a/b; cd ../..; sh run.sh x a", &["a"])]
+#[case::the_previous_folder("cd /; cd /tmp; cd -; sh run.sh x a", &["a"])]
+#[case::an_unknown_folder("cd \"$(dirname $0)\"; sh run.sh x a; sh $CLUSTER/run.sh x b", &["a", "b"])]
+#[case::the_folder_of_an_unknown_image("sh run.sh x a", &["a"])]
+#[case::certainly_another_folder("cd /tmp; sh run.sh x a", &[])]
+#[case::cd_in_a_function("cd /a; echo port 1 > r.conf; f() { cd /tmp; }; redis-server r.conf", &["/a/r.conf"])]
+#[case::a_path_of_its_own("cd /tmp; PATH=/a:/; run.sh x a; bash run.sh x b", &["a", "b"])]
+#[case::options_of_the_shell("bash -euo pipefail /run.sh x a", &["a"])]
 #[case::wrappers("exec nice -n 5 setpriv --reuid redis env A=b timeout 9 /usr/bin/redis-server a", &["a"])]
 #[case::a_wrapper_with_a_value("taskset -c 0 redis-server a; gosu redis dumb-init -- redis-server b; tini -s sh -c 'redis-server c'", &["a", "b", "c"])]
 #[case::the_entrypoint("exec docker-entrypoint.sh --port 1", &["--port|1"])]
