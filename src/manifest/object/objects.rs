@@ -159,6 +159,13 @@ fn list_item(list: &Object, item_pointer: &str, item: &Value) -> Object {
     Object { json, places, place: list.place_of(item_pointer) }
 }
 
+/// Whether the document is in a file named for Compose, and has its services at the top.
+fn is_compose_version_1(document: &Object) -> bool {
+    let file_name = document.place.file.file_name().unwrap_or_default().to_string_lossy();
+    let mut entries = document.json.as_object().into_iter().flat_map(|fields| fields.values());
+    file_name.contains("compose") && entries.any(|entry| entry["image"].is_string())
+}
+
 /// Returns the remark for a document that is not meant for Kubernetes, or `None` for an object.
 /// Fails for an object that kubectl would refuse.
 fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestError> {
@@ -175,6 +182,9 @@ fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestErr
     let refusal =
         |message| ManifestError::NotAnObject { place: document.place.clone(), words: message };
     if version.is_empty() && kind.is_empty() {
+        if is_compose_version_1(document) {
+            return Ok(Some("a Compose file without `services:`, as of version 1: left out"));
+        }
         return Ok(Some("no object of Kubernetes (it has neither apiVersion nor kind): left out"));
     }
     if version.is_empty() {
