@@ -508,15 +508,17 @@ fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding
     let (_, message) = step_and_message(&scenario.outcome);
     let reason = survival.reason.as_deref().unwrap_or(message);
     let scope = if survival.details.only_workers { " with its applications" } else { "" };
-    let mut text = format!("{} was not tested{scope}: {reason}", survival.redis_name());
-    if survival.details.of_compose {
-        text = in_compose_words(&survival.details.compose_names.restore(&text));
-    }
+    let text = format!("{} was not tested{scope}: {reason}", survival.redis_name());
+    let mut finding = survival.finding("not-tested", Severity::Untested, text);
+    finding.place = scenario.manifests.first().cloned();
 
-    Finding {
-        place: scenario.manifests.first().cloned(),
-        ..survival.finding("not-tested", Severity::Untested, text)
+    if survival.details.of_compose {
+        let names = &survival.details.compose_names;
+        let title = format!("{} was not tested", survival.redis_name());
+        finding.title = Some(in_compose_words(&names.restore(&title)));
+        finding.text = in_compose_words(&names.restore(&finding.text));
     }
+    finding
 }
 
 #[cfg(test)]

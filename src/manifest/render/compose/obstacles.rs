@@ -142,7 +142,12 @@ impl Project {
 
         let has_peers = has_master && roles.servers().count() > 1;
         let field = unsupported_field(service, has_peers)?;
-        let reason = format!("`{field}` of {name} is not supported here; test a copy without it");
+        let remedy = if field == "volumes_from" {
+            "test a copy without it"
+        } else {
+            "test a copy without it, in which the servers find each other by their service names"
+        };
+        let reason = format!("`{field}` of {name} is not supported here; {remedy}");
         Some((self.place(name, field, ""), reason))
     }
 }
