@@ -60,9 +60,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
                a full resync";
     let explanation = match find_root_cause(context) {
         Some((rule, root_cause)) => {
-            let cause_fix = root_cause.fix.as_deref().unwrap_or(rule.fix);
-            let fix =
-                format!("{cause_fix} Or delay the master's restart until a replica is promoted.");
+            let mut fix = root_cause.fix.as_deref().unwrap_or(rule.fix).to_owned();
+            if context.observation.can_promote() {
+                fix += " Or delay the master's restart until a replica is promoted.";
+            }
             Explanation {
                 why: format!("{}; so {why}", root_cause.why),
                 reported_cause: Some(root_cause.cause()),

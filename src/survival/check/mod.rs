@@ -573,7 +573,8 @@ impl EventObservation {
         // Events such as `failover` run only on a deployment that has replicas.
         let had_copy = event.spec().needs == EventNeeds::Replicas || self.has_spared_replica(shard);
         if self.guarantees_failover() && had_copy {
-            return Some("a replica had the data and could take over".to_owned());
+            let chance = if self.can_promote() { "could" } else { "was meant to" };
+            return Some(format!("a replica had the data and {chance} take over"));
         }
         self.host_path_guarantee(shard)
     }
@@ -586,6 +587,13 @@ impl EventObservation {
             .filter(|(master, _)| master.pod == shard.pod)
             .flat_map(|(master, _)| before.replicas_of(master))
             .any(|(replica, _)| !self.was_hit(&replica.pod))
+    }
+
+    /// Whether something ran before the event that promotes a replica.
+    pub(crate) fn can_promote(&self) -> bool {
+        let has_no_sentinel = self.before.view.sentinels().next().is_none();
+        let lacks_sentinels = self.topology == RedisTopology::Sentinel && has_no_sentinel;
+        self.guarantees_failover() && !lacks_sentinels
     }
 
     /// Whether the manifests are meant to replace a lost master.

@@ -530,6 +530,36 @@ fn only_a_real_package_manager_excuses_a_failed_set_up(#[case] script: &str, #[c
 }
 
 #[test]
+fn servers_in_one_network_namespace_are_refused_in_the_words_of_compose() {
+    let text = "services:
+  a: {image: 'redis:7.0'}
+  b: {image: 'redis:7.0', network_mode: 'service:a', command: --port 6380 --replicaof 127.0.0.1 6379}
+";
+    let answer = Repository::of(&[("compose.yaml", text)]).run("verify .");
+    answer.is(4, &["by their service names"]);
+    assert!(!answer.output.contains("Deployment"), "{}", answer.output);
+}
+
+#[test]
+fn a_compose_file_of_version_1_is_named_as_such() {
+    Repository::of(&[("docker-compose.yml", "master:\n  image: redis\n")])
+        .run("verify docker-compose.yml")
+        .is(3, &["a Compose file without `services:`"]);
+}
+
+#[test]
+fn plain_replication_is_not_told_to_wait_for_a_promotion() {
+    let text = "services:
+  a: {image: 'redis:7.0', command: --repl-diskless-sync-delay 0}
+  b: {image: 'redis:7.0', command: --replicaof a 6379}
+";
+    let answer =
+        Repository::of(&[("compose.yaml", text)]).run("verify . --event pod-deleted --format json");
+    answer.is(0, &["empty-master-wipes-replicas"]);
+    assert!(!answer.output.contains("until a replica is promoted"), "{}", answer.output);
+}
+
+#[test]
 fn the_heading_names_the_file_of_its_redis() {
     let pod = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, configMap: {name: conf}}], containers: [\
         {name: a, image: 'redis:7.0', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";
