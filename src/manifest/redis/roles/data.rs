@@ -282,7 +282,7 @@ fn describe_existing_volume(
     if class == Some("") { Some("a PersistentVolume that is in no file".to_owned()) } else { None }
 }
 
-/// Returns the path with a leading slash, and without `.`, double slashes and a trailing slash.
+/// Returns the path with a leading slash, and without `.`, `..` and extra slashes.
 pub(super) fn normalize_path(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {

@@ -5,13 +5,13 @@
 use super::{
     data::normalize_path,
     mounted::{self, MountedFile},
-    unresolved::{UNRESOLVED_START, has_unresolved_part},
+    unresolved::{UNRESOLVED_START, has_unresolved_part, mark_unresolved},
 };
 use crate::{
     base::glob::Glob,
     manifest::{Container, ImageFamily, Place, object::guard::Guard},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The `PATH` of the usual images.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -31,8 +31,8 @@ pub(super) struct ContainerDisk<'d> {
     pub(super) written: &'d mut WrittenFiles,
     /// `None` before a script's first `cd`.
     pub(super) directory: Option<ChangedDirectory>,
-    /// The paths that this container has written to.
-    written_paths: BTreeSet<String>,
+    /// The full path of each file that this container has written, by the path in its script.
+    written_paths: BTreeMap<String, String>,
 }
 
 /// Where a script's `cd` commands have led.
@@ -64,8 +64,8 @@ fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
     }
 }
 
-/// Joins a relative path to the directory. A path that begins with an unknown value may be absolute,
-/// and is left as it is.
+/// Joins a relative path to the directory. A path that begins with an unknown value may be
+/// absolute, and is left as it is.
 pub(super) fn resolve_path(directory: &str, path: &str) -> String {
     if path.starts_with(['/', UNRESOLVED_START]) {
         path.to_owned()
@@ -80,7 +80,7 @@ impl<'d> ContainerDisk<'d> {
         mounted: &'d [MountedFile],
         written: &'d mut WrittenFiles,
     ) -> Self {
-        Self { container, mounted, written, directory: None, written_paths: BTreeSet::new() }
+        Self { container, mounted, written, directory: None, written_paths: BTreeMap::new() }
     }
 
     /// Models `cd TARGET`. `is_conditional` says whether the command may not run.
@@ -97,66 +97,62 @@ impl<'d> ContainerDisk<'d> {
         self.directory = Some(ChangedDirectory { path, place, previous_path, is_conditional });
     }
 
-    /// Returns the working directory, which may have unresolved parts. An unknown image is taken to
-    /// be built on that of Redis.
-    pub(super) fn working_directory(&self) -> String {
-        let initial = self.container.and_then(initial_directory).unwrap_or("/data");
+    /// Returns the working directory of a server, which may have unresolved parts. An unknown image
+    /// is taken to be built on that of Redis.
+    pub(super) fn server_directory(&self) -> String {
+        self.directory_from(self.container.and_then(initial_directory).unwrap_or("/data"))
+    }
+
+    fn directory_from(&self, initial: &str) -> String {
         match &self.directory {
             Some(directory) => resolve_path(initial, &directory.path),
             None => initial.to_owned(),
         }
     }
 
-    /// Whether the path may lead elsewhere in the running container than in this model.
-    fn is_guessed(&self, path: &str) -> bool {
-        let mut path = path.to_owned();
-        if let Some(directory) = &self.directory {
-            if directory.is_conditional && !path.starts_with('/') {
-                return true;
-            }
-            path = resolve_path(&directory.path, &path);
-        }
-
-        let has_known_start = self.container.and_then(initial_directory).is_some();
-        has_unresolved_part(&path) || !(path.starts_with('/') || has_known_start)
-    }
-
-    /// Returns the path from the root, unless its beginning is unknown.
+    /// Returns the path from the root. It has an unresolved part if the directory is unknown.
     fn absolute_path(&self, path: &str) -> String {
-        let resolved = resolve_path(&self.working_directory(), path);
-        if resolved.starts_with('/') { normalize_path(&resolved) } else { resolved }
+        let unknown = mark_unresolved("PWD");
+        let initial = self.container.and_then(initial_directory).unwrap_or(&unknown);
+        normalize_path(&resolve_path(&self.directory_from(initial), path))
     }
 
-    /// Returns the full path of an existing file. If `path` is only guessed, it may also mean the
-    /// one file of that name that this container has written.
+    /// Returns the full path of an existing file.
     pub(super) fn find_file(&self, path: &str) -> Option<String> {
         let absolute = self.absolute_path(path);
         if self.content(&absolute).is_some() {
             return Some(absolute);
         }
-        self.find_by_name(path, self.written_paths.iter())
+
+        // The reader applies each `cd`, even one that never runs. So the script probably means the
+        // file that it has written by the same path.
+        self.written_paths.get(path).cloned()
     }
 
-    /// Like [`Self::find_file`], but a guessed path may mean a mounted file too. So the `seed.sh` of
-    /// `cd "$(dirname "$0")"; sh seed.sh` is found.
+    /// Like [`Self::find_file`], for the config file of a server.
+    pub(super) fn find_config_file(&self, path: &str) -> Option<String> {
+        let in_server_directory = resolve_path(&self.server_directory(), path);
+        self.find_file(path).or_else(|| self.find_file(&in_server_directory))
+    }
+
+    /// Like [`Self::find_file`], but a guessed path may also mean the only mounted file of that
+    /// name. So the `seed.sh` of `cd "$(dirname "$0")"; sh seed.sh` is found.
     pub(super) fn find_script(&self, path: &str) -> Option<String> {
-        let mounted_paths = self.mounted.iter().map(|file| &file.path);
-        self.find_file(path).or_else(|| self.find_by_name(path, mounted_paths))
-    }
-
-    /// Returns the only candidate with the file name of a guessed path.
-    fn find_by_name<'c>(
-        &self,
-        path: &str,
-        candidates: impl Iterator<Item = &'c String>,
-    ) -> Option<String> {
-        if !self.is_guessed(path) {
-            return None;
+        let found = self.find_file(path);
+        if found.is_some() || !self.is_guessed(path) {
+            return found;
         }
 
-        let mut matches = candidates.filter(|candidate| file_name(candidate) == file_name(path));
-        let found = matches.next()?;
-        if matches.next().is_some() { None } else { Some(found.clone()) }
+        let mut namesakes = self.mounted.iter().filter(|it| file_name(&it.path) == file_name(path));
+        let script = namesakes.next()?;
+        if namesakes.next().is_some() { None } else { Some(script.path.clone()) }
+    }
+
+    /// Whether the path may lead elsewhere in the running container than in this model.
+    fn is_guessed(&self, path: &str) -> bool {
+        let follows_conditional_cd = self.directory.as_ref().is_some_and(|it| it.is_conditional);
+        let may_start_elsewhere = follows_conditional_cd && !path.starts_with('/');
+        may_start_elsewhere || has_unresolved_part(&self.absolute_path(path))
     }
 
     /// Looks a bare name up in the folders of the container's `PATH`, and then in the usual ones.
@@ -202,16 +198,16 @@ impl<'d> ContainerDisk<'d> {
         let mut content = existing.as_ref().and_then(|path| self.content(path)).unwrap_or_default();
         content.extend(parts);
 
-        let path = existing.unwrap_or_else(|| self.absolute_path(path));
-        self.written.insert(self.key(&path), content);
-        self.written_paths.insert(path);
+        let absolute = existing.unwrap_or_else(|| self.absolute_path(path));
+        self.written.insert(self.key(&absolute), content);
+        self.written_paths.insert(path.to_owned(), absolute);
     }
 
     /// Models `cp SOURCE TARGET`. Either may be a folder. The `guard` stops cycles and limits how
     /// much text is copied.
     pub(super) fn copy(&mut self, source: &str, target: &str, guard: &Guard) {
         let Ok(guard) = guard.follow((source, target)) else { return };
-        let target_folder = self.absolute_path(target);
+        let target_folder = target.trim_end_matches('/');
 
         let source_folder = source.strip_suffix("/*").or_else(|| source.strip_suffix("/."));
         if let Some(source_folder) = source_folder {

@@ -118,7 +118,7 @@ fn read_config(
     outside::record_unavailable_file(
         index,
         container,
-        &without_marks(&disk.working_directory()),
+        &without_marks(&disk.server_directory()),
         &mut config,
     );
     config
@@ -194,7 +194,7 @@ impl WorkingDirectory {
             Some(directory) => directory.place.clone(),
             None => container.workload.object.place_of(&container.pointer),
         };
-        Self { path: disk.working_directory(), place, is_set_by_script: disk.directory.is_some() }
+        Self { path: disk.server_directory(), place, is_set_by_script: disk.directory.is_some() }
     }
 
     /// Returns why the path is only a guess, or `None` if it is known.
@@ -457,6 +457,11 @@ mod tests {
     )]
     #[case::appended_to(
         "command: [sh, -c, 'echo >x; f() { cd /tmp; }; cat /c/r.conf >>x; redis-server /data/x']",
+        "/c",
+        true
+    )]
+    #[case::after_a_skipped_cd(
+        "command: sh -c 'test -d /b && cd /b; cat /c/r.conf >x; cd /data; redis-server x'",
         "/c",
         true
     )]

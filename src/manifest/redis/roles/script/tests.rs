@@ -111,6 +111,14 @@ fn what_is_written_is_found_again_with_its_lines() {
     assert_eq!(servers[0].place.line, 20);
 }
 
+#[rstest]
+#[case::an_unknown_folder("echo a > /tmp/x; cat $CLUSTER/x | redis-server -")]
+#[case::the_folder_of_an_unknown_image("echo a > x; cat /data/x | redis-server -")]
+fn a_written_file_is_not_taken_for_another_of_its_name(#[case] script: &str) {
+    let (servers, _) = read(script, false);
+    assert!(has_unresolved_part(&servers[0].input[0].0));
+}
+
 #[test]
 fn what_nothing_holds_is_reported() {
     assert_eq!(read("exec /opt/start.sh x", false).1, ["/opt/start.sh"]);
