@@ -166,8 +166,8 @@ impl ApplicationAnalysis {
             }
 
             // A client with two addresses of one Redis may write to one and read from the other.
-            // The manifests do not show which, so neither is blamed for writing to a replica. Nor is
-            // a console, which shows a single server on purpose.
+            // The manifests do not show which, so neither is blamed for writing to a replica. Nor
+            // is a console, which shows a single server on purpose.
             let has_two_addresses = count_write_addresses(&write_addresses, &connection.redis) > 1;
             if has_two_addresses || is_admin_console(client.container) {
                 assume_read_only(&mut connection);

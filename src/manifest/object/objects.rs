@@ -183,7 +183,7 @@ fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestErr
         |message| ManifestError::NotAnObject { place: document.place.clone(), words: message };
     if version.is_empty() && kind.is_empty() {
         if is_compose_version_1(document) {
-            return Ok(Some("a Compose file without `services:`, as of version 1: left out"));
+            return Ok(Some("Compose format 1: left out; move its services under `services:`"));
         }
         return Ok(Some("no object of Kubernetes (it has neither apiVersion nor kind): left out"));
     }

@@ -263,7 +263,8 @@ impl<'a> ManifestFacts<'a> {
     }
 
     /// Whether a client needs neither a login nor a certificate. The name of an option, which
-    /// `--requirepass` takes in the place of an empty variable, is a password that protects nothing.
+    /// `--requirepass` takes in the place of an empty variable, is a password that protects
+    /// nothing.
     pub(super) fn allows_anonymous_access(&self) -> bool {
         let server = &self.redis.server;
         // `port 0` turns the plain port off. Then a client certificate protects like a password.

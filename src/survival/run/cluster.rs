@@ -407,8 +407,8 @@ impl SurvivalRun {
         })
     }
 
-    /// Groups the nodes by the `--cluster create` command that names them. They stay together unless
-    /// each group is large enough for a cluster, and no node is left over.
+    /// Groups the nodes by the `--cluster create` command that names them. They stay together
+    /// unless each is named by exactly one command, and each group is large enough for a cluster.
     fn split_into_clusters(&self, nodes: Vec<Member>) -> Result<Vec<Vec<Member>>> {
         let mut commands = setup::all_commands(&self.plan.set);
         commands.retain(ScriptCommand::creates_cluster);
@@ -416,9 +416,9 @@ impl SurvivalRun {
         let mut nodes_by_command: BTreeMap<usize, Vec<Member>> = BTreeMap::new();
         for node in &nodes {
             let server = &self.deployment.server(node)?.role;
-            let Some(index) = commands.iter().position(|command| command.names_node(server)) else {
-                return Ok(vec![nodes]);
-            };
+            let indices: Vec<usize> =
+                (0..commands.len()).filter(|index| commands[*index].names_node(server)).collect();
+            let [index] = indices[..] else { return Ok(vec![nodes]) };
             nodes_by_command.entry(index).or_default().push(node.clone());
         }
 

@@ -7,7 +7,7 @@
 use super::logs;
 use crate::{
     manifest::{
-        ManifestSet, Object, ObjectIndex, Roles, Workload, json,
+        Container, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
         roles::{Script, ScriptCommand},
     },
     survival::{Result, observation::ContainerLog},
@@ -113,21 +113,39 @@ pub(super) fn server_workload_forming_cluster<'s>(
     None
 }
 
-/// Whether the set-up calls a package manager that its image may have.
+/// Whether the set-up installs packages in a way that may work in its image.
 pub(super) fn installs_packages(set: &ManifestSet, setup: &Object) -> bool {
     let Some(workload) = Workload::of(setup) else { return false };
     let index = ObjectIndex::new(set);
 
-    for container in workload.containers() {
-        let image = container.image();
-        let is_in_image =
-            |program: &str| !image.is_official() || image.is_alpine() == (program == "apk");
+    for container in workload.containers().filter(|container| !has_other_user(container)) {
         let commands = Script::all_commands(&index, &container);
-        if commands.iter().any(|it| it.is_package_manager() && is_in_image(it.program())) {
+        if commands.iter().any(|command| begins_install(command, &container.image())) {
             return true;
         }
     }
     false
+}
+
+/// Whether the manifests give the container a user other than root.
+fn has_other_user(container: &Container<'_>) -> bool {
+    let workload = &container.workload;
+    let of_pod = workload.object.at(&format!("{}/securityContext/runAsUser", workload.pod_spec()));
+    let user = container.json.pointer("/securityContext/runAsUser").or(of_pod);
+    user.is_some_and(|user| *user != 0)
+}
+
+fn begins_install(command: &ScriptCommand, image: &ImageRef) -> bool {
+    if !command.is_package_manager() {
+        return false;
+    }
+
+    // The official images have no package lists, so `apt-get install` fails without `update`.
+    match command.program() {
+        _ if !image.is_official() => true,
+        "apk" => image.is_alpine(),
+        _ => !image.is_alpine() && command.has_argument("update"),
+    }
 }
 
 /// Returns the commands of all workloads.

@@ -210,8 +210,8 @@ impl SurvivalRun {
         ))
     }
 
-    /// Makes the deletion of these Compose containers act like `docker compose down` and `up`, if
-    /// the target can. Docker gives out the lowest free address, which is usually the old one.
+    /// Tells the target to give the addresses of these Compose containers to their successors, if
+    /// it can. Docker gives out the lowest free address, which is usually the old one.
     pub(super) async fn keep_compose_addresses(&self, members: &[Member]) -> Result {
         for member in members {
             let container = self.deployment.container(member);

@@ -504,7 +504,7 @@ fn each_file_of_a_bound_folder_keeps_its_permissions(
 fn the_run_forms_each_cluster_of_a_set_up_that_cannot_install_its_tools() {
     let options = "--appendonly yes --cluster-enabled yes --cluster-node-timeout 2000";
     let mut text = "services:\n".to_owned();
-    let mut script = "apt-get install -y dnsutils".to_owned();
+    let mut script = "apt-get update && apt-get install -y dnsutils".to_owned();
     for nodes in [["a", "b", "c"], ["d", "e", "f"]] {
         script += " && redis-cli --cluster-yes --cluster create";
         for node in nodes {
@@ -523,6 +523,7 @@ fn the_run_forms_each_cluster_of_a_set_up_that_cannot_install_its_tools() {
 
 #[rstest]
 #[case::an_error_of_its_own("redis-cli --cluster create a:6379 || echo E: failed; exit 1", 1)]
+#[case::without_package_lists("apt-get install -y jq && redis-cli --cluster create a:6379", 1)]
 #[case::the_tool_of_another_image("apk add bind-tools && redis-cli --cluster create a:6379", 4)]
 #[ignore = "slow: runs a Redis Cluster"]
 fn only_a_real_package_manager_excuses_a_failed_set_up(#[case] script: &str, #[case] exit: i32) {
@@ -544,7 +545,7 @@ fn servers_in_one_network_namespace_are_refused_in_the_words_of_compose() {
 fn a_compose_file_of_version_1_is_named_as_such() {
     Repository::of(&[("docker-compose.yml", "master:\n  image: redis\n")])
         .run("verify docker-compose.yml")
-        .is(3, &["a Compose file without `services:`"]);
+        .is(3, &["move its services under `services:`"]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::manifest::{
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-const FLUSHES: [&str; 3] = ["flushall", "flushdb", "cluster reset"];
+const FLUSHES: [&str; 2] = ["flushall", "flushdb"];
 const PERSISTENCE_CHANGES: [&str; 3] =
     ["config set appendonly", "config set appendfsync", "config set save"];
 
@@ -23,7 +23,7 @@ enum SetupKind {
     Monitoring,
     /// `CONFIG SET` changes what Redis writes to disk.
     Persistence,
-    /// `FLUSHALL`, `FLUSHDB` or `CLUSTER RESET` deletes keys.
+    /// `FLUSHALL` or `FLUSHDB` deletes keys.
     Flush,
 }
 

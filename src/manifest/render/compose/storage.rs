@@ -138,8 +138,8 @@ impl MountedContent {
         Ok(Self { files, single_key })
     }
 
-    /// Returns the fields of a volume that give the files their permissions. It lists the files only
-    /// if these differ.
+    /// Returns the fields of a volume that give the files their permissions. It lists the files
+    /// only if these differ.
     fn permissions(&self) -> Value {
         let first_mode = self.files.values().next().map_or(READABLE_BY_ALL, |file| file.mode);
         let mut fields = json!({ "defaultMode": first_mode });
