@@ -97,27 +97,28 @@ impl<'d> ContainerDisk<'d> {
         self.directory = Some(ChangedDirectory { path, place, previous_path, is_conditional });
     }
 
-    /// Returns the working directory of a server, which may have unresolved parts. An unknown image
-    /// is taken to be built on that of Redis.
-    pub(super) fn server_directory(&self) -> String {
-        self.directory_from(self.container.and_then(initial_directory).unwrap_or("/data"))
-    }
+    /// Returns the working directory, which may have unresolved parts.
+    pub(super) fn working_directory(&self) -> String {
+        let is_init = self.container.is_some_and(|container| container.init);
+        let initial = match self.container.and_then(initial_directory) {
+            Some(directory) => directory.to_owned(),
+            // A guess could put the files of an init container on a volume of the server.
+            None if is_init => mark_unresolved("PWD"),
+            // The unknown image of a server is probably built on that of Redis.
+            None => "/data".to_owned(),
+        };
 
-    fn directory_from(&self, initial: &str) -> String {
         match &self.directory {
-            Some(directory) => resolve_path(initial, &directory.path),
-            None => initial.to_owned(),
+            Some(directory) => resolve_path(&initial, &directory.path),
+            None => initial,
         }
     }
 
-    /// Returns the path from the root. It has an unresolved part if the directory is unknown.
     fn absolute_path(&self, path: &str) -> String {
-        let unknown = mark_unresolved("PWD");
-        let initial = self.container.and_then(initial_directory).unwrap_or(&unknown);
-        normalize_path(&resolve_path(&self.directory_from(initial), path))
+        normalize_path(&resolve_path(&self.working_directory(), path))
     }
 
-    /// Returns the full path of an existing file.
+    /// Returns the full path of an existing file, which may have unresolved parts.
     pub(super) fn find_file(&self, path: &str) -> Option<String> {
         let absolute = self.absolute_path(path);
         if self.content(&absolute).is_some() {
@@ -127,12 +128,6 @@ impl<'d> ContainerDisk<'d> {
         // The reader applies each `cd`, even one that never runs. So the script probably means the
         // file that it has written by the same path.
         self.written_paths.get(path).cloned()
-    }
-
-    /// Like [`Self::find_file`], for the config file of a server.
-    pub(super) fn find_config_file(&self, path: &str) -> Option<String> {
-        let in_server_directory = resolve_path(&self.server_directory(), path);
-        self.find_file(path).or_else(|| self.find_file(&in_server_directory))
     }
 
     /// Like [`Self::find_file`], but a guessed path may also mean the only mounted file of that
@@ -149,10 +144,20 @@ impl<'d> ContainerDisk<'d> {
     }
 
     /// Whether the path may lead elsewhere in the running container than in this model.
-    fn is_guessed(&self, path: &str) -> bool {
-        let follows_conditional_cd = self.directory.as_ref().is_some_and(|it| it.is_conditional);
-        let may_start_elsewhere = follows_conditional_cd && !path.starts_with('/');
-        may_start_elsewhere || has_unresolved_part(&self.absolute_path(path))
+    pub(super) fn is_guessed(&self, path: &str) -> bool {
+        if has_unresolved_part(&self.absolute_path(path)) {
+            return true;
+        }
+        if path.starts_with('/') {
+            return false;
+        }
+
+        let has_known_start = self.container.and_then(initial_directory).is_some();
+        match &self.directory {
+            Some(directory) if directory.is_conditional => true,
+            Some(directory) if directory.path.starts_with('/') => false,
+            _ => !has_known_start,
+        }
     }
 
     /// Looks a bare name up in the folders of the container's `PATH`, and then in the usual ones.

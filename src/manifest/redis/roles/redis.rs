@@ -118,7 +118,7 @@ fn read_config(
     outside::record_unavailable_file(
         index,
         container,
-        &without_marks(&disk.server_directory()),
+        &without_marks(&disk.working_directory()),
         &mut config,
     );
     config
@@ -194,7 +194,7 @@ impl WorkingDirectory {
             Some(directory) => directory.place.clone(),
             None => container.workload.object.place_of(&container.pointer),
         };
-        Self { path: disk.server_directory(), place, is_set_by_script: disk.directory.is_some() }
+        Self { path: disk.working_directory(), place, is_set_by_script: disk.directory.is_some() }
     }
 
     /// Returns why the path is only a guess, or `None` if it is known.
@@ -481,5 +481,24 @@ mod tests {
 
         let roles = Roles::of(&ManifestSet::load(&file).await.expect("a set"));
         assert_eq!(roles.redis[0].replicates, is_read, "{:?}", roles.redis[0].server.config);
+    }
+
+    #[rstest::rstest]
+    #[case::of_redis("redis:7", true)]
+    #[case::unknown("debian:12", false)]
+    fn an_init_container_writes_to_the_volume_only_from_a_known_directory(
+        #[case] image: &str,
+        #[case] is_read: bool,
+    ) {
+        let mounts = "volumeMounts: [{name: v, mountPath: /data}]";
+        let yaml = format!(
+            "{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{
+  volumes: [{{name: v, emptyDir: {{}}}}],
+  initContainers: [
+    {{name: i, image: '{image}', command: [sh, -c, 'echo replicaof m 1 > r.conf'], {mounts}}}],
+  containers: [{{name: a, image: 'redis:7', args: [/data/r.conf], {mounts}}}]}}}}"
+        );
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
+        assert_eq!(roles.redis[0].replicates, is_read);
     }
 }

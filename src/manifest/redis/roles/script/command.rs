@@ -294,7 +294,7 @@ impl ScriptReader<'_> {
 
         // The config file gets its full path. A missing one is reported as it is written.
         if let Some((config_file, _)) = words.first_mut()
-            && let Some(path) = self.disk.find_config_file(config_file)
+            && let Some(path) = self.disk.find_file(config_file)
             && !has_unresolved_part(&path)
         {
             *config_file = path;

@@ -156,6 +156,7 @@ impl ScriptReader<'_> {
         self.recorder.record_variable(name);
         match self.variables.get(name) {
             Some(value) => value.clone(),
+            None if name == "PWD" && !self.disk.is_guessed(".") => self.disk.working_directory(),
             // The manifests do not set the variable, but the image may.
             None if self.image_sets_variables => mark_unresolved(name),
             None => String::new(),

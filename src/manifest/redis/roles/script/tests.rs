@@ -112,11 +112,13 @@ fn what_is_written_is_found_again_with_its_lines() {
 }
 
 #[rstest]
-#[case::an_unknown_folder("echo a > /tmp/x; cat $CLUSTER/x | redis-server -")]
-#[case::the_folder_of_an_unknown_image("echo a > x; cat /data/x | redis-server -")]
-fn a_written_file_is_not_taken_for_another_of_its_name(#[case] script: &str) {
+#[case::in_an_unknown_folder("echo a > /tmp/x; cat $CLUSTER/x | redis-server -")]
+#[case::after_an_edit("echo a > /data/x; sed -i s/a/b/ x; cat /data/x | redis-server -")]
+#[case::after_an_edit_by_pwd("cd /a; echo a > x; sed -i s/a/b/ $PWD/x; cat x | redis-server -")]
+fn a_written_file_is_not_read_in_the_place_of_an_unknown_one(#[case] script: &str) {
     let (servers, _) = read(script, false);
-    assert!(has_unresolved_part(&servers[0].input[0].0));
+    let text: String = servers[0].input.iter().map(|(text, _)| text.as_str()).collect();
+    assert_ne!(text, "a\n");
 }
 
 #[test]
