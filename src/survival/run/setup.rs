@@ -7,7 +7,7 @@
 use super::logs;
 use crate::{
     manifest::{
-        Container, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
+        Container, ImageFamily, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
         roles::{Script, ScriptCommand},
     },
     survival::{Result, observation::ContainerLog},
@@ -127,12 +127,15 @@ pub(super) fn installs_packages(set: &ManifestSet, setup: &Object) -> bool {
     false
 }
 
-/// Whether the manifests give the container a user other than root.
+/// Whether the container is known to run as a user other than root.
 fn has_other_user(container: &Container<'_>) -> bool {
     let workload = &container.workload;
     let of_pod = workload.object.at(&format!("{}/securityContext/runAsUser", workload.pod_spec()));
     let user = container.json.pointer("/securityContext/runAsUser").or(of_pod);
-    user.is_some_and(|user| *user != 0)
+    match user {
+        Some(user) => *user != 0,
+        None => container.image().family() == Some(ImageFamily::Bitnami),
+    }
 }
 
 fn begins_install(command: &ScriptCommand, image: &ImageRef) -> bool {
@@ -140,12 +143,17 @@ fn begins_install(command: &ScriptCommand, image: &ImageRef) -> bool {
         return false;
     }
 
-    // The official images have no package lists, so `apt-get install` fails without `update`.
-    match command.program() {
-        _ if !image.is_official() => true,
-        "apk" => image.is_alpine(),
-        _ => !image.is_alpine() && command.has_argument("update"),
+    let is_known_image = image.is_official() || image.is_busybox_or_alpine();
+    if !is_known_image {
+        return true;
     }
+
+    let is_apk = command.program() == "apk";
+    if image.is_alpine() || image.is_busybox_or_alpine() {
+        return is_apk;
+    }
+    // The official images have no package lists, so `apt-get install` fails without `update`.
+    !is_apk && command.has_argument("update")
 }
 
 /// Returns the commands of all workloads.
