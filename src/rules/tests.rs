@@ -180,6 +180,17 @@ fn too_few_sentinels_are_blamed_only_if_all_of_them_ran(
     assert_eq!(ids(&found).contains(&"sentinel-quorum-unreachable"), is_blamed, "{found:?}");
 }
 
+#[test]
+fn a_master_without_replicas_is_not_told_to_lower_the_quorum() {
+    let monitor = "/before/view/members/1/state/sentinel/monitors/0";
+    let changes = json!({
+        format!("{monitor}/quorum"): 2,
+        format!("{monitor}/reachable_replicas"): [],
+        "MONITOR/reachable_replicas": [],
+    });
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[NOT_PROMOTED])), ["no-promotable-replica"]);
+}
+
 fn sentinel_log(pod: &str, id: &str) -> Value {
     json!({"pod": pod, "container": "sentinel", "lines": [format!("1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is {id}")]})
 }

@@ -83,6 +83,11 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
     let (sentinel, monitor) = before.monitors().min_by_key(|(_, monitor)| monitor.quorum)?;
     let server = facts.server_of(sentinel);
 
+    // Without a replica, no number of votes would have helped.
+    if before.replicas().next().is_none() && monitor.reachable_replicas.is_empty() {
+        return None;
+    }
+
     // If a Sentinel did not run even before the event, the manifests' numbers are not the cause.
     let total = before.sentinels().count() as u64;
     if count_pods(facts.sentinels().into_iter()).is_some_and(|declared| declared > total) {
