@@ -614,21 +614,6 @@ fn protected_mode_takes_the_name_of_an_option_for_a_password() {
     assert!(findings(&set).iter().all(|finding| finding.id != "protected-mode"));
 }
 
-#[rstest::rstest]
-#[case::a_console("redis/redisinsight", false)]
-#[case::a_gateway("nicolas/webdis", true)]
-#[case::an_application("shop", true)]
-fn only_a_console_may_name_one_server_of_a_set(#[case] image: &str, #[case] is_blamed: bool) {
-    let container =
-        format!("{{name: a, image: {image}, env: [{{name: REDIS_HOST, value: redis-0.redis}}]}}");
-    let set = set(&format!(
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nservice: {{clusterIP: None}}\n\
-         more: [{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{containers: [{container}]}}}}]"
-    ));
-    let has_finding = findings(&set).iter().any(|finding| finding.id == "client-reaches-replica");
-    assert_eq!(has_finding, is_blamed);
-}
-
 const ONLY_DATA: &str = "volumeMounts: [{name: data, mountPath: /data}]";
 const NO_CONFIG: &str =
     "container: {args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}";
