@@ -204,8 +204,25 @@ impl<'d> ContainerDisk<'d> {
         content.extend(parts);
 
         let absolute = existing.unwrap_or_else(|| self.absolute_path(path));
+        self.store(path, absolute, content);
+    }
+
+    /// Replaces the content of an existing file.
+    pub(super) fn edit(&mut self, path: &str, content: TextParts) {
+        if let Some(absolute) = self.find_file(path) {
+            self.store(path, absolute, content);
+        }
+    }
+
+    fn store(&mut self, path: &str, absolute: String, content: TextParts) {
         self.written.insert(self.key(&absolute), content);
         self.written_paths.insert(path.to_owned(), absolute);
+    }
+
+    /// Whether a script has written to a relative path that is only guessed to be this file.
+    pub(super) fn has_guessed_write(&self, absolute: &str) -> bool {
+        let mut writes = self.written_paths.iter().filter(|(_, target)| *target == absolute);
+        writes.any(|(path, _)| !path.starts_with('/') && self.is_guessed(path))
     }
 
     /// Models `cp SOURCE TARGET`. Either may be a folder. The `guard` stops cycles and limits how

@@ -484,6 +484,22 @@ mod tests {
     }
 
     #[rstest::rstest]
+    #[case::appended("echo appendonly yes >> r.conf; redis-server /data/r.conf", true)]
+    #[case::edited("sed -i s/no/yes/ r.conf; redis-server /data/r.conf", true)]
+    #[case::by_one_path("echo appendonly yes >> r.conf; redis-server r.conf", false)]
+    fn a_config_that_depends_on_the_directory_of_an_unknown_image_is_unknown(
+        #[case] script: &str,
+        #[case] is_unknown: bool,
+    ) {
+        let yaml = format!(
+            "{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{containers: [{{name: a,
+  image: 'debian:12', command: [sh, -c, 'echo appendonly no > /data/r.conf; {script}']}}]}}}}"
+        );
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
+        assert_eq!(roles.redis[0].server.config.unknown("appendonly").is_some(), is_unknown);
+    }
+
+    #[rstest::rstest]
     #[case::of_redis("redis:7", true)]
     #[case::unknown("debian:12", false)]
     fn an_init_container_writes_to_the_volume_only_from_a_known_directory(

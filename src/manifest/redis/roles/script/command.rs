@@ -297,6 +297,12 @@ impl ScriptReader<'_> {
             && let Some(path) = self.disk.find_file(config_file)
             && !has_unresolved_part(&path)
         {
+            // The script may have written to another file than the one that the server reads.
+            if config_file.starts_with('/') && self.disk.has_guessed_write(&path) {
+                let unknown_line = format!("\n{}\n", mark_unresolved("PWD"));
+                let appends = true;
+                self.disk.write(&path, vec![(unknown_line, line_above(place))], appends);
+            }
             *config_file = path;
         }
 

@@ -99,12 +99,9 @@ impl ScriptReader<'_> {
 
         if is_in_place {
             for path in paths {
-                if let Some(path) = self.disk.find_file(path)
-                    && let Some(parts) = self.read_file_within_budget(&path)
-                {
+                if let Some(parts) = self.read_file_within_budget(path) {
                     let edited = apply_sed_to_parts(parts, &expressions, &self.guard);
-                    let appends = false;
-                    self.disk.write(&path, edited, appends);
+                    self.disk.edit(path, edited);
                 }
             }
             return TextParts::new();
