@@ -219,6 +219,11 @@ impl<'d> ContainerDisk<'d> {
         self.written_paths.insert(path.to_owned(), absolute);
     }
 
+    /// Whether a script of this container has written a file by exactly this path.
+    pub(super) fn has_written(&self, path: &str) -> bool {
+        self.written_paths.contains_key(path)
+    }
+
     /// Whether a script has written to a relative path that is only guessed to be this file.
     pub(super) fn has_guessed_write(&self, absolute: &str) -> bool {
         let mut writes = self.written_paths.iter().filter(|(_, target)| *target == absolute);

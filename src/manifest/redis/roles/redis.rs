@@ -446,6 +446,11 @@ mod tests {
     #[case::after_cd("command: sh -c 'cd /c; exec redis-server r.conf'", "/c", true)]
     #[case::after_two_cds("command: sh -c 'cd /c; cd d; exec redis-server r.conf'", "/c/d", true)]
     #[case::edited(
+        "command: sh -c 'sed -i /replicaof/d r.conf; redis-server r.conf'",
+        "/data",
+        false
+    )]
+    #[case::edited_in_another_line(
         "command: sh -c 'sed -i s/^port.*// r.conf; redis-server r.conf'",
         "/data",
         true

@@ -99,16 +99,27 @@ impl ScriptReader<'_> {
 
         if is_in_place {
             for path in paths {
-                if let Some(parts) = self.read_file_within_budget(path) {
-                    let edited = apply_sed_to_parts(parts, &expressions, &self.guard);
-                    self.disk.edit(path, edited);
-                }
+                self.edit_in_place(path, &expressions, line_above);
             }
             return TextParts::new();
         }
 
         let parts = if paths.is_empty() { input } else { self.concatenate(&paths, line_above) };
         apply_sed_to_parts(parts, &expressions, &self.guard)
+    }
+
+    fn edit_in_place(&mut self, path: &str, expressions: &[&str], line_above: &Place) {
+        let Some(parts) = self.read_file_within_budget(path) else { return };
+        let part_count = parts.len();
+        let mut edited = apply_sed_to_parts(parts, expressions, &self.guard);
+
+        // An expression that is not understood adds a part. It may have deleted any line, such as
+        // the `replicaof` of a config file that a master shares with its replicas.
+        let is_understood = edited.len() == part_count;
+        if !is_understood && !path.starts_with('/') && !self.disk.has_written(path) {
+            edited = vec![(mark_unresolved(&format!("(sed {path})")) + "\n", line_above.clone())];
+        }
+        self.disk.edit(path, edited);
     }
 }
 
