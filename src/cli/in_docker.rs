@@ -15,6 +15,7 @@ use crate::{
     manifest::{self, compose::BuiltImage},
     report::{ColorWhen, Event, Style},
     scenario::{
+        named_files::named_files,
         protocol::RunRequest,
         selection::{Selection, home},
         steps::own::rust_steps,
@@ -220,7 +221,7 @@ fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selectio
         // there, even if `--manifests` replaces them for this run.
         paths.extend(source.manifests.iter().filter(|path| path.exists()).cloned());
         paths.extend(config.systems.own.get(name).map(|system| system.features.clone()));
-        paths.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
+        paths.extend(named_files(config, name).into_iter().filter(|path| path.exists()));
     }
     // These are the features that `gate` runs in place of those of a built-in system.
     paths.extend(config.systems.features_of_base.values().cloned());

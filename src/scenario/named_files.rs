@@ -15,40 +15,38 @@ use std::{
     path::{Path, PathBuf},
 };
 
-impl Config {
-    /// Returns the files that the steps of a system refer to. They may not exist.
-    pub(crate) fn named_files(&self, system: &str) -> Vec<PathBuf> {
-        self.named_paths(system, files_of_step)
-    }
+/// Returns the files that the steps of a system refer to. They may not exist.
+pub(crate) fn named_files(config: &Config, system: &str) -> Vec<PathBuf> {
+    named_paths(config, system, files_of_step)
+}
 
-    /// Returns the folders that the steps of a system refer to. A step may read any file in them.
-    pub(crate) fn named_folders(&self, system: &str) -> BTreeSet<PathBuf> {
-        self.named_paths(system, folders_of_step).into_iter().collect()
-    }
+/// Returns the folders that the steps of a system refer to. A step may read any file in them.
+pub(crate) fn named_folders(config: &Config, system: &str) -> BTreeSet<PathBuf> {
+    named_paths(config, system, folders_of_step).into_iter().collect()
+}
 
-    /// Collects the paths of every step. Empty unless the config file lists features for the
-    /// system.
-    fn named_paths(
-        &self,
-        system: &str,
-        paths_of_step: fn(&Step, &Path) -> Vec<PathBuf>,
-    ) -> Vec<PathBuf> {
-        let Some(system) = self.systems.own.get(system) else { return Vec::new() };
+/// Collects the paths of every step. Empty unless the config file lists features for the
+/// system.
+fn named_paths(
+    config: &Config,
+    system: &str,
+    paths_of_step: fn(&Step, &Path) -> Vec<PathBuf>,
+) -> Vec<PathBuf> {
+    let Some(system) = config.systems.own.get(system) else { return Vec::new() };
 
-        // Broken features are ignored here, because a run reports them.
-        let (documents, _remarks) =
-            Document::read_all_with_remarks(&system.features, &self.root_of_paths)
-                .unwrap_or_default();
+    // Broken features are ignored here, because a run reports them.
+    let (documents, _remarks) =
+        Document::read_all_with_remarks(&system.features, &config.root_of_paths)
+            .unwrap_or_default();
 
-        let root = self.repository_root();
-        documents
-            .iter()
-            .flat_map(|document| &document.guarantees)
-            .flat_map(|guarantee| &guarantee.scenarios)
-            .flat_map(|scenario| &scenario.steps)
-            .flat_map(|step| paths_of_step(step, &root))
-            .collect()
-    }
+    let root = config.repository_root();
+    documents
+        .iter()
+        .flat_map(|document| &document.guarantees)
+        .flat_map(|guarantee| &guarantee.scenarios)
+        .flat_map(|scenario| &scenario.steps)
+        .flat_map(|step| paths_of_step(step, &root))
+        .collect()
 }
 
 /// Returns the files that a step declares, that follow `$REPOSITORY_ROOT`, or that its command

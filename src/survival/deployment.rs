@@ -63,6 +63,11 @@ impl DeployedServer {
             && member.workload == self.role.id.workload.to_string()
     }
 
+    /// Whether the problem is about a pod of this server.
+    pub(super) fn has_problem(&self, problem: &HealthProblem) -> bool {
+        problem.workload == self.role.id.workload.to_string()
+    }
+
     fn lacks_image_of(&self, container: &str) -> bool {
         self.containers_without_image.iter().any(|name| name == container)
     }
@@ -77,13 +82,6 @@ impl DeployedServer {
             return false;
         }
         self.lacks_image_of(container) || obstacle(pod, container).is_some()
-    }
-}
-
-impl HealthProblem {
-    /// Whether the problem is about a pod of this server.
-    pub(super) fn is_in(&self, server: &DeployedServer) -> bool {
-        self.workload == server.role.id.workload.to_string()
     }
 }
 

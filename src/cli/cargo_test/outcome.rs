@@ -11,37 +11,35 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-impl TestOutcome {
-    /// Judges a run that holds only the scenarios of one test.
-    pub(super) fn from_run(run: &RunReport, is_variant: bool) -> Self {
-        let run_exit = run.exit();
-        let verdict = &run.verdict;
+/// Judges a run that holds only the scenarios of one test.
+pub(super) fn test_outcome(run: &RunReport, is_variant: bool) -> TestOutcome {
+    let run_exit = run.exit();
+    let verdict = &run.verdict;
 
-        // The guarantee has a test of its own, so the target need not support any of its variants.
-        let are_all_unsupported = verdict
-            .scenarios
-            .iter()
-            .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
-        let is_optional = is_variant && !run.strict && are_all_unsupported;
-        if run_exit.exit != Exit::Conformant && !is_optional {
-            let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
-            return Self::Failed { report: report.unwrap_or_default() };
-        }
-
-        if let Some(reason) = why_untested(verdict).or_else(|| why_partial(verdict)) {
-            return Self::Incomplete { reason };
-        }
-
-        let mut notes = Vec::new();
-        let has_tolerated_damage = verdict
-            .event_results()
-            .any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
-        if has_tolerated_damage {
-            notes.push(run_exit.reason);
-        }
-        notes.extend(caveats(verdict));
-        Self::Passed { notes }
+    // The guarantee has a test of its own, so the target need not support any of its variants.
+    let are_all_unsupported = verdict
+        .scenarios
+        .iter()
+        .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
+    let is_optional = is_variant && !run.strict && are_all_unsupported;
+    if run_exit.exit != Exit::Conformant && !is_optional {
+        let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
+        return TestOutcome::Failed { report: report.unwrap_or_default() };
     }
+
+    if let Some(reason) = why_untested(verdict).or_else(|| why_partial(verdict)) {
+        return TestOutcome::Incomplete { reason };
+    }
+
+    let mut notes = Vec::new();
+    let has_tolerated_damage = verdict
+        .event_results()
+        .any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
+    if has_tolerated_damage {
+        notes.push(run_exit.reason);
+    }
+    notes.extend(caveats(verdict));
+    TestOutcome::Passed { notes }
 }
 
 /// Describes the scenarios that the target does not support. `None` if there are none.

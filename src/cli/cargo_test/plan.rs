@@ -4,12 +4,13 @@
 //! A [`Case`] is one scenario of one system under test. An [`Event`] is a built-in disruption, such
 //! as `pod-deleted`.
 
+use super::outcome::test_outcome;
 use crate::{
     cli::target::TargetArgs,
     report::RunReport,
     scenario::{
         case::{Case, VARIANT_TAG},
-        protocol::{RunMessage, TestFilter, TestOutcome},
+        protocol::{RunMessage, TestFilter},
     },
     verdicts::{ScenarioResult, survival::Event},
 };
@@ -96,7 +97,7 @@ impl TestPlan {
         }
 
         let scenarios = std::mem::take(results).into_values().flatten().collect();
-        let outcome = TestOutcome::from_run(&build_report(scenarios), test.is_variant);
+        let outcome = test_outcome(&build_report(scenarios), test.is_variant);
         RunMessage::Test { name: test.name.clone(), outcome }.send()
     }
 }

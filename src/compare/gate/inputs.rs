@@ -17,6 +17,7 @@ use crate::{
     scenario::{
         case::{Subject, Variant},
         monitoring::Dashboard,
+        named_files::{named_files, named_folders},
     },
 };
 use std::{
@@ -106,8 +107,8 @@ pub(super) async fn variant_sources(
 /// Returns the files that the custom steps of the config file name, directly or by their folder.
 fn files_named_by_steps(subject: &Subject, version: &VersionCheckout) -> Vec<PathBuf> {
     let system = &subject.system.name;
-    let mut files = subject.config.named_files(system);
-    for folder in subject.config.named_folders(system) {
+    let mut files = named_files(&subject.config, system);
+    for folder in named_folders(&subject.config, system) {
         if version.path_in_repository(&folder).is_some() {
             files.extend(files_below(&folder, version.working_folder_as_root()));
         }

@@ -30,7 +30,7 @@ use crate::{
     plan::spec::{Property, System},
     scenario::{
         case::{Subject, Variant},
-        named_files::paths_of_command,
+        named_files::{named_files, paths_of_command},
         problem::CommandError,
         selection::Selection,
     },
@@ -156,7 +156,7 @@ impl<'a> ComparedSide<'a> {
     /// `start_paths`, and those that the config file lists for that name.
     fn add_inputs(&mut self, name: &str, start_paths: &[PathBuf]) {
         let mut inputs = self.input_graph.inputs(start_paths);
-        let from_config = self.config.named_files(name).into_iter().filter(|file| file.is_file());
+        let from_config = named_files(&self.config, name).into_iter().filter(|file| file.is_file());
         inputs.files.extend(from_config);
 
         let inputs = self.with_shared_files(inputs);

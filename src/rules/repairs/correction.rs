@@ -12,7 +12,7 @@ use super::{
         server_with_setting,
     },
     guard,
-    proposal::Proposal,
+    proposal::{Proposal, set_rollout_steps},
     values::advise_values,
 };
 use crate::{
@@ -89,7 +89,7 @@ fn finding_with_advice(
         Some(proposal) => {
             let accepted =
                 guard::judge_correction(facts.objects.manifests, &proposal.after).ok()?;
-            fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
+            set_rollout_steps(&mut fix, accepted.cautions(), accepted.preparations);
         }
         // Scripts often write the options of Sentinel from variables, so no edit can be made. The
         // advice is given anyway, because the guard protects none of these options.

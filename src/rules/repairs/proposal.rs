@@ -94,7 +94,7 @@ pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Fi
     if let Some(fix) = &mut finding.fix {
         // The rule's own "unsafe" is reset here, so that only the guard's risks decide below.
         fix.safe_for_existing_data |= needs_trial_repair;
-        fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
+        set_rollout_steps(fix, accepted.cautions(), accepted.preparations);
     }
 }
 
@@ -133,22 +133,20 @@ pub(super) fn with_references<'s>(
     objects.into_values().collect()
 }
 
-impl Fix {
-    /// Replaces the rollout steps by these risks and preparations. Any risk makes the fix unsafe
-    /// for existing data.
-    pub(super) fn set_rollout_steps(&mut self, mut risks: Vec<String>, preparations: Vec<String>) {
-        self.safe_for_existing_data &= risks.is_empty();
-        self.steps.clear();
-        risks.retain(|risk| !repeats_advice(risk, &self.text));
+/// Replaces the rollout steps by these risks and preparations. Any risk makes the fix unsafe
+/// for existing data.
+pub(super) fn set_rollout_steps(fix: &mut Fix, mut risks: Vec<String>, preparations: Vec<String>) {
+    fix.safe_for_existing_data &= risks.is_empty();
+    fix.steps.clear();
+    risks.retain(|risk| !repeats_advice(risk, &fix.text));
 
-        // If a fix has steps, reports omit the general caution to back the data up. So that
-        // caution becomes the first step.
-        if risks.is_empty() && !preparations.is_empty() {
-            risks.extend(self.general_caution().map(str::to_owned));
-        }
-        for step in risks.into_iter().chain(preparations) {
-            push_new(&mut self.steps, step);
-        }
+    // If a fix has steps, reports omit the general caution to back the data up. So that
+    // caution becomes the first step.
+    if risks.is_empty() && !preparations.is_empty() {
+        risks.extend(fix.general_caution().map(str::to_owned));
+    }
+    for step in risks.into_iter().chain(preparations) {
+        push_new(&mut fix.steps, step);
     }
 }
 

@@ -62,131 +62,131 @@ pub(super) enum NoAnswer {
     Silent,
 }
 
-impl ListeningWorkload {
-    /// Creates the record of a workload, without samples. `obstacle` says why the workload cannot
-    /// be watched.
-    pub(crate) fn for_workload(workload: &Workload<'_>, obstacle: Option<String>) -> Self {
-        let object = workload.object;
-        let grace_s = match object.at(&workload.pod_spec()) {
-            Some(pod) => number_or(&pod["terminationGracePeriodSeconds"], DEFAULT_GRACE_S),
-            None => DEFAULT_GRACE_S,
-        };
+/// Creates the record of a workload, without samples. `obstacle` says why the workload cannot
+/// be watched.
+pub(crate) fn new_listener(workload: &Workload<'_>, obstacle: Option<String>) -> ListeningWorkload {
+    let object = workload.object;
+    let grace_s = match object.at(&workload.pod_spec()) {
+        Some(pod) => number_or(&pod["terminationGracePeriodSeconds"], DEFAULT_GRACE_S),
+        None => DEFAULT_GRACE_S,
+    };
 
-        Self {
-            workload: [object.kind(), object.namespace(), object.name()].map(str::to_owned),
-            restart: object.restart_policy(),
-            startup_ms: probe_failure_ms(workload, "startupProbe", 0),
-            // After a failed liveness probe, the container still gets its grace period.
-            liveness_ms: probe_failure_ms(workload, "livenessProbe", grace_s),
-            obstacle,
-            ..Self::default()
-        }
+    ListeningWorkload {
+        workload: [object.kind(), object.namespace(), object.name()].map(str::to_owned),
+        restart: object.restart_policy(),
+        startup_ms: probe_failure_ms(workload, "startupProbe", 0),
+        // After a failed liveness probe, the container still gets its grace period.
+        liveness_ms: probe_failure_ms(workload, "livenessProbe", grace_s),
+        obstacle,
+        ..ListeningWorkload::default()
+    }
+}
+
+/// Returns by when the workload must listen for the first time.
+fn start_deadline(listener: &ListeningWorkload) -> u64 {
+    // A workload cannot listen before it has started. So the timeout counts from the last
+    // sample in which it ran but was not ready yet (`Running`), or from 0 if there is none. It
+    // starts at the latest when the startup probe would fail.
+    let last_unready = listener
+        .before
+        .iter()
+        .rfind(|sample| sample.pods == SlowestPodState::Running && sample.restarts == 0);
+    let started_ms = last_unready.map_or(0, |sample| sample.at_ms.min(listener.startup_ms));
+
+    let is_slow = listener.before.last().is_some_and(is_still_starting);
+    let wait_ms = if is_slow { SLOW_START_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
+    started_ms + wait_ms
+}
+
+/// Returns by when the workload must listen again, counted from the recovery of Redis.
+/// `wait_ms` is the time that it gets from its last restart, or from when its liveness probe
+/// would have restarted it.
+fn recovery_deadline(listener: &ListeningWorkload, wait_ms: u64) -> u64 {
+    // The times of the first samples that show one more restart than the sample before.
+    let restarts_ms: Vec<u64> = listener
+        .after
+        .windows(2)
+        .filter(|pair| pair[1].restarts > pair[0].restarts)
+        .map(|pair| pair[1].at_ms)
+        .take(RESTARTS_WITH_FULL_TIME)
+        .collect();
+
+    // A crashed container that waits for its next start still gets a full timeout after that
+    // start. The time of the start is unknown, so allow for the longest back-off.
+    let is_backing_off =
+        listener.after.last().is_some_and(|sample| sample.pods == SlowestPodState::BackingOff);
+    if is_backing_off && restarts_ms.len() < RESTARTS_WITH_FULL_TIME {
+        return wait_ms + listener.liveness_ms + MAX_BACK_OFF_MS;
     }
 
-    /// Returns by when the workload must listen for the first time.
-    fn start_deadline(&self) -> u64 {
-        // A workload cannot listen before it has started. So the timeout counts from the last
-        // sample in which it ran but was not ready yet (`Running`), or from 0 if there is none. It
-        // starts at the latest when the startup probe would fail.
-        let last_unready = self
-            .before
-            .iter()
-            .rfind(|sample| sample.pods == SlowestPodState::Running && sample.restarts == 0);
-        let started_ms = last_unready.map_or(0, |sample| sample.at_ms.min(self.startup_ms));
+    let counted_from_ms = restarts_ms.last().copied().unwrap_or(listener.liveness_ms);
+    counted_from_ms + wait_ms
+}
 
-        let is_slow = self.before.last().is_some_and(is_still_starting);
-        let wait_ms = if is_slow { SLOW_START_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
-        started_ms + wait_ms
+/// Returns the samples of a phase, or `None` if the phase needs no more samples.
+fn unfinished_samples(
+    listener: &mut ListeningWorkload,
+    phase: SamplingPhase,
+) -> Option<&mut Vec<ListeningSample>> {
+    match phase {
+        SamplingPhase::BeforeFault => Some(&mut listener.before),
+        SamplingPhase::AfterFault if listener.result_if_final().is_none() => {
+            Some(&mut listener.after)
+        }
+        SamplingPhase::AfterFault => None,
+    }
+}
+
+/// Returns a sample of the workload's pods and their connections. Also updates the details
+/// that are not part of a sample, such as the databases and the last exit code.
+fn take_sample(
+    listener: &mut ListeningWorkload,
+    phase: SamplingPhase,
+    at_ms: u64,
+    pods: &[Value],
+    all_connections: &[ClientListEntry<'_>],
+) -> ListeningSample {
+    let connections: Vec<&ClientListEntry<'_>> =
+        all_connections.iter().filter(|connection| is_from(connection, pods)).collect();
+
+    // A connection that asks for jobs counts only if it is in a database that the workload used
+    // before the fault. A client that reconnects without its `SELECT 2` waits in database 0,
+    // where its jobs never arrive.
+    let job_connections =
+        connections.iter().copied().filter(|connection| connection.asks_for_jobs());
+    if phase == SamplingPhase::BeforeFault {
+        listener.databases.extend(job_connections.clone().map(|connection| connection.database));
+    }
+    let (consumers, in_wrong_database): (Vec<&ClientListEntry<'_>>, Vec<_>) = job_connections
+        .partition(|connection| {
+            listener.databases.is_empty() || listener.databases.contains(&connection.database)
+        });
+    if let Some(connection) = in_wrong_database.first() {
+        listener.wrong_database = Some(connection.database);
     }
 
-    /// Returns by when the workload must listen again, counted from the recovery of Redis.
-    /// `wait_ms` is the time that it gets from its last restart, or from when its liveness probe
-    /// would have restarted it.
-    fn recovery_deadline(&self, wait_ms: u64) -> u64 {
-        // The times of the first samples that show one more restart than the sample before.
-        let restarts_ms: Vec<u64> = self
-            .after
-            .windows(2)
-            .filter(|pair| pair[1].restarts > pair[0].restarts)
-            .map(|pair| pair[1].at_ms)
-            .take(RESTARTS_WITH_FULL_TIME)
-            .collect();
-
-        // A crashed container that waits for its next start still gets a full timeout after that
-        // start. The time of the start is unknown, so allow for the longest back-off.
-        let is_backing_off =
-            self.after.last().is_some_and(|sample| sample.pods == SlowestPodState::BackingOff);
-        if is_backing_off && restarts_ms.len() < RESTARTS_WITH_FULL_TIME {
-            return wait_ms + self.liveness_ms + MAX_BACK_OFF_MS;
-        }
-
-        let counted_from_ms = restarts_ms.last().copied().unwrap_or(self.liveness_ms);
-        counted_from_ms + wait_ms
+    // Keep the details with which a report explains why a workload does not listen.
+    let statuses = || pods.iter().flat_map(ContainerStatus::long_running);
+    listener.last_exit =
+        statuses().find_map(|status| status.exit().or(status.last_exit)).map(|exit| exit.code);
+    if let Some(reason) = pods.iter().find_map(why_not_running) {
+        listener.trouble = Some(reason);
     }
+    let commands: BTreeSet<String> =
+        connections.iter().map(|connection| connection.command.to_uppercase()).collect();
+    listener.commands = commands.into_iter().collect();
 
-    /// Returns the samples of a phase, or `None` if the phase needs no more samples.
-    fn unfinished_samples(&mut self, phase: SamplingPhase) -> Option<&mut Vec<ListeningSample>> {
-        match phase {
-            SamplingPhase::BeforeFault => Some(&mut self.before),
-            SamplingPhase::AfterFault if self.result_if_final().is_none() => Some(&mut self.after),
-            SamplingPhase::AfterFault => None,
-        }
-    }
-
-    /// Returns a sample of the workload's pods and their connections. Also updates the details
-    /// that are not part of a sample, such as the databases and the last exit code.
-    fn take_sample(
-        &mut self,
-        phase: SamplingPhase,
-        at_ms: u64,
-        pods: &[Value],
-        all_connections: &[ClientListEntry<'_>],
-    ) -> ListeningSample {
-        let connections: Vec<&ClientListEntry<'_>> =
-            all_connections.iter().filter(|connection| is_from(connection, pods)).collect();
-
-        // A connection that asks for jobs counts only if it is in a database that the workload used
-        // before the fault. A client that reconnects without its `SELECT 2` waits in database 0,
-        // where its jobs never arrive.
-        let job_connections =
-            connections.iter().copied().filter(|connection| connection.asks_for_jobs());
-        if phase == SamplingPhase::BeforeFault {
-            self.databases.extend(job_connections.clone().map(|connection| connection.database));
-        }
-        let (consumers, in_wrong_database): (Vec<&ClientListEntry<'_>>, Vec<_>) = job_connections
-            .partition(|connection| {
-                self.databases.is_empty() || self.databases.contains(&connection.database)
-            });
-        if let Some(connection) = in_wrong_database.first() {
-            self.wrong_database = Some(connection.database);
-        }
-
-        // Keep the details with which a report explains why a workload does not listen.
-        let statuses = || pods.iter().flat_map(ContainerStatus::long_running);
-        self.last_exit =
-            statuses().find_map(|status| status.exit().or(status.last_exit)).map(|exit| exit.code);
-        if let Some(reason) = pods.iter().find_map(why_not_running) {
-            self.trouble = Some(reason);
-        }
-        let commands: BTreeSet<String> =
-            connections.iter().map(|connection| connection.command.to_uppercase()).collect();
-        self.commands = commands.into_iter().collect();
-
-        let level = ListeningLevel {
-            blocked: consumers.iter().map(|consumer| consumer.level.blocked).sum(),
-            subscriptions: connections
-                .iter()
-                .map(|connection| connection.level.subscriptions)
-                .sum(),
-        };
-        ListeningSample {
-            at_ms,
-            level,
-            connections: connections.len(),
-            popped_s: consumers.iter().filter_map(|consumer| consumer.seconds_since_pop).min(),
-            restarts: statuses().map(|status| status.restarts).sum(),
-            pods: pods.iter().map(|pod| pod_state(pod, &connections)).min().unwrap_or_default(),
-        }
+    let level = ListeningLevel {
+        blocked: consumers.iter().map(|consumer| consumer.level.blocked).sum(),
+        subscriptions: connections.iter().map(|connection| connection.level.subscriptions).sum(),
+    };
+    ListeningSample {
+        at_ms,
+        level,
+        connections: connections.len(),
+        popped_s: consumers.iter().filter_map(|consumer| consumer.seconds_since_pop).min(),
+        restarts: statuses().map(|status| status.restarts).sum(),
+        pods: pods.iter().map(|pod| pod_state(pod, &connections)).min().unwrap_or_default(),
     }
 }
 
@@ -271,7 +271,7 @@ impl SurvivalRun {
                 .workloads
                 .iter()
                 .filter(|listener| listener.obstacle.is_none() && !listener.has_settled())
-                .map(|listener| (listener.start_deadline(), listener));
+                .map(|listener| (start_deadline(listener), listener));
             Ok(self.pending_until_last_deadline("to listen", began_ms, deadlines))
         })
         .await;
@@ -300,7 +300,7 @@ impl SurvivalRun {
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
         // A worker must listen for `STEADY_MS` before that counts, so each deadline allows for it.
         let deadline_of = |listener: &ListeningWorkload| {
-            limit_ms.unwrap_or_else(|| listener.recovery_deadline(wait_ms)) + STEADY_MS
+            limit_ms.unwrap_or_else(|| recovery_deadline(listener, wait_ms)) + STEADY_MS
         };
         let errors_at_recovery = self.error_counts().await?;
 
@@ -376,11 +376,11 @@ impl SurvivalRun {
             let key = listener.key();
             let own_pods: Vec<Value> =
                 pods.extract_if(.., |pod| pod_belongs_to(pod, &key)).collect();
-            if listener.unfinished_samples(phase).is_some() {
-                let sample = listener.take_sample(phase, at_ms, &own_pods, &connections);
+            if unfinished_samples(listener, phase).is_some() {
+                let sample = take_sample(listener, phase, at_ms, &own_pods, &connections);
                 // `take_sample` also updates the last exit code, which may decide the result. The
                 // sample is then not needed any more.
-                if let Some(samples) = listener.unfinished_samples(phase) {
+                if let Some(samples) = unfinished_samples(listener, phase) {
                     samples.push(sample);
                 }
             }

@@ -31,22 +31,20 @@ const HEAD_LINES: usize = 40;
 /// The most lines that are kept of a log, including its head.
 const MAX_LINES: usize = 160;
 
-impl ContainerLog {
-    fn empty_for(container: &ContainerRef) -> Self {
-        Self {
-            pod: container.pod.clone(),
-            container: container.container.clone(),
-            ..Self::default()
-        }
+fn empty_log(container: &ContainerRef) -> ContainerLog {
+    ContainerLog {
+        pod: container.pod.clone(),
+        container: container.container.clone(),
+        ..ContainerLog::default()
     }
+}
 
-    /// Appends a line. A full log drops its oldest line after the head.
-    fn push(&mut self, line: &[u8]) {
-        if self.lines.len() == MAX_LINES {
-            self.lines.remove(HEAD_LINES);
-        }
-        self.lines.push(String::from_utf8_lossy(line).trim_end().to_owned());
+/// Appends a line. A full log drops its oldest line after the head.
+fn push_line(log: &mut ContainerLog, line: &[u8]) {
+    if log.lines.len() == MAX_LINES {
+        log.lines.remove(HEAD_LINES);
     }
+    log.lines.push(String::from_utf8_lossy(line).trim_end().to_owned());
 }
 
 /// Returns the log of the current or the previous run of a container; empty if there is no such
@@ -56,11 +54,11 @@ pub(super) async fn read(
     container: &ContainerRef,
     previous: bool,
 ) -> ContainerLog {
-    let mut log = ContainerLog::empty_for(container);
+    let mut log = empty_log(container);
     match target.logs(container, previous).await {
         Ok(bytes) => {
             for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-                log.push(line);
+                push_line(&mut log, line);
             }
         }
         Err(error) => tracing::debug!(%error, %container, previous, "no log"),
@@ -120,7 +118,7 @@ impl FollowedLogs {
                 continue;
             }
 
-            let log = ContainerLog { before_event, ..ContainerLog::empty_for(&container) };
+            let log = ContainerLog { before_event, ..empty_log(&container) };
             let (sender, receiver) = watch::channel(log);
             match deployment.target.follow_logs(&container).await {
                 Ok(stream) => {
@@ -128,7 +126,7 @@ impl FollowedLogs {
                         let mut lines = BufReader::new(stream).split(b'\n');
                         // The stream breaks when its node stops.
                         while let Ok(Some(line)) = lines.next_segment().await {
-                            sender.send_modify(|log| log.push(&line));
+                            sender.send_modify(|log| push_line(log, &line));
                         }
                     });
                 }

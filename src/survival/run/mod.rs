@@ -23,7 +23,7 @@ mod grace;
 mod group;
 mod info;
 mod inject;
-mod listening;
+pub(crate) mod listening;
 mod logs;
 mod open_logins;
 mod operator;

@@ -162,7 +162,7 @@ impl SurvivalRun {
                 server.runs(member) && matches!(member.state, MemberState::Crashing(_))
             });
         let lacks_master = before.problems.iter().any(|problem| {
-            problem.is_in(server) && problem.kind == ProblemKind::SentinelWithoutMaster
+            server.has_problem(problem) && problem.kind == ProblemKind::SentinelWithoutMaster
         });
         crashes || lacks_master
     }

@@ -91,7 +91,7 @@ impl SurvivalRun {
             WaitGoal::Ready => {
                 let mut servers = self.deployment.servers.iter();
                 let is_in_redis =
-                    servers.any(|server| !server.is_sentinel && problem.is_in(server));
+                    servers.any(|server| !server.is_sentinel && server.has_problem(problem));
                 let is_redis_pod_problem = is_in_redis && problem.kind.is_pod_problem();
                 // A crash or protected mode counts in a Sentinel too.
                 let counts_in_any_server =

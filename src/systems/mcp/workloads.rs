@@ -86,38 +86,35 @@ impl ConfiguredServer {
     }
 }
 
-impl ScenarioStage {
-    /// Returns every workload that is behind a Service and is not Redis itself.
-    pub(super) fn configured_servers(&self) -> StepResult<Vec<ConfiguredServer>> {
-        Ok(find_servers(self.set()?.as_ref(), self.roles()?.as_ref()))
-    }
+/// Returns every workload that is behind a Service and is not Redis itself.
+pub(super) fn configured_servers(stage: &ScenarioStage) -> StepResult<Vec<ConfiguredServer>> {
+    Ok(find_servers(stage.set()?.as_ref(), stage.roles()?.as_ref()))
+}
 
-    /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
-    /// that is missing from the manifests.
-    pub(super) fn require_known_database_numbers(&self) -> StepResult {
-        // The run makes up missing Secrets and ConfigMaps. Look only at what the user wrote.
-        let user_manifests = self.written_manifests()?;
-        for server in self.configured_servers()? {
-            if !server.has_tenant_server_port() || sets_database(&user_manifests, &server.workload)
-            {
-                continue;
-            }
-
-            let key = server.workload.key();
-            // These are the objects that the workload refers to and no file defines. Any of them
-            // but a volume claim may hold `REDIS_DB`.
-            let missing_objects = user_manifests.missing_for([key.clone()]);
-            let possible_source =
-                missing_objects.iter().find(|object| object.kind != "PersistentVolumeClaim");
-            if let Some(possible_source) = possible_source {
-                return Err(Failure::absent(format!(
-                    "no file has the database number of {key}; {}",
-                    supply_advice(possible_source)
-                )));
-            }
+/// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
+/// that is missing from the manifests.
+pub(super) fn require_known_database_numbers(stage: &ScenarioStage) -> StepResult {
+    // The run makes up missing Secrets and ConfigMaps. Look only at what the user wrote.
+    let user_manifests = stage.written_manifests()?;
+    for server in configured_servers(stage)? {
+        if !server.has_tenant_server_port() || sets_database(&user_manifests, &server.workload) {
+            continue;
         }
-        Ok(())
+
+        let key = server.workload.key();
+        // These are the objects that the workload refers to and no file defines. Any of them
+        // but a volume claim may hold `REDIS_DB`.
+        let missing_objects = user_manifests.missing_for([key.clone()]);
+        let possible_source =
+            missing_objects.iter().find(|object| object.kind != "PersistentVolumeClaim");
+        if let Some(possible_source) = possible_source {
+            return Err(Failure::absent(format!(
+                "no file has the database number of {key}; {}",
+                supply_advice(possible_source)
+            )));
+        }
     }
+    Ok(())
 }
 
 /// Returns every workload that is behind a Service and is not Redis itself.

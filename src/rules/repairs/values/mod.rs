@@ -15,7 +15,7 @@ mod tests;
 use super::{
     candidates::ValueGuesser,
     guard::{self, AcceptedRepair},
-    proposal::{Proposal, has_shown_repair, with_references},
+    proposal::{Proposal, has_shown_repair, set_rollout_steps, with_references},
     wanted::{Rendering, RepairGoal, Want, settings},
 };
 use crate::{
@@ -97,7 +97,7 @@ fn add_to_advice(
     let (first_pointer, _) = changes.first()?;
     let key = dotted_path(first_pointer);
 
-    fix.set_rollout_steps(risks, preparations);
+    set_rollout_steps(fix, risks, preparations);
     // A report must not show a password. It does not show redacted values either: pasting those
     // would change the password of Redis.
     let redacted_yaml = redactor.redact_source(&yaml);

@@ -26,7 +26,7 @@ use crate::{
         check::listening::ListeningResult,
         fault,
         listening::{ListeningRecord, ListeningWorkload},
-        run::{SurvivalRun, WaitGoal},
+        run::{SurvivalRun, WaitGoal, listening::new_listener},
     },
     targets::{Skip, TargetError, apply_accepted},
     verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
@@ -77,7 +77,7 @@ async fn start_applications(
         // The other workloads, such as a worker's database, are only started and not watched.
         if workers.iter().any(|worker| worker.key == key) {
             let obstacle = refusal.or(missing_image);
-            listeners.push(ListeningWorkload::for_workload(&workload, obstacle));
+            listeners.push(new_listener(&workload, obstacle));
         }
     }
     Ok(listeners)
@@ -195,7 +195,7 @@ pub(crate) async fn watch_listeners(world: &mut World) -> StepResult {
     for workload in manifests.workloads().filter(|workload| keys.contains(&workload.object.key())) {
         world.stage.require_program(&workload.object.key(), workload.object.name())?;
         let obstacle = None;
-        listeners.push(ListeningWorkload::for_workload(&workload, obstacle));
+        listeners.push(new_listener(&workload, obstacle));
     }
 
     let run = world.get_or_start_run().await?;

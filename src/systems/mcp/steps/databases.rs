@@ -20,7 +20,8 @@ use crate::{
     },
     survival::traffic::Endpoint,
     systems::mcp::workloads::{
-        CALCULATOR_PORT, ConfiguredServer, database_number, environment_variable,
+        CALCULATOR_PORT, ConfiguredServer, configured_servers, database_number,
+        environment_variable, require_known_database_numbers,
     },
 };
 use cucumber::{gherkin, then, when};
@@ -49,8 +50,8 @@ fn is_mcp_server(server: &ConfiguredServer) -> bool {
 /// database number.
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> StepResult {
-    world.stage.require_known_database_numbers()?;
-    let servers = world.stage.configured_servers()?;
+    require_known_database_numbers(&world.stage)?;
+    let servers = configured_servers(&world.stage)?;
 
     let mut failures = Vec::new();
     let mut listed_ports = Vec::new();
@@ -148,7 +149,7 @@ fn shared_ports(servers: &[ConfiguredServer], listed_ports: &[u64]) -> Vec<Failu
 /// twice. Unsafe fix: Give each server a `REDIS_DB` of its own.
 #[then("no two servers share a database")]
 async fn no_two_servers_share_a_database(world: &mut World) -> StepResult {
-    let mut servers = world.stage.configured_servers()?;
+    let mut servers = configured_servers(&world.stage)?;
     servers.retain(|server| server.database.is_some());
     if servers.is_empty() {
         return Err(Failure::absent("no server has a database number"));
@@ -180,7 +181,7 @@ fn shared_database_failure(servers: &[ConfiguredServer]) -> Failure {
 #[then("no other workload uses the database of a server")]
 async fn no_other_workload_shares_a_database(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
-    let servers = world.stage.configured_servers()?;
+    let servers = configured_servers(&world.stage)?;
     let redis_workload = world.stage.redis()?.workload;
     world.require_premise(
         Premise::AtLeastOne("server with a database number"),
@@ -231,8 +232,8 @@ fn database_or_default(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u6
 /// environment.
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
-    world.stage.require_known_database_numbers()?;
-    let mut servers = world.stage.configured_servers()?;
+    require_known_database_numbers(&world.stage)?;
+    let mut servers = configured_servers(&world.stage)?;
     servers.retain(|server| server.database.is_some());
     if servers.len() < 2 {
         let subject = if servers.is_empty() { "no server has" } else { "only one server has" };
@@ -306,7 +307,7 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> StepResult {
         }
 
         if let Some(key) = keys.iter().find(|key| is_key_of_another(key, server, &written)) {
-            let mut servers_of_database = world.stage.configured_servers()?;
+            let mut servers_of_database = configured_servers(&world.stage)?;
             servers_of_database.retain(|configured| configured.database == Some(*database));
             let failure = Failure::violated(format!("{server} sees {key} in database {database}"));
             let places = servers_of_database.into_iter().map(|configured| configured.place);

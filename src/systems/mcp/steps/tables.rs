@@ -12,7 +12,7 @@ use crate::{
         runbook::{Document, Row, Table},
         steps::{Failure, StepResult, World, phrase::table_rows},
     },
-    systems::mcp::workloads::ConfiguredServer,
+    systems::mcp::workloads::{ConfiguredServer, configured_servers},
 };
 use cucumber::{gherkin, then};
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
@@ -290,7 +290,7 @@ async fn check_next_database(world: &mut World, file_name: &str) -> StepResult<N
     };
 
     // The number is only free if neither a server nor a row of the table has it.
-    let servers = world.stage.configured_servers()?;
+    let servers = configured_servers(&world.stage)?;
     let owner = match servers.iter().find(|server| server.database == Some(next.number)) {
         Some(server) => server.workload.key().to_string(),
         None if assigned_numbers.contains(&next.number) => "a row of the table".to_owned(),
@@ -358,7 +358,7 @@ async fn the_table_matches_the_manifests(world: &mut World, file_name: String) -
     };
 
     let mut failures = Vec::new();
-    for server in world.stage.configured_servers()? {
+    for server in configured_servers(&world.stage)? {
         let Some(database) = server.database else { continue };
         let key = server.workload.key();
         let server_name = &key.name;

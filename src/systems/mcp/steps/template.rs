@@ -10,7 +10,7 @@ use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, words},
     plan::spec::declare,
     scenario::steps::{Failure, StepResult, World},
-    systems::mcp::workloads,
+    systems::mcp::{workloads, workloads::configured_servers},
 };
 use cucumber::when;
 use serde_json::json;
@@ -111,7 +111,7 @@ declare!(a_server_is_added_from_the_template: MayAddPods, MayAddObjects);
 #[when(expr = "the server {string} is added from the template")]
 async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> StepResult {
     let (path, template) = world.stage.read_system_file(TEMPLATE_PATH).await?;
-    let servers = world.stage.configured_servers()?;
+    let servers = configured_servers(&world.stage)?;
     let namespace = world.stage.redis()?.workload.namespace;
 
     // Choose a database and a port that no server has.
@@ -200,7 +200,7 @@ fn find_added_server(
     added: &ManifestSet,
     template_path: &Path,
 ) -> StepResult<workloads::ConfiguredServer> {
-    for server in world.stage.configured_servers()? {
+    for server in configured_servers(&world.stage)? {
         if added.get(&server.workload.key()).is_some() && server.database.is_some() {
             return Ok(server);
         }

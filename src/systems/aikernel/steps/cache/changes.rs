@@ -4,7 +4,7 @@
 //! The clients change and read items in the background and measure the delays themselves. These
 //! steps start that work and evaluate the clients' reports.
 
-use super::{CacheClientPod, ClientActivity, cache_clients};
+use super::{CacheClientPod, ClientActivity, cache_client_containers, cache_clients};
 use crate::{
     base::wait::{Look, Until, pause},
     scenario::steps::{Failure, StepResult, World},
@@ -60,7 +60,7 @@ async fn cached_items_keep_changing(world: &mut World) -> StepResult {
 async fn every_client_reads_again(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     let reports_before = fetch_reports(&clients).await?;
-    let containers = world.stage.cache_client_containers()?;
+    let containers = cache_client_containers(&mut world.stage)?;
 
     let result = Until::within(world.stage.default_timeout())
         .every(Duration::from_millis(100))
@@ -136,7 +136,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> StepR
         percentile(&latencies_ms, 99)
     );
     if Duration::from_millis(longest_ms) >= limit {
-        let containers = world.stage.cache_client_containers()?;
+        let containers = cache_client_containers(&mut world.stage)?;
         let place = containers.first().map(|container| container.place.clone());
         return Err(late_change_failure(&reports, limit, summary).pointing_to(place));
     }

@@ -4,7 +4,10 @@
 //! a series of writes or reads that the clients share, and that a step starts through their HTTP
 //! API.
 
-use super::{CacheClientPod, ClientActivity, ClientConnectionStatus, cache_clients};
+use super::{
+    CacheClientPod, ClientActivity, ClientConnectionStatus, cache_clients,
+    place_of_cache_client_setting,
+};
 use crate::{
     scenario::steps::{Failure, StepResult, World, redis::memory::info_number},
     survival::traffic::Limits,
@@ -144,7 +147,7 @@ async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> StepRe
             format!("the hit rate is {percent:.1} percent, expected at least {min_percent}");
         let mut failure = Failure::violated(summary)
             .titled(&title)
-            .pointing_to(world.stage.place_of_cache_client_setting("ResourceCacheTtlSeconds"));
+            .pointing_to(place_of_cache_client_setting(&world.stage, "ResourceCacheTtlSeconds"));
 
         // The hits show that caching works. If Redis has evicted nothing although it may, the
         // misses can only come from expired entries.

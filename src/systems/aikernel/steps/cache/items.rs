@@ -3,7 +3,9 @@
 //! A client is a pod of the built-in system `aikernel` that uses Redis as its cache. "The document"
 //! is the design document of that system, which defines the clients' settings.
 
-use super::{CacheClientPod, ClientActivity, ItemResponse, cache_clients};
+use super::{
+    CacheClientPod, ClientActivity, ItemResponse, cache_clients, place_of_cache_client_setting,
+};
 use crate::{
     manifest::Place,
     scenario::steps::{Failure, StepResult, World, phrase::table_rows},
@@ -120,7 +122,7 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> StepResult 
     match keys.iter().find(|key| !key.starts_with(&prefix)) {
         Some(key) => Err(Failure::violated(format!("Redis has a key {key}"))
             .titled(&format!("a key of the cache lacks the prefix {prefix}"))
-            .pointing_to(world.stage.place_of_cache_client_setting("InstanceName"))
+            .pointing_to(place_of_cache_client_setting(&world.stage, "InstanceName"))
             .fixed_by(format!("Set `InstanceName` to `{prefix}`."))),
         None => Ok(()),
     }
@@ -186,7 +188,7 @@ async fn find_wrong_ttl(
         );
         let failure = Failure::violated(message)
             .titled(&format!("a cached item does not have the TTL of {ttl_seconds} s"))
-            .pointing_to(world.stage.place_of_cache_client_setting(kind.ttl_setting))
+            .pointing_to(place_of_cache_client_setting(&world.stage, kind.ttl_setting))
             .fixed_by(format!("Set `{}` to {ttl_seconds}.", kind.ttl_setting));
         return Ok(Some(failure));
     }
@@ -210,7 +212,7 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> StepResult {
     let redis_client = world.get_or_start_client().await?;
     let clients = cache_clients(world).await?;
     let items = cached_earlier(world)?.items.clone();
-    let place = world.stage.place_of_cache_client_setting("CompressionThresholdBytes");
+    let place = place_of_cache_client_setting(&world.stage, "CompressionThresholdBytes");
 
     let mut plain_count = 0;
     let mut long_text_bytes = 0;

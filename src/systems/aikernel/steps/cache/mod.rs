@@ -196,35 +196,31 @@ fn check_never_exited(pod: &Value) -> StepResult {
     }
 }
 
-impl ScenarioStage {
-    /// Returns the long-running containers in the namespace of Redis that are configured to use it.
-    /// Skips the scenario if there are none, or if no program with the [`CLIENT_API`] can run in
-    /// one of them.
-    fn cache_client_containers(&mut self) -> StepResult<Vec<ContainerId>> {
-        let namespace = self.redis()?.workload.namespace;
-        let clients = self.roles()?.clients.clone();
-        let containers: Vec<ContainerId> = clients
-            .into_iter()
-            // A client `ends` if it runs to completion, as a Job or an init container does.
-            .filter(|client| !client.ends && client.id.workload.namespace == namespace)
-            .map(|client| client.id)
-            .collect();
-        if containers.is_empty() {
-            return Err(Failure::absent(
-                "no workload connects to this Redis: the cache has no client",
-            ));
-        }
-
-        for container in &containers {
-            CLIENT_API.require(self, container)?;
-        }
-        Ok(containers)
+/// Returns the long-running containers in the namespace of Redis that are configured to use it.
+/// Skips the scenario if there are none, or if no program with the [`CLIENT_API`] can run in
+/// one of them.
+fn cache_client_containers(stage: &mut ScenarioStage) -> StepResult<Vec<ContainerId>> {
+    let namespace = stage.redis()?.workload.namespace;
+    let clients = stage.roles()?.clients.clone();
+    let containers: Vec<ContainerId> = clients
+        .into_iter()
+        // A client `ends` if it runs to completion, as a Job or an init container does.
+        .filter(|client| !client.ends && client.id.workload.namespace == namespace)
+        .map(|client| client.id)
+        .collect();
+    if containers.is_empty() {
+        return Err(Failure::absent("no workload connects to this Redis: the cache has no client"));
     }
 
-    /// Returns the location of a key of the clients' `appsettings.json` in the ConfigMaps.
-    fn place_of_cache_client_setting(&self, name: &str) -> Option<Place> {
-        self.place_in_config_maps(&format!("\"{name}\""))
+    for container in &containers {
+        CLIENT_API.require(stage, container)?;
     }
+    Ok(containers)
+}
+
+/// Returns the location of a key of the clients' `appsettings.json` in the ConfigMaps.
+fn place_of_cache_client_setting(stage: &ScenarioStage, name: &str) -> Option<Place> {
+    stage.place_in_config_maps(&format!("\"{name}\""))
 }
 
 /// Waits until all pods that use the cache are ready, and returns them.
@@ -240,7 +236,7 @@ async fn ready_clients(
     explain_exit: impl Fn(Failure, &ContainerId) -> Failure,
 ) -> StepResult<Vec<CacheClientPod>> {
     let roles = world.stage.roles()?;
-    let containers = world.stage.cache_client_containers()?;
+    let containers = cache_client_containers(&mut world.stage)?;
     let set = world.stage.set()?;
     let http_client = world.get_or_start_client().await?;
 

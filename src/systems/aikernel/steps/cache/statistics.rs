@@ -3,7 +3,7 @@
 //! A client is a pod that uses Redis as its cache. The step reads its `/metrics` until the time of
 //! publication changes. `METRICS` holds the names of the metrics that a client must have.
 
-use super::{CacheClientPod, cache_clients};
+use super::{CacheClientPod, cache_clients, place_of_cache_client_setting};
 use crate::{
     base::wait::{Look, Until},
     manifest::Place,
@@ -128,7 +128,7 @@ async fn poll_newer(
 #[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> StepResult {
     let clients = cache_clients(world).await?;
-    let setting_place = world.stage.place_of_cache_client_setting("PublishIntervalSeconds");
+    let setting_place = place_of_cache_client_setting(&world.stage, "PublishIntervalSeconds");
 
     let measurements =
         clients.iter().map(|client| measure_interval(client, seconds, setting_place.clone()));

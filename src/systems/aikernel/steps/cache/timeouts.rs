@@ -5,7 +5,8 @@
 //! such as a Kustomize overlay.
 
 use super::{
-    CacheClientPod, ClientConnectionStatus, cache_clients, check_never_exited, ready_clients,
+    CacheClientPod, ClientConnectionStatus, cache_clients, check_never_exited,
+    place_of_cache_client_setting, ready_clients,
 };
 use crate::{
     manifest::Place,
@@ -53,8 +54,8 @@ async fn redis_is_started_too(world: &mut World) -> StepResult {
 /// without the cache.
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
 async fn each_answers_without_redis(world: &mut World, expected_attempts: u32) -> StepResult {
-    let retry_place = world.stage.place_of_cache_client_setting("ConnectRetry");
-    let abort_place = world.stage.place_of_cache_client_setting("AbortOnConnectFail");
+    let retry_place = place_of_cache_client_setting(&world.stage, "ConnectRetry");
+    let abort_place = place_of_cache_client_setting(&world.stage, "AbortOnConnectFail");
     let clients =
         ready_clients(world, |failure, _| explain_exit(failure, abort_place.clone())).await?;
     let target = world.stage.target().await?;
@@ -138,7 +139,7 @@ async fn each_client_waits(world: &mut World, expected_ms: u64) -> StepResult {
         let title = format!("{client} waits {took_ms} ms for {awaited}, expected {expected_ms} ms");
         let failure = Failure::violated(format!("{client} waits {took_ms} ms for {awaited}"))
             .titled(&title)
-            .pointing_to(world.stage.place_of_cache_client_setting(setting))
+            .pointing_to(place_of_cache_client_setting(&world.stage, setting))
             .fixed_by(format!("Set `{setting}` to {expected_ms}."));
         failures.push(failure);
     }

@@ -200,37 +200,39 @@ fn minio_container(bucket: &str) -> Value {
     })
 }
 
-impl ScenarioStage {
-    /// Starts a backend in the namespace of Redis and returns its address. The address is empty if
-    /// this kind of server needs no backend.
-    async fn start_backend(&mut self, kind: ServerKind, marker: &str) -> StepResult<String> {
-        let (backend_name, mut container) = match kind {
-            ServerKind::PdfGenerator => return Ok(String::new()),
-            ServerKind::Postgres => ("database", postgres_container(marker)),
-            ServerKind::Minio => ("objects", minio_container(marker)),
-        };
-        container["name"] = json!("server");
-        container["readinessProbe"] = readiness_probe(kind);
-        container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "64Mi" } });
+/// Starts a backend in the namespace of Redis and returns its address. The address is empty if
+/// this kind of server needs no backend.
+async fn start_backend(
+    stage: &mut ScenarioStage,
+    kind: ServerKind,
+    marker: &str,
+) -> StepResult<String> {
+    let (backend_name, mut container) = match kind {
+        ServerKind::PdfGenerator => return Ok(String::new()),
+        ServerKind::Postgres => ("database", postgres_container(marker)),
+        ServerKind::Minio => ("objects", minio_container(marker)),
+    };
+    container["name"] = json!("server");
+    container["readinessProbe"] = readiness_probe(kind);
+    container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "64Mi" } });
 
-        let target = self.target().await?;
-        let namespace = self.redis()?.workload.namespace;
-        let name = format!("{backend_name}-{}", marker.replace('_', "-"));
-        let labels = json!({ "app": name });
-        // The backend plays a service outside the cluster, so no NetworkPolicy may block it.
-        allow_traffic_to_pod(target.as_ref(), &namespace, &name, &labels).await?;
+    let target = stage.target().await?;
+    let namespace = stage.redis()?.workload.namespace;
+    let name = format!("{backend_name}-{}", marker.replace('_', "-"));
+    let labels = json!({ "app": name });
+    // The backend plays a service outside the cluster, so no NetworkPolicy may block it.
+    allow_traffic_to_pod(target.as_ref(), &namespace, &name, &labels).await?;
 
-        let mut pod = standalone_pod(&namespace, &name, &labels, BACKEND_UID, container);
-        pod.json["spec"]["volumes"] = json!([{ "name": "data", "emptyDir": {} }]);
-        let key = pod.key();
-        let applied = target.apply(&[pod]).await?;
-        self.record_also_applied(&applied);
+    let mut pod = standalone_pod(&namespace, &name, &labels, BACKEND_UID, container);
+    pod.json["spec"]["volumes"] = json!([{ "name": "data", "emptyDir": {} }]);
+    let key = pod.key();
+    let applied = target.apply(&[pod]).await?;
+    stage.record_also_applied(&applied);
 
-        // Fail early if the cluster has neither the backend's image nor a program to run in its
-        // place.
-        self.require_program(&key, backend_name)?;
-        self.await_pod_address(&key).await
-    }
+    // Fail early if the cluster has neither the backend's image nor a program to run in its
+    // place.
+    stage.require_program(&key, backend_name)?;
+    stage.await_pod_address(&key).await
 }
 
 /// Returns the placeholder values for a tenant, and starts its backend unless that already runs.
@@ -254,7 +256,7 @@ pub(super) async fn prepare_tenant(
     let key = BackendKey { server: server.name.clone(), marker: backend_marker.clone() };
     let host = match world.state.get::<TenantsState>().backends.get(&key) {
         Some(host) => host.clone(),
-        None => world.stage.start_backend(server.kind, &backend_marker).await?,
+        None => start_backend(&mut world.stage, server.kind, &backend_marker).await?,
     };
     world.state.get_mut::<TenantsState>().backends.insert(key, host.clone());
 

@@ -13,8 +13,10 @@ use super::{
     TenantServer, TenantsState,
     answer::{contains, interpret_answer, is_outage_warning},
     backend::{PlaceholderValues, marker},
+    registered::registered_tenant,
     restarted::needs_tenant_variables_failure,
-    server::ensure_servers_run,
+    server::{await_server_container, ensure_servers_run},
+    stored::stored_tenant,
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
@@ -91,7 +93,7 @@ pub(super) async fn check_works_as_before(
     server: &TenantServer,
     tenant: &str,
 ) -> StepResult<Result<(), String>> {
-    let expected = world.registered_tenant(server, tenant)?.expected;
+    let expected = registered_tenant(world, server, tenant)?.expected;
     let outcome = match call_for_tenant(world, server, tenant).await? {
         ToolCallResult::Done(answer) if expected.is_met_by(&answer) => Ok(()),
         ToolCallResult::Done(answer) => {
@@ -149,7 +151,7 @@ async fn lost_tenant_failure(
     let message = format!("{title}: {reason}");
 
     // The lookup may fail too. It is then unknown whether Redis has the key.
-    let stored = world.stored_tenant(server, tenant).await;
+    let stored = stored_tenant(world, server, tenant).await;
     let redis_lacks_key = matches!(stored, Ok(None));
     if redis_lacks_key {
         let failure = Failure::violated(message)
@@ -274,7 +276,7 @@ async fn still_works_failure(
     let title = format!("{server} still works for {tenant:?}");
     let message = format!("{server} still works for {tenant:?}: {answer}");
 
-    let stored = world.stored_tenant(server, tenant).await;
+    let stored = stored_tenant(world, server, tenant).await;
     let redis_lacks_key = matches!(stored, Ok(None));
     if redis_lacks_key {
         return server
@@ -299,7 +301,7 @@ async fn still_works_failure(
 async fn the_server_has_logged_a_warning(world: &mut World, server_name: String) -> StepResult {
     for server in ensure_servers_run(world, &server_name).await? {
         let target = world.stage.target().await?;
-        let container = world.stage.await_server_container(&server).await?;
+        let container = await_server_container(&mut world.stage, &server).await?;
         // Skip the part of the log from before Redis was stopped.
         let offset =
             world.state.get::<TenantsState>().log_lengths.get(&container).copied().unwrap_or(0);

@@ -6,6 +6,7 @@
 //! `world.stage` holds the scenario's manifests (its "set") and the cluster that they run on.
 //! `declare!` records what a step does, such as starting Redis.
 
+use super::server::start_and_detect_crash;
 use crate::{
     manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list},
     plan::spec::declare,
@@ -13,7 +14,7 @@ use crate::{
         Failure, StepResult, World,
         stage::{ScenarioStage, variants::edit::upsert_by_name},
     },
-    systems::mcp::workloads::{DOCUMENTED_SERVERS, environment_variable},
+    systems::mcp::workloads::{DOCUMENTED_SERVERS, configured_servers, environment_variable},
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
@@ -34,26 +35,27 @@ pub(super) struct InjectedPort {
     place: Place,
 }
 
-impl ScenarioStage {
-    /// Returns a finding if the server leaves `REDIS_PORT` to its default, and Kubernetes sets that
-    /// variable for a Service named `redis`.
-    pub(super) fn injected_port(&self, server: &ObjectKey) -> StepResult<Option<InjectedPort>> {
-        let set = self.set()?;
-        let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
-        if !gets_redis_link(&set, &workload, &server.namespace) || sets_own_port(&set, &workload) {
-            return Ok(None);
-        }
-
-        let message = format!(
-            "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or \
-             enableServiceLinks: false"
-        );
-        let place = match environment_variable(&set, &workload, "REDIS_HOST") {
-            Some((_, place)) => place,
-            None => workload.object.place_of(&workload.pod_spec()),
-        };
-        Ok(Some(InjectedPort { message, place }))
+/// Returns a finding if the server leaves `REDIS_PORT` to its default, and Kubernetes sets that
+/// variable for a Service named `redis`.
+pub(super) fn injected_port(
+    stage: &ScenarioStage,
+    server: &ObjectKey,
+) -> StepResult<Option<InjectedPort>> {
+    let set = stage.set()?;
+    let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
+    if !gets_redis_link(&set, &workload, &server.namespace) || sets_own_port(&set, &workload) {
+        return Ok(None);
     }
+
+    let message = format!(
+        "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or \
+         enableServiceLinks: false"
+    );
+    let place = match environment_variable(&set, &workload, "REDIS_HOST") {
+        Some((_, place)) => place,
+        None => workload.object.place_of(&workload.pod_spec()),
+    };
+    Ok(Some(InjectedPort { message, place }))
 }
 
 /// Whether Kubernetes gives the workload's pods the variables of a Service named `redis` in this
@@ -83,11 +85,11 @@ fn sets_own_port(set: &ManifestSet, workload: &Workload<'_>) -> bool {
 /// `enableServiceLinks: false` for its pod.
 #[then("no server depends on the default of REDIS_PORT")]
 async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
-    let servers = world.stage.configured_servers()?;
+    let servers = configured_servers(&world.stage)?;
     let mut failures = Vec::new();
     for server in servers.iter().filter(|server| server.database.is_some()) {
         let key = server.workload.key();
-        let Some(InjectedPort { message, place }) = world.stage.injected_port(&key)? else {
+        let Some(InjectedPort { message, place }) = injected_port(&world.stage, &key)? else {
             continue;
         };
         // Prefer the name that the design documents give the server on this port, such as `minio`.
@@ -98,7 +100,7 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
             None => server.workload.name(),
         };
 
-        if world.stage.start_and_detect_crash(name).await? {
+        if start_and_detect_crash(&mut world.stage, name).await? {
             let title = format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets");
             let failure = Failure::violated_at(place, format!("the server crashes: {message}"));
             failures.push(failure.titled(&title));
@@ -120,7 +122,7 @@ async fn apply_with_changes(
 ) -> StepResult {
     let original_set = world.stage.set()?;
     let mut changed_set = original_set.as_ref().clone();
-    for server in world.stage.configured_servers()? {
+    for server in configured_servers(&world.stage)? {
         let Some(workload) = Workload::of(&server.workload) else { continue };
         let key = server.workload.key();
         let Some(object) = changed_set.objects.iter_mut().find(|object| object.key() == key) else {

@@ -15,6 +15,7 @@ use super::{
     backend::{PlaceholderValues, prepare_tenant},
     calls::{call_for_tenant, invoke, the_server_knows_no_tenant},
     server::ensure_servers_run,
+    stored::stored_tenant,
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
@@ -35,19 +36,15 @@ const UNKNOWN_TENANT: &str = "unregistered";
 /// How many characters of a long tenant name are shown in a message.
 const SHOWN_NAME_LENGTH: usize = 20;
 
-impl World {
-    /// Returns the record of a tenant that an earlier step registered.
-    pub(super) fn registered_tenant(
-        &self,
-        server: &TenantServer,
-        tenant: &str,
-    ) -> StepResult<RegisteredTenant> {
-        let record =
-            self.state.get::<TenantsState>().tenants.get(&server.tenant_key(tenant)).cloned();
-        record.ok_or_else(|| {
-            Failure::broken(format!("{tenant:?} was not registered by an earlier step"))
-        })
-    }
+/// Returns the record of a tenant that an earlier step registered.
+pub(super) fn registered_tenant(
+    world: &World,
+    server: &TenantServer,
+    tenant: &str,
+) -> StepResult<RegisteredTenant> {
+    let record = world.state.get::<TenantsState>().tenants.get(&server.tenant_key(tenant)).cloned();
+    record
+        .ok_or_else(|| Failure::broken(format!("{tenant:?} was not registered by an earlier step")))
 }
 
 /// Returns the registrations of the latest step that registered tenants.
@@ -404,7 +401,7 @@ async fn each_is_kept_or_refused(world: &mut World) -> StepResult {
         let shortened: String = tenant.chars().take(SHOWN_NAME_LENGTH).collect();
         let name = format!("{shortened:?}");
         let is_accepted = matches!(answer, ToolCallResult::Done(_));
-        let is_stored = world.stored_tenant(&server, &tenant).await?.is_some();
+        let is_stored = stored_tenant(world, &server, &tenant).await?.is_some();
 
         match (is_accepted, is_stored) {
             (true, true) => world.stage.note(format!("{server} accepts and stores {name}")),
@@ -495,7 +492,7 @@ async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> StepResu
     let mut failures = Vec::new();
     for attempt in last_attempts(world)? {
         let RegistrationAttempt { server, tenant, answer } = &attempt;
-        if world.stored_tenant(server, tenant).await?.is_some() {
+        if stored_tenant(world, server, tenant).await?.is_some() {
             return Err(Failure::broken(format!(
                 "Redis has stored {tenant:?}; make it refuse writes in an earlier step"
             )));

@@ -10,7 +10,10 @@ use super::{
     answer::{as_text, scalars},
     backend::prepare_tenant,
     environment::containers_mut,
-    server::{ensure_servers_run, skip_until_configured},
+    server::{
+        await_ready_pod, await_server_container, ensure_servers_run, skip_until_configured,
+        with_one_replica,
+    },
     tools::ToolPurpose,
 };
 use crate::{
@@ -40,7 +43,7 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
 
     let mut replaced_pods = Vec::new();
     for ServerRollout { server, variables } in rollouts {
-        let pod = world.stage.await_ready_pod(server, /* replaced_uid */ None).await?;
+        let pod = await_ready_pod(&mut world.stage, server, /* replaced_uid */ None).await?;
         let old_uid = pod["metadata"]["uid"].clone();
         faults::record_fault_start(world, &format!("{} is rolled out", server.workload.name));
 
@@ -54,7 +57,7 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
             // A patch would not do here. A variable may hold a host name such as `database.mcp`. On
             // a real cluster the run uses a namespace of its own in place of `mcp`, and only
             // `apply` translates such names.
-            let mut workload = world.stage.with_one_replica(server)?;
+            let mut workload = with_one_replica(&world.stage, server)?;
             let template = &mut workload.json["spec"]["template"];
             template["metadata"]["annotations"]["redis-conformance/reconfigured"] = old_uid.clone();
             set_variables(&mut template["spec"], &server.container, variables);
@@ -64,7 +67,7 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
     }
 
     for (server, old_uid) in replaced_pods {
-        world.stage.await_ready_pod(server, Some(&old_uid)).await?;
+        await_ready_pod(&mut world.stage, server, Some(&old_uid)).await?;
     }
     Ok(())
 }
@@ -95,7 +98,7 @@ declare!(the_server_is_deleted: InjectsFault);
 #[when(expr = "the {string} server is deleted")]
 async fn the_server_is_deleted(world: &mut World, server_name: String) -> StepResult {
     for server in ensure_servers_run(world, &server_name).await? {
-        let pod = world.stage.await_ready_pod(&server, /* replaced_uid */ None).await?;
+        let pod = await_ready_pod(&mut world.stage, &server, /* replaced_uid */ None).await?;
         faults::record_fault_start(world, &format!("the {} MCP server is deleted", server.name));
         let target = world.stage.target().await?;
         fault::delete_pod(target.as_ref(), &pod, Deletion::InOrder).await?;
@@ -108,7 +111,7 @@ declare!(the_server_is_killed: InjectsFault);
 #[when(expr = "the {string} server is killed")]
 async fn the_server_is_killed(world: &mut World, server_name: String) -> StepResult {
     for server in ensure_servers_run(world, &server_name).await? {
-        let container = world.stage.await_server_container(&server).await?;
+        let container = await_server_container(&mut world.stage, &server).await?;
         faults::record_fault_start(world, &format!("{container} is killed"));
         let target = world.stage.target().await?;
         fault::kill_container(target.as_ref(), &container, Kill::Kill).await?;
@@ -122,7 +125,7 @@ declare!(the_server_is_restarted: InjectsFault);
 #[when(expr = "the {string} server is restarted")]
 async fn the_server_is_restarted(world: &mut World, server_name: String) -> StepResult {
     for server in ensure_servers_run(world, &server_name).await? {
-        let container = world.stage.await_server_container(&server).await?;
+        let container = await_server_container(&mut world.stage, &server).await?;
         faults::record_fault_start(world, &format!("{container} is restarted"));
 
         let target = world.stage.target().await?;
@@ -240,7 +243,7 @@ async fn redis_is_scaled_to_zero(world: &mut World) -> StepResult {
 async fn record_log_lengths(world: &mut World, target: &dyn Target) -> StepResult {
     let servers = world.state.get::<TenantsState>().servers.clone();
     for server in servers.values() {
-        let container = world.stage.await_server_container(server).await?;
+        let container = await_server_container(&mut world.stage, server).await?;
         let from_previous_instance = false;
         let length = target.logs(&container, from_previous_instance).await?.len();
         world.state.get_mut::<TenantsState>().log_lengths.insert(container, length);

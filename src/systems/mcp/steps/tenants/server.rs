@@ -13,6 +13,7 @@
 use super::{
     TenantKey, TenantsState,
     backend::{PASSWORD, PlaceholderValues},
+    environment::injected_port,
     tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover_invocation},
 };
 use crate::{
@@ -31,7 +32,9 @@ use crate::{
         },
     },
     survival::traffic::{Client, McpEndpoint, Tool, ToolListResult},
-    systems::mcp::workloads::{ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer},
+    systems::mcp::workloads::{
+        ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer, configured_servers,
+    },
     targets::{Applied, Capability, ContainerRef},
 };
 use serde_json::{Value, json};
@@ -153,172 +156,173 @@ struct ServerSelection {
     untested: Vec<TenantServer>,
 }
 
-impl ScenarioStage {
-    /// Finds a server in the manifests by its name, or else by its documented port.
-    fn find_server(&self, name: &str) -> StepResult<TenantServer> {
-        let set = self.set()?;
-        let candidates = self.configured_servers()?;
-        let documented = DOCUMENTED_SERVERS.iter().find(|documented| documented.name == name);
-        let documented_port = documented.map(|documented| documented.port);
-        let documented_database = documented.map(|documented| documented.database);
-        let not_found_failure = || not_found(&set, name, documented_port);
+/// Finds a server in the manifests by its name, or else by its documented port.
+fn find_server(stage: &ScenarioStage, name: &str) -> StepResult<TenantServer> {
+    let set = stage.set()?;
+    let candidates = configured_servers(stage)?;
+    let documented = DOCUMENTED_SERVERS.iter().find(|documented| documented.name == name);
+    let documented_port = documented.map(|documented| documented.port);
+    let documented_database = documented.map(|documented| documented.database);
+    let not_found_failure = || not_found(&set, name, documented_port);
 
-        let configured =
-            best_match(&candidates, name, documented_port).ok_or_else(not_found_failure)?;
-        let key = configured.workload.key();
-        let workload = Workload::of(&configured.workload).ok_or_else(not_found_failure)?;
-        let port = match documented_port {
-            Some(port) if configured.ports.contains(&port) => port,
-            _ => configured.ports[0],
-        };
-        let service = services(&set, &workload)
-            .find(|service| service_has_port(service, port))
-            .ok_or_else(not_found_failure)?;
-        let container = main_container(&set, &workload).ok_or_else(not_found_failure)?;
+    let configured =
+        best_match(&candidates, name, documented_port).ok_or_else(not_found_failure)?;
+    let key = configured.workload.key();
+    let workload = Workload::of(&configured.workload).ok_or_else(not_found_failure)?;
+    let port = match documented_port {
+        Some(port) if configured.ports.contains(&port) => port,
+        _ => configured.ports[0],
+    };
+    let service = services(&set, &workload)
+        .find(|service| service_has_port(service, port))
+        .ok_or_else(not_found_failure)?;
+    let container = main_container(&set, &workload).ok_or_else(not_found_failure)?;
 
-        let Some(database) = configured.database.or(documented_database) else {
-            let place = configured.place.clone();
-            return Err(Failure::violated_at(place, format!("{key} has no REDIS_DB")));
-        };
-        let kind = match name {
-            "postgres" => ServerKind::Postgres,
-            "minio" => ServerKind::Minio,
-            // Any other server, such as one that a step has added, is treated like the PDF
-            // generator: its tenants need no database or object store.
-            _ => ServerKind::PdfGenerator,
-        };
-        let config = self.case.subject.config.mcp.get(&kind).cloned().unwrap_or_default();
+    let Some(database) = configured.database.or(documented_database) else {
+        let place = configured.place.clone();
+        return Err(Failure::violated_at(place, format!("{key} has no REDIS_DB")));
+    };
+    let kind = match name {
+        "postgres" => ServerKind::Postgres,
+        "minio" => ServerKind::Minio,
+        // Any other server, such as one that a step has added, is treated like the PDF
+        // generator: its tenants need no database or object store.
+        _ => ServerKind::PdfGenerator,
+    };
+    let config = stage.case.subject.config.mcp.get(&kind).cloned().unwrap_or_default();
 
-        Ok(TenantServer {
-            name: name.to_owned(),
-            kind,
-            container: container.name().to_owned(),
-            place_of_image: configured.workload.place_of(&format!("{}/image", container.pointer)),
-            place_of_database: configured.place.clone(),
-            database,
-            // A fixture is a program of this crate that replaces an image.
-            is_example: self.applied()?.fixtures.iter().any(|fixture| fixture.owner == key),
-            endpoint: McpEndpoint {
-                url: format!("http://{}.{}:{port}", service.name(), service.namespace()),
-                headers: config.headers.clone(),
-            },
-            config,
-            tools: Vec::new(),
-            accepted_registration: None,
-            workload: key,
-        })
-    }
+    Ok(TenantServer {
+        name: name.to_owned(),
+        kind,
+        container: container.name().to_owned(),
+        place_of_image: configured.workload.place_of(&format!("{}/image", container.pointer)),
+        place_of_database: configured.place.clone(),
+        database,
+        // A fixture is a program of this crate that replaces an image.
+        is_example: stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == key),
+        endpoint: McpEndpoint {
+            url: format!("http://{}.{}:{port}", service.name(), service.namespace()),
+            headers: config.headers.clone(),
+        },
+        config,
+        tools: Vec::new(),
+        accepted_registration: None,
+        workload: key,
+    })
+}
 
-    /// Selects the servers that [`EACH_SERVER`] stands for: those with the best [`test_rank`]. If
-    /// none can run, they are selected anyway, so that the attempt to start the first one reports
-    /// why.
-    fn testable_servers(&self) -> StepResult<ServerSelection> {
-        let mut servers = Vec::new();
-        for DocumentedServer { name, .. } in DOCUMENTED_SERVERS {
-            match self.find_server(name) {
-                Ok(server) => servers.push(server),
-                // A violation means that the server exists but cannot be reached, as when its
-                // Service has the wrong port. That must be reported, except for `pdf-generator`,
-                // which the documents do not describe in detail.
-                Err(failure) if failure.is_violation() && name != "pdf-generator" => {
-                    return Err(failure);
-                }
-                // Usually the manifests do not have this server.
-                Err(_) => {}
+/// Selects the servers that [`EACH_SERVER`] stands for: those with the best [`test_rank`]. If
+/// none can run, they are selected anyway, so that the attempt to start the first one reports
+/// why.
+fn testable_servers(stage: &ScenarioStage) -> StepResult<ServerSelection> {
+    let mut servers = Vec::new();
+    for DocumentedServer { name, .. } in DOCUMENTED_SERVERS {
+        match find_server(stage, name) {
+            Ok(server) => servers.push(server),
+            // A violation means that the server exists but cannot be reached, as when its
+            // Service has the wrong port. That must be reported, except for `pdf-generator`,
+            // which the documents do not describe in detail.
+            Err(failure) if failure.is_violation() && name != "pdf-generator" => {
+                return Err(failure);
             }
-        }
-
-        let applied = self.applied()?;
-        let Some(best_rank) = servers.iter().map(|server| test_rank(applied, server)).min() else {
-            // No server was found. Looking for the first one again reports why.
-            let server = self.find_server(DOCUMENTED_SERVERS[0].name)?;
-            return Ok(ServerSelection { tested: vec![server], untested: Vec::new() });
-        };
-        let (tested, untested) =
-            servers.into_iter().partition(|server| test_rank(applied, server) == best_rank);
-        Ok(ServerSelection { tested, untested })
-    }
-
-    /// Returns the server's workload, scaled to one pod. With two pods, one could still answer from
-    /// its memory, and so hide that the other has lost its tenants.
-    pub(super) fn with_one_replica(&self, server: &TenantServer) -> StepResult<Object> {
-        let Some(mut workload) = self.set()?.get(&server.workload).cloned() else {
-            return Err(Failure::broken(format!("{} is not in its set", server.workload)));
-        };
-        if matches!(workload.kind(), "Deployment" | "StatefulSet") {
-            workload.json["spec"]["replicas"] = json!(1);
-        }
-        Ok(workload)
-    }
-
-    /// Applies the server's workload, without waiting for its pod.
-    async fn start_server(&mut self, server: &TenantServer) -> StepResult {
-        self.require_program(&server.workload, "mcp-server")?;
-        self.hide_server_secrets(server);
-
-        let target = self.target().await?;
-        let workload = self.with_one_replica(server)?;
-        target.apply(&[workload]).await?;
-        Ok(())
-    }
-
-    /// Marks the secrets that are sent to the server, so that the evidence does not show them.
-    fn hide_server_secrets(&self, server: &TenantServer) {
-        let ServerConfig { headers, register, call, environment, .. } = &server.config;
-        let evidence = self.evidence();
-
-        evidence.secret(PASSWORD);
-        for (name, value) in headers {
-            evidence.secrets_of_header(name, value);
-        }
-
-        // The configured arguments may hold secrets too. Any values will do for their placeholders.
-        let values = PlaceholderValues::unreachable(server.kind, "tenant");
-        let filled: Value = [&register.arguments, &call.arguments, environment]
-            .into_iter()
-            .map(|templates| values.fill(templates))
-            .collect();
-        evidence.secrets_of(&filled);
-    }
-
-    /// Starts the server with this name if its own image is available, and returns whether it
-    /// crashes.
-    pub(super) async fn start_and_detect_crash(&mut self, name: &str) -> StepResult<bool> {
-        let server = self.find_server(name)?;
-        if server.is_example || lacks_image(self.applied()?, &server) {
-            return Ok(false);
-        }
-
-        self.start_server(&server).await?;
-        match self.await_ready_pod(&server, /* replaced_uid */ None).await {
-            Ok(_) => Ok(false),
-            Err(failure) if failure.is_violation() => Ok(true),
-            Err(failure) => Err(failure),
+            // Usually the manifests do not have this server.
+            Err(_) => {}
         }
     }
 
-    /// Waits until the server has exactly one pod, which is ready. If `replaced_uid` is given, the
-    /// pod must have another uid. Returns that pod.
-    pub(super) async fn await_ready_pod(
-        &mut self,
-        server: &TenantServer,
-        replaced_uid: Option<&Value>,
-    ) -> StepResult<Value> {
-        let is_compose = self.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
-        let is_done =
-            |pods: &[Value], _desired_count| Ok(is_one_ready_pod(pods, replaced_uid, is_compose));
-        let mut pods = self.await_pods(&server.workload, is_done).await?;
-        Ok(pods.remove(0))
+    let applied = stage.applied()?;
+    let Some(best_rank) = servers.iter().map(|server| test_rank(applied, server)).min() else {
+        // No server was found. Looking for the first one again reports why.
+        let server = find_server(stage, DOCUMENTED_SERVERS[0].name)?;
+        return Ok(ServerSelection { tested: vec![server], untested: Vec::new() });
+    };
+    let (tested, untested) =
+        servers.into_iter().partition(|server| test_rank(applied, server) == best_rank);
+    Ok(ServerSelection { tested, untested })
+}
+
+/// Returns the server's workload, scaled to one pod. With two pods, one could still answer from
+/// its memory, and so hide that the other has lost its tenants.
+pub(super) fn with_one_replica(stage: &ScenarioStage, server: &TenantServer) -> StepResult<Object> {
+    let Some(mut workload) = stage.set()?.get(&server.workload).cloned() else {
+        return Err(Failure::broken(format!("{} is not in its set", server.workload)));
+    };
+    if matches!(workload.kind(), "Deployment" | "StatefulSet") {
+        workload.json["spec"]["replicas"] = json!(1);
+    }
+    Ok(workload)
+}
+
+/// Applies the server's workload, without waiting for its pod.
+async fn start_server(stage: &mut ScenarioStage, server: &TenantServer) -> StepResult {
+    stage.require_program(&server.workload, "mcp-server")?;
+    hide_server_secrets(stage, server);
+
+    let target = stage.target().await?;
+    let workload = with_one_replica(stage, server)?;
+    target.apply(&[workload]).await?;
+    Ok(())
+}
+
+/// Marks the secrets that are sent to the server, so that the evidence does not show them.
+fn hide_server_secrets(stage: &ScenarioStage, server: &TenantServer) {
+    let ServerConfig { headers, register, call, environment, .. } = &server.config;
+    let evidence = stage.evidence();
+
+    evidence.secret(PASSWORD);
+    for (name, value) in headers {
+        evidence.secrets_of_header(name, value);
     }
 
-    /// Waits until the server is ready, and returns its container.
-    pub(super) async fn await_server_container(
-        &mut self,
-        server: &TenantServer,
-    ) -> StepResult<ContainerRef> {
-        let pod = self.await_ready_pod(server, /* replaced_uid */ None).await?;
-        Ok(container_in(&pod, &server.container))
+    // The configured arguments may hold secrets too. Any values will do for their placeholders.
+    let values = PlaceholderValues::unreachable(server.kind, "tenant");
+    let filled: Value = [&register.arguments, &call.arguments, environment]
+        .into_iter()
+        .map(|templates| values.fill(templates))
+        .collect();
+    evidence.secrets_of(&filled);
+}
+
+/// Starts the server with this name if its own image is available, and returns whether it
+/// crashes.
+pub(super) async fn start_and_detect_crash(
+    stage: &mut ScenarioStage,
+    name: &str,
+) -> StepResult<bool> {
+    let server = find_server(stage, name)?;
+    if server.is_example || lacks_image(stage.applied()?, &server) {
+        return Ok(false);
     }
+
+    start_server(stage, &server).await?;
+    match await_ready_pod(stage, &server, /* replaced_uid */ None).await {
+        Ok(_) => Ok(false),
+        Err(failure) if failure.is_violation() => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Waits until the server has exactly one pod, which is ready. If `replaced_uid` is given, the
+/// pod must have another uid. Returns that pod.
+pub(super) async fn await_ready_pod(
+    stage: &mut ScenarioStage,
+    server: &TenantServer,
+    replaced_uid: Option<&Value>,
+) -> StepResult<Value> {
+    let is_compose = stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
+    let is_done =
+        |pods: &[Value], _desired_count| Ok(is_one_ready_pod(pods, replaced_uid, is_compose));
+    let mut pods = stage.await_pods(&server.workload, is_done).await?;
+    Ok(pods.remove(0))
+}
+
+/// Waits until the server is ready, and returns its container.
+pub(super) async fn await_server_container(
+    stage: &mut ScenarioStage,
+    server: &TenantServer,
+) -> StepResult<ContainerRef> {
+    let pod = await_ready_pod(stage, server, /* replaced_uid */ None).await?;
+    Ok(container_in(&pod, &server.container))
 }
 
 /// Returns the failure for a server whose workload, Service or container cannot be found.
@@ -406,9 +410,9 @@ pub(super) async fn ensure_servers_run(
     name: &str,
 ) -> StepResult<Vec<TenantServer>> {
     let ServerSelection { mut tested, untested } = if name == EACH_SERVER {
-        world.stage.testable_servers()?
+        testable_servers(&world.stage)?
     } else {
-        ServerSelection { tested: vec![world.stage.find_server(name)?], untested: Vec::new() }
+        ServerSelection { tested: vec![find_server(&world.stage, name)?], untested: Vec::new() }
     };
     // A left-out `pdf-generator` is normal, because it ranks below the others. Any other server is
     // left out because its own image is missing.
@@ -445,7 +449,7 @@ async fn start_unless_running(world: &mut World, server: &TenantServer) -> StepR
         let reason = "the template has a new server's manifests, but not its program";
         return Err(Failure::unsupported(program, reason));
     }
-    world.stage.start_server(server).await
+    start_server(&mut world.stage, server).await
 }
 
 /// Waits until the server's pod is ready.
@@ -453,13 +457,11 @@ async fn wait_for_pod(world: &mut World, server: &TenantServer) -> StepResult {
     // Kubernetes sets `REDIS_PORT=tcp://…` for a Service named `redis`, which may crash the server.
     // The step about that variable reports this once. Here the crash only skips the scenario:
     // `unless` turns a violation into a skip if there is a reason.
-    let skip_reason = match world.stage.injected_port(&server.workload)? {
+    let skip_reason = match injected_port(&world.stage, &server.workload)? {
         Some(injected) if !server.is_example => Some(injected.message),
         _ => None,
     };
-    world
-        .stage
-        .await_ready_pod(server, /* replaced_uid */ None)
+    await_ready_pod(&mut world.stage, server, /* replaced_uid */ None)
         .await
         .map_err(|failure| failure.unless(skip_reason))?;
     Ok(())

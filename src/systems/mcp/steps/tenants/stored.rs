@@ -13,7 +13,7 @@ use super::{
     answer::{ExpectedAnswer, as_text, contains, first_difference},
     backend::{DEFAULT_TEXT, PlaceholderValues, prepare_tenant},
     calls::{call_for_tenant, check_works_as_before},
-    registered::register_tenant,
+    registered::{register_tenant, registered_tenant},
     server::ensure_servers_run,
     tools::{ToolInvocation, ToolPurpose},
 };
@@ -75,15 +75,13 @@ impl TenantSample {
     }
 }
 
-impl World {
-    /// Returns the string under the tenant's key in Redis, or `None` if the key does not exist.
-    pub(super) async fn stored_tenant(
-        &mut self,
-        server: &TenantServer,
-        tenant: &str,
-    ) -> StepResult<Option<String>> {
-        stored_text(self, server.database, &server.redis_key(tenant)).await
-    }
+/// Returns the string under the tenant's key in Redis, or `None` if the key does not exist.
+pub(super) async fn stored_tenant(
+    world: &mut World,
+    server: &TenantServer,
+    tenant: &str,
+) -> StepResult<Option<String>> {
+    stored_text(world, server.database, &server.redis_key(tenant)).await
 }
 
 /// Returns the string under the key, or `None` if the key does not exist. A key of another type is
@@ -158,7 +156,7 @@ async fn check_parameters(
     database: u64,
     key: &str,
 ) -> StepResult {
-    let arguments = world.registered_tenant(server, tenant)?.arguments;
+    let arguments = registered_tenant(world, server, tenant)?.arguments;
     check_key_is_permanent(world, server, database, key).await?;
 
     let text = stored_text(world, database, key).await?.unwrap_or_default();
@@ -188,13 +186,13 @@ async fn register_and_take_sample(
     let id = format!("specimen{}", world.state.get::<TenantsState>().tenants.len());
     register_tenant(world, server, &id, text).await?;
 
-    let Some(json) = world.stored_tenant(server, &id).await? else {
+    let Some(json) = stored_tenant(world, server, &id).await? else {
         let reason = format!("{server} does not store its tenants under {}", server.redis_key("*"));
         return Err(Failure::skipped(reason));
     };
     world.command_in_database(server.database, &["DEL", &server.redis_key(&id)]).await?;
 
-    let record = world.registered_tenant(server, &id)?;
+    let record = registered_tenant(world, server, &id)?;
     Ok(TenantSample { id, json, record })
 }
 
