@@ -22,6 +22,7 @@ pub(crate) mod glob;
 )]
 pub(crate) mod host;
 pub(crate) mod open_files;
+pub(crate) mod process;
 pub(crate) mod products;
 pub(crate) mod redact;
 pub(crate) mod remedy;

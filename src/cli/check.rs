@@ -25,13 +25,12 @@ use crate::{
         roles::Redis,
         unanalyzable_servers,
     },
-    report::{
-        ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line, evidence::Excerpts,
-    },
+    report::{ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line},
     rules,
     scenario::selection::{manifest_problem, similar_names},
     verdicts::{
         Exit, Reported,
+        excerpt::Excerpts,
         finding::{Basis, Finding, Severity},
         outlook::Outlook,
     },

@@ -82,7 +82,7 @@ impl Redactor {
     /// Takes secrets out of what a report will show of a scenario.
     pub fn result(&self, result: &mut ScenarioResult) {
         let mut redacted = result.engine();
-        evidence::redact(self, &mut redacted);
+        crate::verdicts::redaction::redact(self, &mut redacted);
         *result = redacted.into();
     }
 }

@@ -42,9 +42,6 @@ use fault::FaultError;
 pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 use traffic::TrafficError;
 
-/// The start of the message for an upgrade that was skipped because the old manifests are broken.
-pub(crate) const OLD_MANIFESTS_DO_NOT_RUN: &str = "the old manifests do not run";
-
 /// An error that ends a run without an observation.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SurvivalError {

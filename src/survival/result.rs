@@ -7,6 +7,9 @@ use super::view::HealthProblem;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
+/// The start of the message for an upgrade that was skipped because the old manifests are broken.
+pub(crate) const OLD_MANIFESTS_DO_NOT_RUN: &str = "the old manifests do not run";
+
 /// The outcome for the acknowledged writes, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -35,10 +35,6 @@ pub mod kube;
     allow(dead_code, reason = "only targets on Linux need all of it")
 )]
 mod links;
-#[cfg(target_os = "linux")]
-pub mod local;
-#[cfg(not(target_os = "linux"))]
-#[path = "elsewhere.rs"]
 pub mod local;
 mod manner;
 mod obstacle;

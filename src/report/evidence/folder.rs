@@ -193,7 +193,7 @@ mod tests {
             assert_eq!(file["sha256"], format!("{:x}", Sha256::digest(&bytes)), "{file}");
             assert!(!String::from_utf8_lossy(&bytes).contains("hunter22"), "{file}");
         }
-        super::super::store::redact(&evidence.redactor, &mut result);
+        crate::verdicts::redaction::redact(&evidence.redactor, &mut result);
         assert_eq!(
             result.outcome,
             Outcome::Failed { step: "Then x".into(), message: "[redacted] refused".into() }

@@ -3,7 +3,6 @@
 
 mod clock;
 mod diagnose;
-mod excerpt;
 mod folder;
 mod recorded;
 mod slug;
@@ -13,12 +12,11 @@ mod writer;
 pub use crate::base::redact::{REDACTED, Redactor};
 pub use clock::{Clock, run_id};
 pub use diagnose::diagnose;
-pub(crate) use excerpt::Excerpts;
 pub use folder::Evidence;
 pub use recorded::Recorded;
 pub use slug::slug;
 use std::{io, path::PathBuf};
-pub(crate) use store::{EvidenceContents, redact, redact_finding, replacement_for, reserve_run};
+pub(crate) use store::{EvidenceContents, replacement_for, reserve_run};
 pub use store::{Store, free_mebibytes};
 
 /// Evidence cannot be kept.

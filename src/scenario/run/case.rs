@@ -22,13 +22,13 @@ use crate::{
     plan::spec::Guarantee,
     report::{
         Event,
-        evidence::{self, Evidence, EvidenceError},
+        evidence::{Evidence, EvidenceError},
     },
     scenario::{
         case::{Case, Environments},
         steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
     },
-    verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult},
+    verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult, redaction::redact},
 };
 use futures::FutureExt as _;
 use std::{
@@ -234,7 +234,7 @@ impl Runner {
 
     /// Redacts the secrets in the result, and writes it to the evidence.
     async fn close_evidence(&self, evidence: &Evidence, result: &mut ScenarioResult) {
-        evidence::redact(self.store.redactor(), result);
+        redact(self.store.redactor(), result);
         let Err(error) = evidence.close(result).await else { return };
 
         // A pass without evidence does not count, but a violation does.

@@ -6,12 +6,13 @@
 use crate::{
     base::redact::Redactor,
     manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames},
-    report::evidence::{Excerpts, redact_finding},
     rules,
     scenario::case::Subject,
     verdicts::{
         Reported, ScenarioResult, Verdict,
+        excerpt::Excerpts,
         finding::{Finding, Severity},
+        redaction::redact_finding,
     },
 };
 

@@ -62,7 +62,7 @@ pub const CLIENT_IMAGE: &str = "redis-conformance-client";
 
 /// An environment variable that is set inside the container of `--target docker`. Its value is the
 /// container's id.
-pub(in crate::targets) const IN_DOCKER_VARIABLE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
+pub(crate) const IN_DOCKER_VARIABLE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
 /// An environment variable that turns off registries and the image cache. Stand-ins then run for
 /// all images.

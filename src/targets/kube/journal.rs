@@ -6,9 +6,9 @@
 //! alive.
 
 use super::access::Access;
-use crate::{
-    base::wait::{Look, Until},
-    targets::local::node::start_of_process,
+use crate::base::{
+    process::start_of_process,
+    wait::{Look, Until},
 };
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};

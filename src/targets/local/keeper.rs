@@ -16,7 +16,10 @@ use super::{
     this_node,
 };
 use crate::{
-    base::wait::{Look, TimedOut, Until},
+    base::{
+        process::read_start_time,
+        wait::{Look, TimedOut, Until},
+    },
     targets::image::remove_leftovers,
 };
 use nix::{
@@ -219,7 +222,7 @@ fn run_node(
         .map_err(failed_at(StartupStage::PidNamespace, "making a PID namespace"))?;
 
     // With the keeper's start time, the node can tell it from a later process with the same PID.
-    let keeper_started = process::read_start_time(Path::new("/proc/self/stat"))
+    let keeper_started = read_start_time(Path::new("/proc/self/stat"))
         .map_err(failed_at(StartupStage::Start, "reading /proc/self/stat"))?;
     let node_arguments = this_node::NodeArguments {
         status: keeper_arguments.status,

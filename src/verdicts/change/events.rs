@@ -10,7 +10,7 @@ use super::{
     event_result::{ComparedEvent, EventKey, event_results},
 };
 use crate::{
-    survival::{Fate, OLD_MANIFESTS_DO_NOT_RUN},
+    survival::{Fate, result::OLD_MANIFESTS_DO_NOT_RUN},
     verdicts::{Reported, Verdict, finding::Finding, rule_ids},
 };
 use std::collections::BTreeMap;

@@ -15,7 +15,7 @@ use crate::{
         steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
     },
     survival::traffic::Client,
-    targets::Target,
+    targets::{Target, image::IN_DOCKER_VARIABLE},
 };
 use std::{
     collections::BTreeMap,
@@ -58,8 +58,7 @@ pub(in crate::scenario::steps) async fn prepare_local_command(
     prelude: &str,
     script: &str,
 ) -> StepResult<LocalCommand> {
-    #[cfg(feature = "docker")]
-    if crate::targets::docker::container().is_some() {
+    if std::env::var_os(IN_DOCKER_VARIABLE).is_some() {
         let reason = "the run is in a container, which lacks the programs and files of this \
                       machine; use the target local or kind";
         return Err(Failure::unsupported(

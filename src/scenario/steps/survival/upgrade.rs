@@ -19,7 +19,7 @@ use crate::{
         stage::{admission::admit_clients, assumed},
         survival::deploy,
     },
-    survival::{OLD_MANIFESTS_DO_NOT_RUN, run::SurvivalRun},
+    survival::{result::OLD_MANIFESTS_DO_NOT_RUN, run::SurvivalRun},
     targets::{Capability, apply_accepted},
 };
 use std::{rc::Rc, sync::Arc};

@@ -17,14 +17,14 @@ pub use super::this_node::run_directory;
 use super::{
     id_map, keeper,
     keeper::KeeperArguments,
-    process::{name_process, pid_of, read_start_time},
+    process::{name_process, pid_of},
     run_directory::{self, RunDirectory},
     runtime::{cgroup, container, facts, syncs},
     scope, status,
     status::{InheritedPipe, StartupStage, StartupStatus},
     this_node::{NODE, NODE_ARGUMENT, NodeArguments, ThisNode},
 };
-use crate::base::open_files;
+use crate::base::{open_files, process::read_start_time};
 pub use error::EnterError;
 use error::startup_error;
 use nix::{
@@ -456,11 +456,4 @@ fn setup_failure(
     operation: &'static str,
 ) -> impl FnOnce(Errno) -> StartupStatus {
     move |errno| StartupStatus::failed(stage, operation, &io::Error::from(errno))
-}
-
-/// Returns the start time of a process, which distinguishes it from a later process with the same
-/// PID. Fails if there is no such process.
-#[cfg(feature = "kube")]
-pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
-    read_start_time(Path::new(&format!("/proc/{pid}/stat")))
 }

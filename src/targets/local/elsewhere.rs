@@ -1,8 +1,8 @@
 //! Stubs that replace the local target on systems other than Linux.
 //!
 //! The *local target* makes this machine a cluster whose pods are processes in Linux namespaces. On
-//! other systems every run goes to Docker instead. The stubs have the same names as the items in
-//! `local/`, and only let the rest of the crate compile.
+//! other systems every run goes to Docker instead. The stubs have the same names as the items for
+//! Linux, and only let the rest of the program compile.
 
 /// Stubs for the local cluster.
 pub mod control {
@@ -96,16 +96,6 @@ pub mod node {
         pub fn path(&self) -> &Path {
             self.0.path()
         }
-    }
-
-    /// Returns 0 as the start time of a process, or fails if the process does not exist.
-    ///
-    /// The real start time is not known on this system, so a later process with the same id counts
-    /// as the same process.
-    #[cfg(feature = "kube")]
-    pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.cast_signed()), None)?;
-        Ok(0)
     }
 
     /// Returns the system's folder for temporary files.
