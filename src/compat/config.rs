@@ -4,13 +4,25 @@
 //! added later are accepted in the file, and dropped by the conversion.
 
 use crate::base::root::BaseFolder;
-pub use crate::config_file::*;
+pub use crate::config_file::{
+    Acceptance, ConfigError, FILE, PathLimits, RegistryConfig, SystemPaths, Use,
+};
 use bytesize::ByteSize;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
+
+pub mod login {
+    pub use crate::config_file::login::ClientConfig;
+}
+
+pub mod mcp {
+    pub use crate::config_file::mcp::{
+        McpConfig, PLACEHOLDERS, ServerConfig, ServerKind, ToolConfig,
+    };
+}
 
 /// The contents of the config file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

@@ -1,47 +1,87 @@
-//! Keeps the paths, types and methods of released versions of the library working. Only
-//! `src/lib.rs` imports it.
+//! Keeps the paths of released versions of the library working. Only `src/lib.rs` imports it.
 //!
-//! Each public module here has the name under which it was released. It re-exports the module
-//! that now has that code, and any items that have since moved elsewhere. Start with the list in
-//! this file.
+//! Each public module here has the name under which it was released, and re-exports its items by
+//! name. A glob would also publish what the crates export only for each other.
 //!
-//! The engine is the rest of the crate. `config.rs` and `verdict/` keep copies of the released
-//! `Config`, `ScenarioResult`, `Changes` and `Event`, and of `Verdict` and `Guarantee`, which hold
-//! results. The copies are converted to and from the engine's types of the same names. So the
-//! engine's types may gain fields and variants, while the released shapes must not change.
-//!
-//! `conversions.rs` has the methods that take or return these shapes, and `methods.rs` those that
-//! the program no longer uses. `built_in.rs` wraps engine functions that now take the built-in
-//! example systems as an argument.
+//! `config.rs` keeps a copy of the released `Config`, and the module `released` of the verdicts
+//! those of `ScenarioResult`, `Changes`, `Event`, `Verdict` and `Guarantee`. They are converted to
+//! and from the engine's types of the same names, which may therefore gain fields and variants.
+//! Released methods are in a file `released.rs` of the crate that has their type.
+
+#![expect(missing_docs, reason = "these modules are hidden, and their items have docs")]
 
 mod built_in;
-mod collection;
 pub mod config;
-mod conversions;
-mod methods;
-pub mod verdict;
+pub mod target;
 
-pub use crate::targets as target;
+pub mod case {
+    pub use crate::scenario::case::{
+        Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant, order,
+    };
+}
 
-/// Alerts, dashboards and exporters.
+pub mod evidence {
+    pub use crate::report::evidence::{
+        Clock, Evidence, EvidenceError, REDACTED, Recorded, Redactor, Store, diagnose,
+        free_mebibytes, run_id, slug,
+    };
+}
+
+pub mod fault {
+    pub use crate::survival::fault::{
+        Canary, Deletion, FaultError, cordon_node, cut_off, delete_pod, drain_node, freeze, key_of,
+        kill_container, lose_node, reconnect, return_node, uncordon_node,
+    };
+}
+
+pub mod image {
+    pub use crate::targets::image_store::{
+        Account, AccountError, Cached, Config, Docker, Image, ImageError, Progress, Pull,
+        Registries, Removal, STANDS_FOR, Stage, Store, account,
+    };
+}
+
 pub mod monitoring {
-    pub use crate::scenario::monitoring::*;
+    pub use crate::scenario::monitoring::{
+        AlertExpectation, AlertMismatch, AlertSimulation, Course, Dashboard, Expected, Labels,
+        Measure, Otherwise, Panel, Promtool, PromtoolError, Rule, Sample, Selector,
+        SimulatedFailure, Trouble, monitored, target,
+    };
 
     /// The metrics of the example cache client.
     pub const OF_THE_CLIENT: [&str; 3] = crate::systems::aikernel::METRICS.names();
 }
 
-/// Mutants (deliberate mistakes in manifests), and the trials that run scenarios under them.
 pub mod mutants {
     pub use crate::{
         compat::built_in::mutants as all,
-        plan::mutants::*,
+        plan::mutants::{Change, Killer, Mutant},
         scenario::run::{NOTHING_TO_CHANGE, Trial},
     };
 }
 
-/// The names under which this program acts as a server of a built-in example, when it is started
-/// under such a name.
+pub mod redact {
+    pub use crate::base::redact::{REDACTED, Redactor};
+}
+
+pub mod run {
+    pub use crate::scenario::run::{
+        Case, DISRUPTIVE, Environments, Keeping, Kept, KeptScenario, NOTHING_TO_CHANGE, Places,
+        Provider, Rendered, Runner, SHARED, ScenarioKeeper, Subject, Trial, Variant,
+    };
+}
+
+pub mod runbook {
+    pub use crate::scenario::runbook::{
+        Block, Document, Ended, Front, KubectlCall, MarkdownError, Row, Runbook, RunbookError,
+        RunbookOutput, Table, Trouble,
+    };
+
+    pub mod kubectl {
+        pub use crate::scenario::runbook::kubectl::{is_called, main};
+    }
+}
+
 pub mod servers {
     use crate::{
         plan::example_server,
@@ -65,12 +105,13 @@ pub mod servers {
     }
 }
 
-/// Features and their steps.
 pub mod spec {
     use crate::systems::BUILT_INS;
     pub use crate::{
         compat::built_in::phrases,
-        plan::spec::*,
+        plan::spec::{
+            Document, Guarantee, Scenario, SpecError, StepList, System, SystemError, Tags,
+        },
         scenario::steps::{DocumentedStep, Phrase},
     };
 
@@ -87,65 +128,76 @@ pub mod spec {
     };
 }
 
-/// Moved to `scenario::case`.
-pub mod case {
-    pub use crate::scenario::case::*;
-}
-
-/// Moved to `report::evidence`.
-pub mod evidence {
-    pub use crate::report::evidence::*;
-}
-
-/// Moved to `survival::fault`.
-pub mod fault {
-    pub use crate::survival::fault::*;
-}
-
-/// Moved to `targets::image_store`.
-pub mod image {
-    pub use crate::targets::image_store::*;
-}
-
-/// Moved to `base::redact`.
-pub mod redact {
-    pub use crate::base::redact::*;
-}
-
-/// Moved to `scenario::run`.
-pub mod run {
-    pub use crate::scenario::run::*;
-}
-
-/// Moved to `scenario::runbook`.
-pub mod runbook {
-    pub use crate::scenario::runbook::*;
-}
-
-/// Moved to `scenario::steps`.
 pub mod steps {
     pub use crate::{
-        compat::{built_in::phrases, collection::within_scenario},
-        scenario::steps::*,
+        compat::built_in::phrases,
+        scenario::{
+            released::collection::within_scenario,
+            steps::{DocumentedStep, Failure, Phrase, Step, StepResult, World},
+        },
     };
 }
 
-/// Moved to `base::time`.
 pub mod time {
-    pub use crate::base::time::*;
+    pub use crate::base::time::{in_seconds, read, rfc3339, written};
 }
 
-/// Moved to `survival::traffic`.
 pub mod traffic {
-    pub use crate::survival::traffic::*;
+    pub use crate::survival::traffic::{
+        Answer, Bytes, Called, Client, ClientCertificate, ClusterRoute, Comparison, Content,
+        Difference, Endpoint, EntryId, Fate, Holding, HttpAnswer, HttpRequest, Kind, Ledger,
+        Limits, Listed, Load, Loss, McpEndpoint, NOBODYS, NotAnEndpoint, NotEntryId, Observable,
+        Observation, Observing, Outage, Place, Planned, Progress, Published, Reply, Secret,
+        Sentinels, ServerState, Span, Standing, Tally, Tls, TlsVerification, Tool, ToolCallResult,
+        ToolListResult, TrafficError, TwoWritable, Value, Verify, Workload, WorkloadKind, Write,
+        WriteKind, Writing, json_lines, slot_of,
+    };
+
+    pub mod agent {
+        pub use crate::survival::traffic::agent::{NOBODYS, is_called, main};
+    }
 }
 
-/// Moved to `compare::versions`.
+pub mod verdict {
+    pub use crate::verdicts::{
+        Cause, Counts, Ending, Exit, Fate, History, MutantResult, Mutation, Outcome, Reported,
+        Standing, StepResult,
+        released::{Guarantee, ScenarioResult, Verdict},
+    };
+
+    pub mod change {
+        pub use crate::verdicts::{
+            change::{Change, Found, Turn},
+            released::change::Changes,
+        };
+    }
+
+    pub mod finding {
+        pub use crate::verdicts::finding::{Basis, Finding, Fix, Severity};
+    }
+
+    pub mod history {
+        pub use crate::verdicts::history::{
+            Contents, Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood,
+            TwoMasters, Writes,
+        };
+    }
+
+    pub mod survival {
+        pub use crate::verdicts::{
+            released::survival::Event,
+            survival::{
+                Capacity, Cause, Details, Failover, Fate, InFlight, Outcome, Probe, Rollback,
+                Survival, Survivals, WhenFull,
+            },
+        };
+    }
+}
+
 pub mod versions {
-    pub use crate::compare::versions::*;
+    pub use crate::compare::versions::{LeftOut, Repository, VersionError};
 }
 
-/// Moved to `base::wait`.
 pub mod wait {
-    pub use crate::base::wait::*;
+    pub use crate::base::wait::{Look, TimedOut, Until, Waiting, at_most, pause, watched};
 }

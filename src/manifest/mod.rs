@@ -17,6 +17,7 @@ pub(crate) mod applications;
 pub(crate) mod inventory;
 mod object;
 mod redis;
+mod released;
 mod render;
 #[cfg(test)]
 mod tests;

@@ -17,4 +17,5 @@
 pub(crate) mod built_in;
 pub(crate) mod example_server;
 pub(crate) mod mutants;
+mod released;
 pub(crate) mod spec;

@@ -39,6 +39,7 @@ mod problems;
 mod progress;
 mod pulls;
 mod recording;
+mod released;
 mod remarks;
 mod rule_edits;
 mod saved;

@@ -18,6 +18,7 @@ pub(crate) mod monitoring;
 pub(crate) mod named_files;
 pub(crate) mod problem;
 pub(crate) mod protocol;
+pub(crate) mod released;
 pub(crate) mod run;
 pub(crate) mod runbook;
 pub(crate) mod selection;

@@ -32,6 +32,7 @@ mod mutation;
 pub(crate) mod outlook;
 mod qualifier;
 pub(crate) mod redaction;
+pub(crate) mod released;
 pub(crate) mod rule_ids;
 mod shard;
 mod stored;

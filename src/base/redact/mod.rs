@@ -13,6 +13,7 @@ mod ordinary;
 mod passwords;
 pub(crate) mod placeholder;
 mod quoted;
+mod released;
 mod steps;
 mod syntax;
 mod value;
@@ -23,6 +24,7 @@ use forms::SecretForms;
 use ordinary::OrdinaryWords;
 use passwords::PasswordSearch;
 use regex::bytes::{Regex, RegexBuilder};
+pub(crate) use released::Redactable;
 use serde_json::{Map, Value};
 use std::{
     borrow::Cow,

@@ -6,7 +6,7 @@
 //! and the command `gate`, which compares a change with the version before it, called the base.
 
 use cucumber::gherkin::{Step, StepType};
-use cucumber_rs::codegen::{Regex, inventory};
+use regex::Regex;
 use std::{collections::BTreeMap, sync::LazyLock};
 
 /// A property of a step. In the description of each variant, "it" is the step.
@@ -118,7 +118,7 @@ pub(crate) enum Property {
 /// `declare!(redis_is_rolled_out: InjectsFault);`.
 macro_rules! declare {
     ($function:ident: $($property:ident $(($($detail:literal),+))?),+) => {
-        ::cucumber_rs::codegen::submit!({
+        ::inventory::submit!({
             // This makes a misspelt function name a compile error.
             let _must_exist = $function;
             $crate::plan::spec::Declaration {

@@ -7,6 +7,7 @@ mod monitor;
 mod promql;
 mod promtool;
 mod query;
+mod released;
 mod rules;
 mod simulation;
 mod stated;

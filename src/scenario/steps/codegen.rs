@@ -53,7 +53,7 @@ inventory::collect!(Attribute);
 /// The `@body` rules take that body apart, one statement at a time, and collect the parsing
 /// statements in square brackets. The macro is exported as `submit`, the name that the generated
 /// code calls, so each `::cucumber::codegen::submit!` below calls this macro again. Only
-/// `::cucumber_rs::codegen::submit!` is the real one, which adds a value to a global registry.
+/// `::inventory::submit!` adds a value to a global registry.
 macro_rules! register_step {
     // The entry point, which matches the code that the attribute generates.
     ({
@@ -74,12 +74,12 @@ macro_rules! register_step {
     ) => {
         const _: () = {
             static PATTERN: ::std::sync::LazyLock<::cucumber::codegen::Regex> = ::std::sync::LazyLock::new($regex);
-            ::cucumber_rs::codegen::submit!($crate::plan::spec::StepWording {
+            ::inventory::submit!($crate::plan::spec::StepWording {
                 function: concat!(module_path!(), "::", stringify!($function)),
                 keyword: ::cucumber::gherkin::StepType::$keyword,
                 pattern: &PATTERN,
             });
-            ::cucumber_rs::codegen::submit!(::cucumber::codegen::Attribute {
+            ::inventory::submit!(::cucumber::codegen::Attribute {
                 keyword: ::cucumber::gherkin::StepType::$keyword,
                 pattern: &PATTERN,
                 location: $location,

@@ -632,7 +632,7 @@ mod tests {
 
     #[tokio::test]
     async fn formatting_a_failure_stores_nothing() {
-        crate::steps::within_scenario(async {
+        crate::scenario::released::collection::within_scenario(async {
             let text = Failure::unsupported(Capability::PowerLoss, "no such disk").to_string();
             assert!(text.contains("power-loss"), "{text}");
             assert!(!Failure::is_pending());

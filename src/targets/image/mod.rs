@@ -25,6 +25,7 @@ mod postgres;
 mod redis;
 mod reference;
 mod registry;
+mod released;
 mod settings;
 pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;

@@ -8,8 +8,15 @@
 pub mod change;
 pub mod survival;
 
-pub use crate::verdicts::*;
-use crate::{manifest::Place, verdicts as engine};
+use super::{
+    Cause, Counts, Ending, History, Outcome, Reported, Standing, StepResult, finding, redaction,
+    survival::{Survival, Survivals},
+};
+use crate::{
+    base::redact::{Redactable, Redactor},
+    manifest::Place,
+    verdicts as engine,
+};
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
 
@@ -71,12 +78,13 @@ scenario_result! {
     took: Duration,
     evidence: Option<PathBuf>,
     history: Option<Box<History>>,
-    survival: Option<Box<survival::Survival>>,
+    survival: Option<Box<Survival>>,
     retried: Option<String>,
 }
 
 impl ScenarioResult {
-    pub(super) fn engine(&self) -> engine::ScenarioResult {
+    /// Converts it to the type that the program uses.
+    pub(crate) fn engine(&self) -> engine::ScenarioResult {
         self.clone().into()
     }
 
@@ -84,6 +92,14 @@ impl ScenarioResult {
     #[must_use]
     pub fn is_absent(&self) -> bool {
         self.engine().is_absent()
+    }
+}
+
+impl Redactable for ScenarioResult {
+    fn redact_with(&mut self, redactor: &Redactor) {
+        let mut redacted = self.engine();
+        redaction::redact(redactor, &mut redacted);
+        *self = redacted.into();
     }
 }
 
@@ -191,7 +207,7 @@ impl Verdict {
 
     /// Each Redis whose survival was tried, in the order of the run.
     #[must_use]
-    pub fn survivals(&self) -> Vec<survival::Survivals<'_>> {
+    pub fn survivals(&self) -> Vec<Survivals<'_>> {
         self.engine().survivals_in(
             self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())),
         )

@@ -4,7 +4,6 @@
 //! itself uses `survival::Event`, here called `Engine`, which may.
 
 use crate::survival::Event as Engine;
-pub use crate::verdicts::survival::*;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
@@ -41,7 +40,7 @@ released! {
 
 impl Event {
     /// Returns `None` for an event that was added after this list was released.
-    pub(in crate::compat) fn from_engine(event: Engine) -> Option<Self> {
+    pub(crate) fn from_engine(event: Engine) -> Option<Self> {
         Self::ALL.iter().copied().find(|released| *released == event)
     }
 

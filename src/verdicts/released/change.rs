@@ -3,9 +3,11 @@
 //! The program itself uses `verdicts::change::Changes`, here called `Engine`, which may gain
 //! fields. This copy converts to that type and lets it do the work.
 
-use super::{Ending, Reported, Verdict};
-use crate::verdicts::change::Changes as Engine;
-pub use crate::verdicts::change::*;
+use super::Verdict;
+use crate::verdicts::{
+    Ending, Reported,
+    change::{Change, Changes as Engine, Turn},
+};
 use serde::Serialize;
 use std::{collections::BTreeSet, mem};
 

@@ -1,0 +1,76 @@
+//! The released paths of the targets.
+
+pub use crate::targets::{
+    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput,
+    Fixture, Kill, Link, Loss, Manner, Obstacle, Order, Process, RESTARTS, Skip, Target,
+    TargetError, Unsupported, Volume, WithoutProgram, hopeless, permanent_obstacle,
+};
+
+#[cfg(feature = "docker")]
+
+pub mod docker {
+    pub use crate::targets::docker::{
+        ContainerCommand, DockerError, Errand, container, run, sweep,
+    };
+}
+
+pub mod image {
+    pub use crate::targets::image::{
+        CLIENT_IMAGE, GLUTTON, GREETED, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE,
+        Programs, Replacement, Unpacked, VISITOR, cache, multicall, remove_leftovers,
+    };
+
+    pub mod archive {
+        pub use crate::targets::image::archive::{ArchiveError, Archived, write};
+    }
+}
+
+#[cfg(feature = "kube")]
+
+pub mod kube {
+    pub use crate::targets::kube::{
+        Access, Cluster, ClusterInfo, Given, Healing, Journal, Mended, RepairAction, Repaired,
+        mend_all, repair_all,
+    };
+
+    pub mod source {
+        pub use crate::targets::kube::source::{
+            ClusterTool, Existing, Made, Maker, ManagedCluster, Source, reach,
+        };
+    }
+}
+
+pub mod local {
+
+    pub mod control {
+        pub use crate::targets::local::control::{LocalOptions, LocalTarget};
+        #[cfg(target_os = "linux")]
+        pub use {
+            crate::targets::local::control::DISK, crate::targets::local::control::LOCAL_PATH,
+        };
+    }
+
+    pub mod node {
+        pub use crate::targets::local::node::{
+            EnterError, Scratch, dispatch, enter, list_stale, started_by_user, sweep_stale,
+        };
+        #[cfg(target_os = "linux")]
+        pub use {crate::targets::local::node::inside, crate::targets::local::node::run_directory};
+    }
+
+    #[cfg(target_os = "linux")]
+
+    pub mod runtime {
+        pub use crate::targets::local::runtime::{
+            Allowed, Block, CgroupVersion, ContainerSpec, Direction, ExecError, Exit, Facts,
+            FreezeError, Isolation, Mount, Names, Network, Peers, Ports, ProcessInfo, Root,
+            Running, Sandbox, ServiceRule, StartError, facts,
+        };
+
+        pub mod storage {
+            pub use crate::targets::local::runtime::storage::{
+                directory, give_to_group, memory, remove,
+            };
+        }
+    }
+}
