@@ -30,8 +30,7 @@ fn main() -> io::Result<()> {
         env::var("TARGET").map_err(io::Error::other)?
     );
     record_source(&root);
-    fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"], "include_bytes")?)?;
-    fs::write(out.join("rendered.rs"), embedded(&root, &["fixtures/rendered"], "include_str")?)?;
+    fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"])?)?;
     fs::write(out.join("explanations.rs"), explanations(&root)?)
 }
 
@@ -68,7 +67,7 @@ fn git(root: &Path, arguments: &[&str]) -> Option<String> {
 /// Tells builds apart by their sources. It is FNV-1a, because the hasher of `std` may differ
 /// between two compilers.
 fn digest(root: &Path) -> io::Result<String> {
-    let mut files = inputs(root, &["src", "features", "k8s", "fixtures/rendered"])?;
+    let mut files = inputs(root, &["src", "features", "k8s"])?;
     for name in ["build.rs", "Cargo.toml", "Cargo.lock", "ci/kind.yaml", "ci/k3d.yaml"] {
         if root.join(name).is_file() {
             println!("cargo::rerun-if-changed={name}");
@@ -90,7 +89,7 @@ fn digest(root: &Path) -> io::Result<String> {
 }
 
 /// The name and the content of each file in the folders.
-fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> {
+fn embedded(root: &Path, folders: &[&str]) -> io::Result<String> {
     let mut table = String::from("&[\n");
     for file in inputs(root, folders)? {
         let name =
@@ -98,7 +97,7 @@ fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> 
         // By the manifest's folder as the compiler sees it: build products may outlive the checkout
         // that they were made in.
         table.push_str(&format!(
-            "    ({name:?}, {include}!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {:?}))),\n",
+            "    ({name:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {:?}))),\n",
             format!("/{name}")
         ));
     }

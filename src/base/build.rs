@@ -1,41 +1,50 @@
 //! Identifies this build of the program. Users build from any commit, so the package's version
 //! alone is not enough.
+//!
+//! Only the root crate sees all sources, so it registers the [`Build`] when the program is linked.
+//! A constant here would compile every crate again after each edit.
 
-/// The package's version and the digest of its sources, such as `0.1.0-3f2a9c01b7de`. It is also
-/// valid as the tag of an image.
-pub(crate) const VERSION: &str =
-    concat!(env!("CARGO_PKG_VERSION"), "-", env!("REDIS_CONFORMANCE_BUILD"));
+/// The name of the root package and of its program.
+pub(crate) const NAME: &str = "redis-conformance";
 
-/// The digest alone, which `build.rs` computes.
-pub(crate) const DIGEST: &str = env!("REDIS_CONFORMANCE_BUILD");
-
-/// The commit of the checkout in which the program was built. Uncommitted changes show only in the
-/// digest.
-pub(crate) const COMMIT: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_COMMIT");
-
-/// The web address that this checkout was cloned from.
-pub(crate) const ORIGIN: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_ORIGIN");
-
-/// The platform that the program is built for, such as `x86_64-unknown-linux-gnu`.
-pub(crate) const TRIPLE: &str = env!("REDIS_CONFORMANCE_TRIPLE");
-
-/// The hidden argument with which the program prints its [`identity`].
-pub(crate) const IDENTIFY_ARGUMENT: &str = "__build";
-
-/// Returns a text that is equal for two builds with the same sources and the same
-/// [`target_features`].
-pub(crate) fn identity() -> String {
-    format!("{VERSION} [{}]", target_features().join(","))
+/// What only the root crate knows.
+pub(crate) struct Build {
+    /// The package's version and the digest, such as `0.1.0-3f2a9c01b7de`. It is also valid as the
+    /// tag of an image.
+    pub(crate) version: &'static str,
+    /// The digest of all sources.
+    pub(crate) digest: &'static str,
+    /// The folder in which the root package was built.
+    pub(crate) source_folder: &'static str,
+    /// Each Cargo feature that adds a target, and whether it is enabled.
+    pub(crate) target_features: &'static [(&'static str, bool)],
+    /// The files of `features/` and `k8s/`, each as its path and its content.
+    pub(crate) embedded: &'static [(&'static str, &'static [u8])],
 }
 
-/// Returns the enabled Cargo features that add targets. A target is an environment that runs the
-/// manifests, such as Docker or kind.
+inventory::collect!(Build);
+
+/// The unit tests of the other crates are linked without the root.
+static WITHOUT_ROOT: Build = Build {
+    version: concat!(env!("CARGO_PKG_VERSION"), "-test"),
+    digest: "test",
+    source_folder: "",
+    target_features: &[],
+    embedded: &[],
+};
+
+/// Returns the build that the root crate has registered.
+pub(crate) fn current() -> &'static Build {
+    inventory::iter::<Build>.into_iter().next().unwrap_or(&WITHOUT_ROOT)
+}
+
+/// Returns [`Build::version`].
+pub(crate) fn version() -> &'static str {
+    current().version
+}
+
+/// Returns the enabled Cargo features that add targets.
 pub(crate) fn target_features() -> Vec<&'static str> {
-    let all = [
-        ("docker", cfg!(feature = "docker")),
-        ("kind", cfg!(feature = "kind")),
-        ("k3d", cfg!(feature = "k3d")),
-        ("kube", cfg!(feature = "kube")),
-    ];
-    all.into_iter().filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name).collect()
+    let all = current().target_features.iter();
+    all.filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| *name).collect()
 }

@@ -2,7 +2,7 @@
 //! or with a hidden first argument.
 
 use crate::{
-    base::build,
+    cli::this_build,
     plan::example_server,
     scenario::runbook::kubectl,
     survival::traffic::agent,
@@ -34,10 +34,10 @@ pub(super) fn run_internal_command() -> Option<ExitCode> {
 
 /// Prints the identity of this build, if the first argument asks for it.
 fn identify() -> Option<ExitCode> {
-    if env::args_os().nth(1)? != build::IDENTIFY_ARGUMENT {
+    if env::args_os().nth(1)? != this_build::IDENTIFY_ARGUMENT {
         return None;
     }
 
-    println!("{}", build::identity());
+    println!("{}", this_build::identity());
     Some(ExitCode::SUCCESS)
 }

@@ -48,6 +48,7 @@ mod session;
 mod shard;
 mod steps;
 mod target;
+mod this_build;
 mod verify;
 mod whole_report;
 mod without_pods;
@@ -78,7 +79,7 @@ use tracing_subscriber::{
 
 /// Run Kubernetes manifests with real Redis, break things on purpose and report what survives.
 #[derive(Debug, Parser)]
-#[command(name = "redis-conformance", version = build::VERSION, after_help = after_help(), disable_help_subcommand = true, max_term_width = 120)]
+#[command(name = "redis-conformance", version = build::version(), after_help = after_help(), disable_help_subcommand = true, max_term_width = 120)]
 struct CliArguments {
     #[command(subcommand)]
     command: CliCommand,

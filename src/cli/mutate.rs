@@ -361,7 +361,7 @@ impl Mutate {
                 mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color))
             }
             TableFormat::Json => {
-                mutation_run_json(run, &self.what.place.target, took, crate::base::build::VERSION)
+                mutation_run_json(run, &self.what.place.target, took, crate::base::build::version())
             }
         }
     }

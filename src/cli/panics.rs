@@ -80,7 +80,7 @@ fn report(panic: &PanicHookInfo<'_>) {
         without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
         "redis-conformance {}\nat {location}\n{message}\narguments: {arguments:?}\n\n{}\n",
-        crate::base::build::VERSION,
+        crate::base::build::version(),
         Backtrace::force_capture()
     );
 

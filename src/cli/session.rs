@@ -390,7 +390,7 @@ impl RunSession {
         RunReport {
             id: self.id.clone(),
             target: selection_args.place.target.clone(),
-            version: crate::base::build::VERSION.into(),
+            version: crate::base::build::version().into(),
             started: rfc3339(self.clock.began()),
             took,
             strict: false,

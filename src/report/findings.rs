@@ -15,6 +15,7 @@ use super::{
     terminal::nearby,
 };
 use crate::{
+    base::build,
     manifest::{Place, normalize_path},
     verdicts::{
         Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
@@ -418,7 +419,7 @@ pub(super) fn sarif(annotations: &[CiAnnotation]) -> String {
     let rules: Vec<Value> = rules.into_iter().map(|id| json!({ "id": id })).collect();
 
     let driver = json!({
-        "name": env!("CARGO_PKG_NAME"),
+        "name": build::NAME,
         "version": env!("CARGO_PKG_VERSION"),
         "rules": rules,
     });

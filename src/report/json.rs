@@ -102,14 +102,14 @@ fn problem(problem: &ReportedProblem<'_, '_>) -> Value {
 /// build's digest get a field each. Another version comes from a caller of the library, and has no
 /// known digest.
 pub(super) fn tool(version: &str) -> Value {
-    if version == build::VERSION {
+    if version == build::version() {
         return json!({
-            "name": env!("CARGO_PKG_NAME"),
+            "name": build::NAME,
             "version": env!("CARGO_PKG_VERSION"),
-            "build": build::DIGEST,
+            "build": build::current().digest,
         });
     }
-    json!({ "name": env!("CARGO_PKG_NAME"), "version": version })
+    json!({ "name": build::NAME, "version": version })
 }
 
 /// Describes the exit code, with its name and its reason.

@@ -210,7 +210,7 @@ fn text(listing: &DeploymentList, style: &Style) -> String {
 fn as_json(listing: &DeploymentList, _: &Style) -> String {
     let report = serde_json::json!({
         "schema": json::SCHEMA,
-        "tool": json::tool(crate::base::build::VERSION),
+        "tool": json::tool(crate::base::build::version()),
         "deployments": listing.deployments,
         "without_redis": listing.without_redis,
     });

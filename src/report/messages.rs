@@ -11,7 +11,10 @@
 //! The id of a step adds the step's position, as in `0/2/1/pickle/3`.
 
 use super::{RunReport, Style};
-use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
+use crate::{
+    base::build,
+    verdicts::{Guarantee, Outcome, ScenarioResult},
+};
 use serde_json::{Value, json};
 use std::{
     env::consts,
@@ -87,7 +90,7 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
 fn meta(run: &RunReport) -> Value {
     json!({ "meta": {
         "protocolVersion": PROTOCOL,
-        "implementation": { "name": env!("CARGO_PKG_NAME"), "version": run.version },
+        "implementation": { "name": build::NAME, "version": run.version },
         "runtime": { "name": run.target },
         "os": { "name": consts::OS },
         "cpu": { "name": consts::ARCH },

@@ -2,7 +2,7 @@
 //! that this program was built from.
 
 use crate::{
-    base::build::{COMMIT, ORIGIN},
+    cli::this_build::{COMMIT, ORIGIN},
     manifest::guard::canonical_path,
 };
 use anyhow::Context as _;

@@ -6,6 +6,7 @@
 
 use crate::{
     base::build,
+    cli::this_build,
     scenario::protocol::{EXAMPLE_FILE, PROGRAM_NAME, ScenarioRequestError},
 };
 use anyhow::{Context as _, ensure};
@@ -61,9 +62,9 @@ fn example() -> anyhow::Result<Option<PathBuf>> {
 /// Whether `program` reports the same build as this library.
 fn is_this_build(program: &Path) -> bool {
     Command::new(program)
-        .arg(build::IDENTIFY_ARGUMENT)
+        .arg(this_build::IDENTIFY_ARGUMENT)
         .output()
-        .is_ok_and(|output| output.stdout.trim_ascii() == build::identity().as_bytes())
+        .is_ok_and(|output| output.stdout.trim_ascii() == this_build::identity().as_bytes())
 }
 
 /// The folder of a profile, such as `target/debug`, and the options that make Cargo write there.
@@ -84,7 +85,7 @@ impl<'a> OutputFolder<'a> {
             .parent()?;
         let profile = if path.ends_with("debug") { OsStr::new("test") } else { path.file_name()? };
         let parent = path.parent()?;
-        let has_triple = parent.ends_with(build::TRIPLE);
+        let has_triple = parent.ends_with(this_build::TRIPLE);
         Some(Self {
             path,
             target_dir: if has_triple { parent.parent()? } else { parent },
@@ -101,7 +102,7 @@ impl<'a> OutputFolder<'a> {
             .arg("--target-dir")
             .arg(self.target_dir);
         if self.has_triple {
-            cargo.args(["--target", build::TRIPLE]);
+            cargo.args(["--target", this_build::TRIPLE]);
         }
         for feature in build::target_features() {
             cargo.arg(format!("--features={PROGRAM_NAME}/{feature}"));
@@ -131,13 +132,13 @@ mod tests {
     #[case("/cache/release/deps/shop-1", "--profile release --target-dir /cache")]
     #[case("/cache/TRIPLE/ci/deps/shop-1", "--profile ci --target-dir /cache --target TRIPLE")]
     fn the_example_is_built_beside_the_test(#[case] test: &str, #[case] expected: &str) {
-        let test = PathBuf::from(test.replace("TRIPLE", build::TRIPLE));
+        let test = PathBuf::from(test.replace("TRIPLE", this_build::TRIPLE));
         let command = OutputFolder::containing(&test).unwrap().build_command();
         let words: Vec<_> = command
             .get_args()
             .map(OsStr::to_string_lossy)
             .filter(|word| !word.starts_with("--features"))
             .collect();
-        assert_eq!(words[4..].join(" "), expected.replace("TRIPLE", build::TRIPLE));
+        assert_eq!(words[4..].join(" "), expected.replace("TRIPLE", this_build::TRIPLE));
     }
 }

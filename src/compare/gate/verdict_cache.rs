@@ -227,7 +227,7 @@ fn machine_key() -> impl Hash {
     let paths = [env::current_exe().ok(), which::which("redis-server").ok()];
     let programs = paths.map(|path| size_and_mtime(&path?));
     let tools = NODE_PROGRAMS.map(|name| which::which(name).is_ok());
-    (RESULTS_VERSION, crate::base::build::VERSION, programs, tools, cached_images())
+    (RESULTS_VERSION, crate::base::build::version(), programs, tools, cached_images())
 }
 
 /// Returns the size and modification time of a program, which change when another version is

@@ -1,7 +1,7 @@
 //! Provides kustomize's output for the examples that `demo --tour` runs, for machines without
 //! kustomize.
 //!
-//! The output is stored in `fixtures/rendered/` and compiled in. It is used only while the files of
+//! The output is stored in `rendered/` and compiled in. It is used only while the files of
 //! the example are unchanged, which a digest in its first line shows.
 
 use super::{kustomization::Kustomization, program::RendererOutput};
@@ -15,17 +15,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The path and content of each file in `fixtures/rendered/`.
-static FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/rendered.rs"));
-
-/// Returns each example's folder below `k8s/` with its stored output. The origin annotations in the
-/// output are relative to that folder.
-fn rendered() -> impl Iterator<Item = (&'static str, &'static str)> {
-    FILES.iter().filter_map(|(file, text)| {
-        let folder = file.strip_prefix("fixtures/rendered/")?.strip_suffix(".txt")?;
-        Some((folder, *text))
-    })
-}
+/// Each example's folder below `k8s/` with its stored output. The origin annotations in the output
+/// are relative to that folder.
+const RENDERED: [(&str, &str); 4] = [
+    ("agentsmith/overlays/dev", include_str!("rendered/agentsmith/overlays/dev.txt")),
+    ("aikernel", include_str!("rendered/aikernel.txt")),
+    ("mcp", include_str!("rendered/mcp.txt")),
+    ("mcp/overlays/emptydir", include_str!("rendered/mcp/overlays/emptydir.txt")),
+];
 
 /// Returns the same as `kustomize::render` would for this folder. `None` unless the folder is an
 /// unchanged example.
@@ -34,7 +31,7 @@ pub(in crate::manifest) fn find(
     root: &BaseFolder,
 ) -> Option<(RendererOutput, PathBuf)> {
     let folder = folder.under(root).canonicalize().ok()?;
-    let (_, stored) = rendered().find(|(example, _)| folder.ends_with(example))?;
+    let (_, stored) = RENDERED.into_iter().find(|(example, _)| folder.ends_with(example))?;
     let text = stored.strip_prefix(&header(&folder)?)?.to_owned();
     Some((RendererOutput { text, warnings: Vec::new() }, folder))
 }
@@ -77,7 +74,7 @@ mod tests {
                 .map(|object| object.json)
                 .collect::<Vec<_>>()
         };
-        for (name, _) in rendered() {
+        for (name, _) in RENDERED {
             let (folder, system) = (
                 root.join("k8s").join(name),
                 root.join("k8s").join(name.split('/').next().unwrap()),
@@ -92,7 +89,7 @@ mod tests {
                 .map(|from| files::relative(from, &system).display().to_string());
             let text = output.text.replace(&old, &new);
             if env::var_os("UPDATE").is_some_and(|value| value == "1") {
-                let file = root.join(format!("fixtures/rendered/{name}.txt"));
+                let file = root.join(file!()).with_file_name(format!("rendered/{name}.txt"));
                 fs::write(file, header(&folder).unwrap() + &text).unwrap();
             } else {
                 let is_current = find(&folder, BaseFolder::CURRENT)

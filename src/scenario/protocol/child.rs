@@ -282,7 +282,7 @@ mod tests {
 
     #[rstest::rstest]
     #[case("99.0.0", "redis-conformance 99.0.0, and this is")]
-    #[case(crate::scenario::protocol::VERSION, "another build")]
+    #[case(crate::base::build::version(), "another build")]
     #[tokio::test]
     async fn another_program_is_recognised(#[case] version: &str, #[case] words: &str) {
         let line =

@@ -5,7 +5,7 @@
 //! exits when its standard input is closed, so it also exits if the test is killed.
 
 use super::{
-    DecodeError, RunMessage, RunRequest, VERSION,
+    DecodeError, RunMessage, RunRequest,
     conversation::{
         PendingRequest, ReplyResult, ScenarioRequest, ScenarioRequestError, send_scenario_reply,
     },
@@ -25,8 +25,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The example file that a user adds to their crate, so that Cargo builds this program there.
 pub(crate) const EXAMPLE_FILE: &str = "examples/redis-conformance.rs";
-/// The folder with the source of this library.
-const SOURCE_FOLDER: &str = env!("CARGO_MANIFEST_DIR");
+
 /// The number of log lines that are shown if the child sent no error.
 const SHOWN_LOG_LINES: usize = 20;
 
@@ -248,17 +247,18 @@ fn start_failure(program: &OsStr, error: &io::Error) -> ScenarioRequestError {
 /// Explains how to get a program that matches this library. Cargo keeps the source of the library,
 /// and a program that is built from that source speaks the same protocol.
 fn installation_hint() -> String {
+    let build::Build { version, source_folder, .. } = build::current();
     let features = build::target_features();
     let features_flag = if features.is_empty() {
         String::new()
     } else {
         format!(" --features {}", features.join(","))
     };
-    let command = format!("cargo install --locked --path '{SOURCE_FOLDER}'{features_flag}");
+    let command = format!("cargo install --locked --path '{source_folder}'{features_flag}");
 
     let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
     format!(
-        "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has \
+        "this library needs redis-conformance {version}. `cargo test` builds it if your crate has \
          {EXAMPLE_FILE} with this line:\n  {main}\nFor a doctest or a copied test, name that program \
          in REDIS_CONFORMANCE. To install it instead, run: {command}"
     )

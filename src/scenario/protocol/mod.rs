@@ -15,7 +15,7 @@ mod fixture_server;
 mod reply;
 mod request;
 
-use crate::base::build::VERSION;
+use crate::base::build;
 pub(crate) use child::{PROGRAM_NAME, VerifyCommand, VerifyOutput};
 pub(crate) use conversation::{
     Hidden, ParsedStep, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply,
@@ -43,17 +43,18 @@ pub(crate) enum DecodeError {
     /// The line has no [`Envelope`], so it is some other output.
     #[error("it is not from redis-conformance")]
     Foreign,
-    #[error("it is from redis-conformance {0}, and this is {VERSION}; use one build for both")]
+    #[error("it is from redis-conformance {0}, and this is {ours}; use one build for both", ours = build::version())]
     OtherVersion(String),
     #[error(
-        "it is from another build of redis-conformance {VERSION} ({0}); use one build for both"
+        "it is from another build of redis-conformance {ours} ({0}); use one build for both",
+ ours = build::version()
     )]
     OtherBuild(serde_json::Error),
 }
 
 /// Returns the body in an [`Envelope`], as one line of JSON.
 fn encode(body: &impl Serialize) -> serde_json::Result<String> {
-    serde_json::to_string(&Envelope { version: VERSION.to_owned(), body })
+    serde_json::to_string(&Envelope { version: build::version().to_owned(), body })
 }
 
 fn decode<T: DeserializeOwned>(line: &str) -> Result<T, DecodeError> {
@@ -64,7 +65,7 @@ fn decode<T: DeserializeOwned>(line: &str) -> Result<T, DecodeError> {
     let Ok(Envelope { version, body }) = serde_json::from_str::<Envelope<Value>>(line) else {
         return Err(DecodeError::Foreign);
     };
-    if version != VERSION {
+    if version != build::version() {
         return Err(DecodeError::OtherVersion(version));
     }
 

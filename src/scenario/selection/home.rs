@@ -5,7 +5,10 @@
 //! This file also suggests corrections for a misspelt system or guarantee.
 
 use crate::{
-    base::root::{BaseFolder, Under as _},
+    base::{
+        build,
+        root::{BaseFolder, Under as _},
+    },
     scenario::problem::CommandError,
 };
 use anyhow::Context as _;
@@ -13,9 +16,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
-
-/// The files of `features/` and `k8s/` at build time, each as its path and its content.
-static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
 /// The files and folders that a checkout of this package has at its top.
 pub(crate) const CHECKOUT_ENTRIES: [&str; 3] = ["Cargo.toml", "features", "k8s"];
@@ -35,10 +35,11 @@ pub(crate) fn locate_built_ins(
         return Ok(PathBuf::new());
     }
 
+    let embedded = build::current().embedded;
     // The files are written in order, so the last one exists only after a complete extraction.
-    let is_extracted = EMBEDDED.last().is_some_and(|(name, _)| scratch_dir.join(name).is_file());
+    let is_extracted = embedded.last().is_some_and(|(name, _)| scratch_dir.join(name).is_file());
     if !is_extracted {
-        for (name, content) in EMBEDDED {
+        for (name, content) in embedded {
             let path = scratch_dir.join(name);
             let folder = path.parent().unwrap_or(scratch_dir);
             fs::create_dir_all(folder)
@@ -63,7 +64,8 @@ fn is_own_package(cargo_toml: &str) -> bool {
         .skip_while(|line| *line != "[package]")
         .skip(1)
         .take_while(|line| !line.starts_with('['));
-    package_section.any(|line| line == concat!("name = \"", env!("CARGO_PKG_NAME"), "\""))
+    let name_line = format!("name = \"{}\"", build::NAME);
+    package_section.any(|line| line == name_line)
 }
 
 /// Returns the names in `known` that the user may have meant by `name`, the most similar first.

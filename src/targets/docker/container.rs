@@ -369,7 +369,7 @@ async fn start_container(
     let request = GenericImage::new(name, tag)
         .with_entrypoint("/bin/sh")
         .with_cmd(["-c", MAIN_SCRIPT])
-        .with_label(CONTAINER_LABEL, crate::base::build::VERSION)
+        .with_label(CONTAINER_LABEL, crate::base::build::version())
         .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
         .with_security_opt("seccomp=unconfined")
         .with_security_opt("apparmor=unconfined")

@@ -154,7 +154,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
 
 /// Returns the name of the image for this version of the program.
 fn image_name() -> String {
-    format!("{NODE_IMAGE}:{}", crate::base::build::VERSION)
+    format!("{NODE_IMAGE}:{}", crate::base::build::version())
 }
 
 /// Connects to Docker and checks that it answers.

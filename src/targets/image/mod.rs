@@ -9,7 +9,6 @@
 //! application images in the example manifests. A *remark* is a sentence for the report.
 
 pub mod archive;
-#[cfg(any(feature = "docker", feature = "kube"))]
 pub(super) mod build;
 mod built;
 mod canary;
@@ -29,7 +28,6 @@ mod released;
 mod settings;
 pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;
-#[cfg(any(feature = "docker", feature = "kube"))]
 pub(crate) mod supply;
 
 use crate::{

@@ -176,7 +176,6 @@ async fn run_docker(arguments: &[&str]) -> anyhow::Result<()> {
 }
 
 /// For kind and k3d, whose nodes get their images from Docker.
-#[cfg(feature = "kube")]
 impl ImageSupplier {
     /// Creates a supplier without a cache or registry settings, so only Docker pulls.
     pub(in crate::targets) fn without_settings() -> Self {
@@ -232,7 +231,6 @@ impl ImageSupplier {
     }
 }
 
-#[cfg(feature = "kube")]
 async fn load_into_docker(image: DownloadedImage) -> anyhow::Result<()> {
     let archive = tempfile::NamedTempFile::new()?;
     let file = archive.reopen()?;
@@ -244,7 +242,6 @@ async fn load_into_docker(image: DownloadedImage) -> anyhow::Result<()> {
 }
 
 /// The images that the host has prepared for the container of `--target docker`.
-#[cfg(feature = "docker")]
 #[derive(Default)]
 pub(crate) struct ImageDelivery {
     /// The images to export from Docker, if it has them.
@@ -256,7 +253,6 @@ pub(crate) struct ImageDelivery {
     pub(crate) environment: Vec<(String, String)>,
 }
 
-#[cfg(feature = "docker")]
 impl ImageSupplier {
     /// Gets these images concurrently. This happens on the host, because the container lacks the
     /// user's logins, CA certificates and cache.
@@ -330,7 +326,7 @@ impl ImageSupplier {
     }
 }
 
-#[cfg(all(test, feature = "kube"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use rstest::rstest;

@@ -94,7 +94,6 @@ impl Docker {
     ///
     /// If Docker gives no clear answer, this is true. Otherwise the caller would pull the image,
     /// which could replace one that the user has built under that name.
-    #[cfg(feature = "docker")]
     pub(crate) fn may_have(&self, image: &str) -> bool {
         match self.inspect(image, INSPECT_TIMEOUT) {
             Ok(description) => !Self::describes_stand_in(image, &description),

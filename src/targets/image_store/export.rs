@@ -54,13 +54,11 @@ impl DownloadedImage {
     }
 
     /// Whether the image came from Docker or an archive.
-    #[cfg(feature = "docker")]
     pub(crate) fn is_saved(&self) -> bool {
         self.record.is_saved
     }
 
     /// Returns the files that another cache at the same path needs to have this image.
-    #[cfg(feature = "docker")]
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let mut files: Vec<PathBuf> = self.blob_paths().collect();
         files.push(self.store.blobs().path(&self.record.manifest));
@@ -69,7 +67,6 @@ impl DownloadedImage {
     }
 
     /// Writes an archive for `docker load`.
-    #[cfg(feature = "kube")]
     pub(crate) fn save(&self, file: impl io::Write) -> io::Result<()> {
         // Add the configuration and the layers.
         let mut archive = tar::Builder::new(file);
@@ -98,7 +95,7 @@ impl DownloadedImage {
     }
 }
 
-#[cfg(all(test, feature = "kube"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::targets::image_store::{digest::Digest, fake::layer, real::Registry};

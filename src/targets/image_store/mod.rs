@@ -14,7 +14,6 @@ mod digest;
 mod docker;
 mod download;
 mod error;
-#[cfg(any(feature = "docker", feature = "kube"))]
 mod export;
 #[cfg(test)]
 mod fake;
@@ -45,7 +44,6 @@ pub(crate) use connection::machine_certificates;
 pub(crate) use docker::DockerLookup;
 pub use docker::{Docker, STANDS_FOR};
 pub use error::ImageError;
-#[cfg(any(feature = "docker", feature = "kube"))]
 pub(crate) use export::DownloadedImage;
 pub use pull::{Progress, Stage};
 pub use registries::Registries;

@@ -62,7 +62,6 @@ impl BuiltImage {
     }
 
     /// Returns the name in Docker of any image, whether it is built or not.
-    #[cfg(feature = "kube")]
     pub(crate) fn name_of(reference: &str) -> String {
         Self::from_reference(reference)
             .map_or_else(|| reference.to_owned(), |built| built.docker_name())

@@ -24,8 +24,11 @@ pub(crate) use hint::nearest_step;
 pub(crate) use inspect::{files_read_by, inspect, named_by, needs_applications};
 use std::{path::PathBuf, sync::Arc};
 
-/// For each step function: the file and the line of its attribute, and its doc comment.
-static EXPLANATIONS: &[(&str, u64, &str)] = include!(concat!(env!("OUT_DIR"), "/explanations.rs"));
+/// For each step function of a crate: the file and the line of its attribute, and its doc comment.
+pub(crate) struct Explanations(pub(crate) &'static [(&'static str, u64, &'static str)]);
+
+inventory::collect!(Explanations);
+inventory::submit!(Explanations(include!(concat!(env!("OUT_DIR"), "/explanations.rs"))));
 
 /// [`expression_of_pattern`] recognises a `{string}` only among this many leading parameters of a
 /// step.
@@ -118,10 +121,10 @@ fn describe_function(
 
 /// Returns the doc comment of the step function at this location, or an empty text.
 pub(super) fn doc_comment(location: cucumber::step::Location) -> &'static str {
-    // If the package is built as a dependency, the location has the whole path of the file, so only
-    // its end is compared.
-    let entry = EXPLANATIONS
-        .iter()
+    // The table has paths within a crate, and the location begins with the folder of the crate.
+    let entry = inventory::iter::<Explanations>
+        .into_iter()
+        .flat_map(|explanations| explanations.0)
         .find(|(file, line, _)| u64::from(location.line) == *line && location.path.ends_with(file));
     entry.map_or("", |(.., comment)| comment)
 }

@@ -144,7 +144,6 @@ impl DigestedLayer {
         Ok(Self { layer, blob: writer.finish() })
     }
 
-    #[cfg(feature = "kube")]
     pub(in crate::targets) fn digest(&self) -> String {
         self.blob.digest()
     }

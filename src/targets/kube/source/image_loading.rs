@@ -8,7 +8,7 @@ use super::{
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
 use crate::{
-    base::build::VERSION,
+    base::build::version,
     manifest::{ImageRef, compose::BuiltImage},
     targets::{
         image::{
@@ -130,7 +130,7 @@ impl ManagedCluster {
     /// Gives the name `image` to the Docker image that contains this program, built for Linux.
     /// Builds that image first if Docker lacks it.
     pub(super) async fn tag_linux_build(&self, image: &str) -> anyhow::Result<()> {
-        let linux_build = format!("{NODE_IMAGE}:{VERSION}");
+        let linux_build = format!("{NODE_IMAGE}:{}", version());
         if !self.docker_has_image(&linux_build).await? {
             build(&linux_build)
                 .await
