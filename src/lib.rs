@@ -87,24 +87,5 @@ mod systems;
 pub mod targets;
 mod verdicts;
 
-/// The settings of a property test: the same inputs in every run.
-#[cfg(test)]
-fn seeded(cases: u32) -> proptest::test_runner::Config {
-    use proptest::test_runner::{Config, RngSeed};
-    Config { cases, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..Config::default() }
-}
-
-/// Writes an executable script from a child process. A file opened here would be inherited by the
-/// forks of other tests, and Linux refuses to run a file that is open for writing.
-#[cfg(test)]
-fn write_script(path: &std::path::Path, text: &str) {
-    let status = std::process::Command::new("sh")
-        .args(["-c", r#"printf %s "$1" >"$0" && chmod 755 "$0""#])
-        .arg(path)
-        .arg(text)
-        .status();
-    assert!(status.expect("sh runs").success(), "{} cannot be written", path.display());
-}
-
 #[doc(hidden)]
 pub use compat::*;

@@ -287,3 +287,26 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
     print(&format!("{}\n", lines.join("\n")))?;
     Ok(if removed_everything { Exit::Conformant } else { Exit::Unusable })
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        base::trust::Trust, config_file::Config, scenario::selection::Selection, systems::BUILT_INS,
+    };
+
+    #[tokio::test]
+    async fn a_guarantee_without_an_event_needs_the_image_of_redis() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("compose.yaml");
+        std::fs::write(&file, "services:\n  redis:\n    image: redis:7\n").expect("written");
+        let config =
+            Config::default().with_built_ins(BUILT_INS).expect("no system lacks its features");
+
+        let all = Selection::for_name(file.to_str().expect("a path in UTF-8"), Trust::inherited());
+        let needed = Selection { guarantees: vec!["GEN-16".into()], ..all }
+            .images(&config)
+            .await
+            .expect("the manifests are read");
+        assert_eq!(Vec::from_iter(needed.images.keys()), ["redis:7"]);
+    }
+}

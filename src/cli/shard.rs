@@ -254,7 +254,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn each_guarantee_is_whole_in_exactly_one_shard(

@@ -6,6 +6,7 @@ use super::{
     redis::{redis_content::is_about_redis, untested::is_operator_resource},
     render::plan::hints_at_redis,
 };
+use crate::base::redact::{REDACTED, Redactor};
 use rstest::rstest;
 use std::path::Path;
 
@@ -69,4 +70,17 @@ fn each_server_is_known_in_files_operators_and_variables(
     )));
     let usage = ApplicationAnalysis::from_set(&set).usage(&Roles::of(&set).redis[0], None, false);
     assert_eq!(usage.connections.len(), 1);
+}
+
+#[test]
+fn a_secret_in_a_block_scalar_is_found_as_well() {
+    let text = "apiVersion: v1\nkind: Secret\nmetadata: { name: s }\ndata:\n  password: |\n    \
+             aHVudGVyMjJo\n    dW50ZXIyMg==\n";
+    let set = ManifestSet::parse(text, "a.yaml").expect("manifests");
+    assert_eq!(set.objects[0].refusals().len(), 0);
+    let redactor = Redactor::default();
+    redactor.object(&set.objects[0].json);
+    assert_eq!(redactor.text("requirepass hunter22hunter22"), "requirepass [redacted]");
+    let written = redactor.json(set.objects[0].json.clone()).to_string();
+    assert!(!written.contains("aHVudGVyMjJo") && written.contains(REDACTED), "{written}");
 }

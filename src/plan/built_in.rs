@@ -174,20 +174,3 @@ impl PartialEq for BuiltIns {
 }
 
 impl Eq for BuiltIns {}
-
-#[cfg(test)]
-mod tests {
-    use crate::systems::BUILT_INS;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn names_of_mutants_are_unique() {
-        let mut seen = BTreeSet::new();
-        for mutant in BUILT_INS
-            .mutants()
-            .chain(crate::plan::mutants::mistakes::MISTAKES.iter().map(|mistake| &mistake.mutant))
-        {
-            assert!(seen.insert(mutant.name), "{} is used twice", mutant.name);
-        }
-    }
-}

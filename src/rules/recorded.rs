@@ -27,30 +27,30 @@ use crate::{
         outlook::KeptWrites,
     },
 };
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
-const FOLDER: &str = "fixtures/survival";
+fn fixture(name: &str) -> PathBuf {
+    redis_conformance_testing::checkout().join("fixtures/survival").join(name)
+}
 
 /// Reads the observation of an event on the set of manifests with this name.
 fn recorded(set: &str, event: &str) -> EventObservation {
     serde_json::from_slice(
-        &fs::read(format!("{FOLDER}/observations/{set}.{event}.json")).expect("recorded"),
+        &fs::read(fixture(&format!("observations/{set}.{event}.json"))).expect("recorded"),
     )
     .expect("an observation")
 }
 
 #[tokio::test]
 async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
-    let cases = fs::read_to_string(format!("{FOLDER}/CASES.tsv")).expect("the cases");
+    let cases = fs::read_to_string(fixture("CASES.tsv")).expect("the cases");
     for case in cases.lines().skip(1) {
         let [name, event, fate, severity, id, line] = case.split('\t').collect::<Vec<_>>()[..]
         else {
             panic!("{case}")
         };
-        let (set, observation) = (
-            ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"),
-            recorded(name, event),
-        );
+        let (set, observation) =
+            (ManifestSet::load(&fixture(name)).await.expect("a set"), recorded(name, event));
         let (roles, checked) = (Roles::of(&set), check(&observation));
         assert!(
             checked.undecided.is_none()
@@ -105,7 +105,7 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
 }
 
 async fn findings(name: &str, observation: &EventObservation) -> Vec<Finding> {
-    let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
+    let set = ManifestSet::load(&fixture(name)).await.expect("a set");
     let roles = Roles::of(&set);
     let index = ObjectIndex::new(&set);
     let usage = RedisUsage::default();
@@ -115,7 +115,7 @@ async fn findings(name: &str, observation: &EventObservation) -> Vec<Finding> {
 
 #[tokio::test]
 async fn sentinels_that_count_too_many_for_a_step_count_dead_ones() {
-    let set = ManifestSet::load(&Path::new(FOLDER).join("sentinel-ghosts")).await.expect("a set");
+    let set = ManifestSet::load(&fixture("sentinel-ghosts")).await.expect("a set");
     let (roles, symptom) = (
         Roles::of(&set),
         Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: String::new() },
@@ -135,7 +135,7 @@ async fn sentinels_that_count_too_many_for_a_step_count_dead_ones() {
 #[tokio::test]
 async fn all_that_a_run_saw_is_explained_by_a_finding_or_by_the_fault() {
     let mut rules = BTreeSet::new();
-    for file in fs::read_dir(format!("{FOLDER}/observations")).expect("the recordings") {
+    for file in fs::read_dir(fixture("observations")).expect("the recordings") {
         let file = file.expect("a file").file_name().into_string().expect("a name");
         let [name, event, _] = file.split('.').collect::<Vec<_>>()[..] else { panic!("{file}") };
         let observation = recorded(name, event);
@@ -230,14 +230,11 @@ async fn a_handover_that_fails_gets_its_own_advice(
 /// starting is an error of `check`.
 #[tokio::test]
 async fn check_and_verify_agree_on_what_the_files_decide() {
-    let (cases, mut decided) =
-        (fs::read_to_string(format!("{FOLDER}/CASES.tsv")).expect("the cases"), 0);
+    let (cases, mut decided) = (fs::read_to_string(fixture("CASES.tsv")).expect("the cases"), 0);
     for case in cases.lines().skip(1) {
         let [name, event, ..] = case.split('\t').collect::<Vec<_>>()[..] else { panic!("{case}") };
-        let (set, observation) = (
-            ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"),
-            recorded(name, event),
-        );
+        let (set, observation) =
+            (ManifestSet::load(&fixture(name)).await.expect("a set"), recorded(name, event));
         let (index, roles) = (ObjectIndex::new(&set), Roles::of(&set));
         let errors = |findings: Vec<Finding>| -> BTreeSet<String> {
             findings
@@ -289,13 +286,11 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
 #[tokio::test]
 async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
     let mut agreed = Vec::new();
-    for file in fs::read_dir(format!("{FOLDER}/observations")).expect("the recordings") {
+    for file in fs::read_dir(fixture("observations")).expect("the recordings") {
         let file = file.expect("a file").file_name().into_string().expect("a name");
         let [name, event, _] = file.split('.').collect::<Vec<_>>()[..] else { panic!("{file}") };
-        let (set, observation) = (
-            ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"),
-            recorded(name, event),
-        );
+        let (set, observation) =
+            (ManifestSet::load(&fixture(name)).await.expect("a set"), recorded(name, event));
         let outlook =
             super::predict(&ObjectIndex::new(&set), &Roles::of(&set), |_| RedisUsage::default())
                 .1
@@ -426,7 +421,7 @@ fn a_power_cut_may_lose_no_write_with_appendfsync_always() {
 async fn a_failover_that_passes_by_luck_warns_of_the_fixed_master() {
     let passed = recorded("control-sentinel", "failover");
     for (name, warns) in [("down-is-readiness", true), ("control-sentinel", false)] {
-        let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
+        let set = ManifestSet::load(&fixture(name)).await.expect("a set");
         let roles = Roles::of(&set);
         let findings = diagnose(
             &ManifestFacts::new(
@@ -455,7 +450,7 @@ async fn two_masters_are_reported_without_a_lost_write(
 ) {
     let mut observation = recorded("control-sentinel", "master-isolated");
     observation.shards[0].config.insert(setting.into(), value.into());
-    let set = ManifestSet::load(&Path::new(FOLDER).join("control-sentinel")).await.expect("a set");
+    let set = ManifestSet::load(&fixture("control-sentinel")).await.expect("a set");
     let roles = Roles::of(&set);
     let index = ObjectIndex::new(&set);
     let usage = RedisUsage::default();

@@ -43,11 +43,7 @@ fn the_page_of_rules_is_current() {
                     `required-event-failed` and `required-event-not-tried`.\n"
         .to_owned();
     page.extend(ids.into_iter().filter_map(explain).map(|section| format!("\n{section}")));
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/rules.md");
-    if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        std::fs::write(path, &page).unwrap();
-    }
-    assert_eq!(std::fs::read_to_string(path).unwrap(), page, "run UPDATE=1 cargo test --lib rules");
+    redis_conformance_testing::same_as_file("docs/reference/rules.md", &page);
 }
 
 const MANIFESTS: &str = "

@@ -163,7 +163,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn a_path_from_the_root_is_found_however_it_is_quoted(

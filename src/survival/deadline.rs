@@ -569,7 +569,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn every_wait_ends(cycle in prop::collection::vec(0..4usize, 1..6)) {

@@ -172,7 +172,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_cluster_node_is_read_back(ip in "(10\\.0\\.0\\.[0-9]|fd00::[0-9])?", host in "(,r-0)?", first in 0..8000u16, last in 8000..16384u16) {

@@ -171,8 +171,7 @@ mod tests {
     fn each_meaning_is_recognised_in_the_logs_of(
         #[values("redis-7.0.15", "redis-8.2.3", "redis-8.8.0", "valkey-9.1.0")] server: &str,
     ) {
-        let recording =
-            std::fs::read_to_string(format!("fixtures/logs/{server}.txt")).expect("a recording");
+        let recording = redis_conformance_testing::read(format!("fixtures/logs/{server}.txt"));
         let log = |situation: &str| {
             recording
                 .split("== ")

@@ -19,6 +19,8 @@
 pub(crate) mod agentsmith;
 pub(crate) mod aikernel;
 pub(crate) mod mcp;
+#[cfg(test)]
+mod tests;
 
 use crate::plan::built_in::BuiltIns;
 

@@ -24,7 +24,6 @@ mod capacity;
 #[cfg(feature = "docker")]
 pub mod docker;
 mod exporters;
-#[cfg(test)]
 pub(crate) mod fake;
 pub mod image;
 pub(crate) mod image_store;

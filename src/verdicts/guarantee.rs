@@ -201,7 +201,7 @@ impl Verdict {
     }
 }
 
-#[cfg(test)]
+// The tests of higher crates use this too.
 impl ScenarioResult {
     /// A result for tests.
     pub(crate) fn sample(guarantee: &str, outcome: Outcome) -> Self {

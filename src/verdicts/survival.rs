@@ -559,7 +559,7 @@ impl<'v> Survivals<'v> {
     }
 }
 
-#[cfg(test)]
+// The tests of higher crates use this too.
 impl Verdict {
     /// A verdict for tests, in which the events with an error failed.
     pub(crate) fn of_events(all: impl IntoIterator<Item = Survival>) -> Self {
@@ -582,7 +582,7 @@ impl Verdict {
     }
 }
 
-#[cfg(test)]
+// The tests of higher crates use this too.
 impl Survival {
     pub(crate) fn with(mut self, id: &str, severity: Severity, text: &str) -> Self {
         let place = Some(Place { line: 23, column: 9, ..Place::of_file("redis.yaml") });

@@ -251,7 +251,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn no_text_gives_a_long_title_or_one_with_a_path(text in "(the |é|word |: |; expected |\"|\n| /data | a\\.yaml:3 ){0,60}") {

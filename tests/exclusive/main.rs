@@ -18,9 +18,6 @@ mod limits;
 #[path = "../support/official.rs"]
 mod official;
 mod pull_requests;
-#[cfg(feature = "docker")]
-#[path = "../support/registry.rs"]
-mod registry;
 #[path = "../support/report.rs"]
 mod report;
 mod trees;

@@ -9,9 +9,6 @@ mod harness;
 #[path = "../support/official.rs"]
 #[cfg(target_os = "linux")]
 mod official;
-#[path = "../support/registry.rs"]
-#[cfg(target_os = "linux")]
-mod registry;
 #[cfg(target_os = "linux")]
 mod runtime;
 

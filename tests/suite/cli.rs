@@ -1,6 +1,7 @@
 //! The command line as a user meets it: arguments, streams, exit codes.
 
-use crate::{executable, support::same_as_file};
+use crate::executable;
+use redis_conformance_testing::same_as_file;
 use rstest::rstest;
 use std::{
     fs,

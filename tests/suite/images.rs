@@ -1,13 +1,9 @@
 //! Images through the whole program, from a registry on this machine: pulled, kept and removed, or
 //! not to be had.
 
-use crate::{
-    executable,
-    hub::Hub,
-    official,
-    registry::{LOGIN, Registry},
-};
+use crate::{executable, hub::Hub, official};
 use redis_conformance::wait::{Look, TimedOut, Until};
+use redis_conformance_testing::registry::{LOGIN, Registry};
 use rstest::rstest;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};

@@ -36,14 +36,10 @@ mod mutants;
 #[path = "../support/official.rs"]
 mod official;
 mod passwords;
-#[path = "../support/registry.rs"]
-mod registry;
 mod repository;
 mod runbook;
 mod servers;
 mod shards;
-#[path = "../support/mod.rs"]
-mod support;
 mod survival;
 mod traffic;
 mod twins;

@@ -1,7 +1,7 @@
 //! A registry as Docker Hub presents it, on loopback: with TLS, tokens, and blobs behind a
 //! redirect. Debian's `docker-registry` has the images.
 
-use crate::registry::Registry;
+use redis_conformance_testing::registry::Registry;
 use serde_json::json;
 use std::{
     collections::BTreeMap,

@@ -203,6 +203,7 @@ fn cgroup_v2(host: &dyn Host) -> HostCheckStatus {
 #[cfg(test)]
 mod tests {
     use super::{super::recorded::RecordedHost, *};
+    use redis_conformance_testing::recorded_host;
     use rstest::rstest;
 
     #[rstest]
@@ -210,7 +211,7 @@ mod tests {
     #[case::docker_desktop("6.10.14-linuxkit", true)]
     fn low_limits_stop_only_a_docker_on_this_kernel(#[case] kernel: &str, #[case] goes_on: bool) {
         let command = "docker info --format KernelVersion={{.KernelVersion}}";
-        let host = RecordedHost::load("ubuntu-24.04")
+        let host = recorded_host::<RecordedHost>("ubuntu-24.04")
             .with_command(command, &format!("KernelVersion={kernel}"));
         assert_eq!(
             super::super::require(&host, &[&INOTIFY_LIMITS, &BR_NETFILTER]).is_ok(),
@@ -220,7 +221,7 @@ mod tests {
 
     #[test]
     fn the_remedy_lowers_no_limit() {
-        let host = RecordedHost::load("hosted-runner")
+        let host = recorded_host::<RecordedHost>("hosted-runner")
             .with_file("/proc/sys/fs/inotify/max_user_watches", "8192");
         let HostCheckStatus::Fails(failure) = inotify_limits(&host) else {
             panic!("8192 watches are too few")
@@ -240,7 +241,7 @@ mod tests {
         #[case] goes_on: bool,
     ) {
         let command = "docker info --format CgroupVersion={{.CgroupVersion}}";
-        let mut host = RecordedHost::load("hosted-runner")
+        let mut host = recorded_host::<RecordedHost>("hosted-runner")
             .with_command(command, "CgroupVersion=1")
             .with_command("kind version", kind);
         host.variables.extend(image.map(|image| (NODE_IMAGE_VARIABLE.into(), image.into())));

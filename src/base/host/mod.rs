@@ -7,7 +7,6 @@ pub(crate) mod docker;
 pub(crate) mod id_ranges;
 pub(crate) mod pods;
 pub(crate) mod programs;
-#[cfg(test)]
 pub(crate) mod recorded;
 mod this;
 

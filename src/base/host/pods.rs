@@ -237,6 +237,7 @@ fn apparmor_command(program: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::{super::recorded::RecordedHost, *};
+    use redis_conformance_testing::recorded_host;
     use rstest::rstest;
 
     #[rstest]
@@ -273,13 +274,13 @@ mod tests {
         #[case] file: &str,
         #[case] expected: &str,
     ) {
-        let remedy = namespaces_remedy(&RecordedHost::load(host).with_file(file, "0"));
+        let remedy = namespaces_remedy(&recorded_host::<RecordedHost>(host).with_file(file, "0"));
         assert!(remedy.ends_with(expected), "{remedy}");
     }
 
     #[test]
     fn root_gets_the_remedy_of_its_kind_of_container() {
-        let root = || RecordedHost::load("debian-12").with_root();
+        let root = || recorded_host::<RecordedHost>("debian-12").with_root();
         let docker = root().with_file("/.dockerenv", "");
         assert!(namespaces_remedy(&docker).ends_with("systempaths=unconfined`"));
         assert!(cgroup_remedy(&docker).ends_with("`--privileged`"));

@@ -127,6 +127,7 @@ fn kustomize(host: &dyn Host) -> HostCheckStatus {
 #[cfg(test)]
 mod tests {
     use super::{super::recorded::RecordedHost, *};
+    use redis_conformance_testing::recorded_host;
     use rstest::rstest;
 
     #[rstest]
@@ -156,7 +157,8 @@ mod tests {
         #[case] output: &str,
         #[case] works: bool,
     ) {
-        let status = (check.run)(&RecordedHost::load("debian-12").with_command(command, output));
+        let status =
+            (check.run)(&recorded_host::<RecordedHost>("debian-12").with_command(command, output));
         assert_eq!(matches!(status, HostCheckStatus::Works(_)), works, "{status:?}");
     }
 }

@@ -1,13 +1,9 @@
-//! A fake [`Host`] for tests. It answers from a JSON file in `fixtures/hosts/` that describes a
-//! machine.
+//! A fake [`Host`] for the tests of this crate and of higher ones. It answers from a JSON file in
+//! `fixtures/hosts/` that describes a machine.
 
 use super::{Host, pods::NamespaceTrial};
 use crate::base::remedy::Os;
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -27,26 +23,22 @@ pub(crate) struct RecordedHost {
 }
 
 impl RecordedHost {
-    pub(crate) fn load(name: &str) -> Self {
-        let path =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.json"));
-        serde_json::from_str(&fs::read_to_string(path).expect("a recorded host"))
-            .expect("the fields of a host")
-    }
-
+    #[cfg(test)]
     pub(super) fn with_file(mut self, path: &str, text: &str) -> Self {
         self.files.insert(path.into(), text.into());
         self
     }
 
+    #[cfg(test)]
     pub(super) fn with_root(self) -> Self {
         Self { uid: 0, user: "root".into(), ..self }
     }
 
     /// Records the output of a command line, and marks its program as installed.
+    #[cfg(test)]
     pub(crate) fn with_command(mut self, command: &str, output: &str) -> Self {
         if let Some(program) = command.split(' ').next() {
-            self.installed.push(Path::new("/usr/bin").join(program));
+            self.installed.push(PathBuf::from("/usr/bin").join(program));
         }
         self.commands.insert(command.into(), output.into());
         self

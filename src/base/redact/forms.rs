@@ -119,7 +119,7 @@ mod tests {
     use proptest::{collection::btree_set, prelude::*, string::bytes_regex};
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn a_text_with_a_secret_gets_the_pattern(all in btree_set(bytes_regex("[a-h'$ ]{1,12}").unwrap(), 1..3), around in "[a-h ]{0,3}", is_word: bool) {

@@ -6,8 +6,6 @@
 //! replaced only where the text before it marks it as a password.
 
 mod forms;
-#[cfg(test)]
-pub(crate) mod made_up;
 pub(crate) mod names;
 mod ordinary;
 mod passwords;
@@ -538,19 +536,6 @@ mod tests {
             redactor.text("abc abcd requirepass=abc"),
             "[redacted] abcd requirepass=[redacted]"
         );
-    }
-
-    #[test]
-    fn a_secret_in_a_block_scalar_is_found_as_well() {
-        let text = "apiVersion: v1\nkind: Secret\nmetadata: { name: s }\ndata:\n  password: |\n    \
-             aHVudGVyMjJo\n    dW50ZXIyMg==\n";
-        let set = crate::manifest::ManifestSet::parse(text, "a.yaml").expect("manifests");
-        assert_eq!(set.objects[0].refusals().len(), 0);
-        let redactor = Redactor::default();
-        redactor.object(&set.objects[0].json);
-        assert_eq!(redactor.text("requirepass hunter22hunter22"), "requirepass [redacted]");
-        let written = redactor.json(set.objects[0].json.clone()).to_string();
-        assert!(!written.contains("aHVudGVyMjJo") && written.contains(REDACTED), "{written}");
     }
 
     #[test]

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(32))]
+        #![proptest_config(redis_conformance_testing::seeded(32))]
 
         #[test]
         fn any_password_of_a_step_is_found(password in "x[a-z0-9 #$é]{4,12}z", word in "pass?word", quote in "[\"']") {

@@ -666,7 +666,9 @@ mod tests {
                 );
                 Ok(())
             };
-            TestRunner::new(crate::seeded(32)).run(&matches, is_found).expect("a cue");
+            TestRunner::new(redis_conformance_testing::seeded(32))
+                .run(&matches, is_found)
+                .expect("a cue");
         }
     }
 }

@@ -108,7 +108,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn a_token_is_found_in_any_text(before in ".{0,80}", token in "[0-9][-_a-zA-Z0-9]{15,40}", after in "([ \"'/?].{0,9})?") {

@@ -125,6 +125,7 @@ fn render(commands: &commands::CommandSupport<'_>, style: &Style) -> String {
 mod tests {
     use super::*;
     use crate::base::host::recorded::RecordedHost;
+    use redis_conformance_testing::recorded_host;
     use std::{env, fs, path::Path};
 
     #[rstest::rstest]
@@ -133,7 +134,7 @@ mod tests {
     #[case("hosted-runner", false)]
     #[case("macos", true)]
     fn a_recorded_host_gets_its_report(#[case] name: &str, #[case] can_verify: bool) {
-        let host = RecordedHost::load(name);
+        let host = recorded_host::<RecordedHost>(name);
         let rows = check(&host);
         let commands =
             commands::CommandSupport { rows: &rows, os: host.os(), has_feature: |_| true };

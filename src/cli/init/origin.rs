@@ -44,7 +44,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn no_part_of_a_login_is_kept(scheme in "(https://|ssh://|)", login in "[X:/@.%]{1,12}") {

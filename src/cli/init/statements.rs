@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn prose_is_one_line_and_never_empty(text in "(- |  |```|> |~~|[Aaé.:|#\u{1b}]|\\|-\\||\r?\n){0,40}") {

@@ -187,7 +187,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn each_word_of_a_text_is_found_in_it(text in "[a-cé0-2İ❌.,<' -]{0,30}") {

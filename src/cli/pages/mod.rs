@@ -3,10 +3,8 @@
 
 mod commands;
 mod steps;
-#[path = "../../../tests/support/mod.rs"]
-mod support;
 
-use crate::{scenario::runbook::page_of_tools, verdicts::Exit};
+use crate::verdicts::Exit;
 use std::fmt::Write as _;
 
 /// Asserts that `docs/reference/{name}.md` holds `page`. `source` tells readers of that file what
@@ -15,12 +13,10 @@ fn assert_current(name: &str, source: &str, page: &str) {
     let origin = format!(
         "<!-- Generated from {source}; run UPDATE=1 cargo test --lib cli::pages to update it. -->"
     );
-    support::same_as_file(&format!("docs/reference/{name}.md"), &format!("{origin}\n{page}"));
-}
-
-#[test]
-fn the_page_of_tools_is_current() {
-    assert_current("kubectl-and-docker", "src/scenario/runbook/verbs/", &page_of_tools());
+    redis_conformance_testing::same_as_file(
+        &format!("docs/reference/{name}.md"),
+        &format!("{origin}\n{page}"),
+    );
 }
 
 #[test]

@@ -227,10 +227,11 @@ fn list_folder(folder: &Path) -> io::Result<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{base::redact::made_up, manifest::Place};
+    use crate::manifest::Place;
+    use redis_conformance_testing::made_up;
 
     proptest::proptest! {
-        #![proptest_config(proptest::test_runner::Config { max_shrink_iters: 0, ..crate::seeded(12) })]
+        #![proptest_config(proptest::test_runner::Config { max_shrink_iters: 0, ..redis_conformance_testing::seeded(12) })]
 
         #[test]
         fn a_diff_has_no_part_of_a_password(password in made_up::password()) {

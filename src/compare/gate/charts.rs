@@ -450,7 +450,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn only_the_values_before_the_first_object_are_its_condition(one in "[a-z_]{1,5}(\\.[a-zA-Z]{1,5})?", other in "[a-z]{1,5}", rest in ".*") {

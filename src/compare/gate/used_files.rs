@@ -469,7 +469,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(32))]
+        #![proptest_config(redis_conformance_testing::seeded(32))]
 
         #[test]
         fn a_chain_of_scripts_is_followed_to_its_end(

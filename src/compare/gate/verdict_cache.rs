@@ -316,7 +316,10 @@ mod tests {
         let set = ManifestSet::parse(pod, Path::new("pod.yaml")).expect("a pod");
         for id in ["old", "new"] {
             let program = folder.path().join(id);
-            crate::write_script(&program, &format!("#!/bin/sh\necho '[{{\"Id\": \"{id}\"}}]'\n"));
+            redis_conformance_testing::write_script(
+                &program,
+                &format!("#!/bin/sh\necho '[{{\"Id\": \"{id}\"}}]'\n"),
+            );
             let images =
                 DockerImages { docker: Some(Docker::by(program)), ids: RefCell::default() };
             assert_eq!(

@@ -170,7 +170,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(200))]
+        #![proptest_config(redis_conformance_testing::seeded(200))]
 
         #[test]
         fn an_installer_is_at_a_line_of_its_file(text in "(helm install |redis|[ \n\\\\#'ä]){0,12}") {

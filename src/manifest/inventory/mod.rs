@@ -665,7 +665,7 @@ mod tests {
     ];
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn every_file_with_a_redis_is_in_a_candidate(tree in btree_map(select(&PATHS[..]), select(&PODS[..]), 0..7), is_whole: bool) {

@@ -52,7 +52,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(1000))]
+        #![proptest_config(redis_conformance_testing::seeded(1000))]
 
         /// Letters of one, two, three and four bytes, in equal parts.
         #[test]

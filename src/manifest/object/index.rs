@@ -237,7 +237,7 @@ mod tests {
     use serde_json::json;
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn no_service_that_selects_a_workload_is_missed(objects in prop::collection::vec(("[ab]", prop::collection::btree_map("[xyz]", "[12]", 0..3)), 0..12)) {

@@ -67,7 +67,7 @@ mod tests {
     use proptest::{prelude::*, sample::subsequence};
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn a_value_changes_the_meaning_and_a_comment_does_not(

@@ -209,7 +209,7 @@ mod tests {
     use serde_json::json;
 
     proptest! {
-        #![proptest_config(crate::seeded(2000))]
+        #![proptest_config(redis_conformance_testing::seeded(2000))]
 
         #[test]
         fn get_finds_what_serde_finds(pointer in "a?(/(a|b|0|1|01|[+]1|-|c~1d|~0|)){0,3}") {

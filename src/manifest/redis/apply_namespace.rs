@@ -648,7 +648,7 @@ spec:
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_host_is_found_in_any_line(before in "[a-zé$. ]{0,9}[ =@,\"]", namespace in "n[a-z0-9]{0,8}", after in "[:, ][a-zé. ]{0,9}") {

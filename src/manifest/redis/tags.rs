@@ -482,7 +482,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_data_format() {
-        let page = std::fs::read_to_string("docs/reference/versions.md").expect("the page");
+        let page = redis_conformance_testing::read("docs/reference/versions.md");
         for rows in VERSIONS.chunk_by(|one, next| one.rdb == next.rdb) {
             let VersionRow { product, since: (major, minor), rdb, .. } = rows[0];
             assert!(
@@ -493,7 +493,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(200))]
+        #![proptest_config(redis_conformance_testing::seeded(200))]
 
         #[test]
         fn every_image_reads_its_own_files(image in "(redis|valkey/valkey):[0-9.a-]{0,12}") {

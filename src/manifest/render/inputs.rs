@@ -355,7 +355,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn what_a_template_reads_is_below_the_path_of_its_call(folder in "[a-z]{1,5}", name in "[a-z*?]{1,5}") {

@@ -416,10 +416,11 @@ mod tests {
 
     #[test]
     fn the_home_of_an_overlay_holds_what_it_builds_on() {
-        let k8s = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/mcp");
+        let k8s = redis_conformance_testing::checkout().join("k8s/mcp");
         assert_eq!(home(&k8s.join("overlays/password")), k8s);
         assert_eq!(home(&k8s), k8s);
         assert_eq!(home(&k8s.join("base")), k8s.join("base"));
-        assert_eq!(home(Path::new("k8s/mcp/overlays/emptydir")), Path::new("k8s/mcp"));
+        let relative = files::relative(&std::env::current_dir().unwrap(), &k8s);
+        assert_eq!(home(&relative.join("overlays/emptydir")), relative);
     }
 }

@@ -67,7 +67,7 @@ mod tests {
 
     #[tokio::test]
     async fn it_is_what_kustomize_renders() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).canonicalize().unwrap();
+        let root = redis_conformance_testing::checkout().canonicalize().unwrap();
         let objects = |text: &str| {
             yaml::documents(text, &Arc::default())
                 .into_iter()
@@ -105,9 +105,9 @@ mod tests {
     #[test]
     fn an_edited_example_needs_kustomize() {
         let copy = tempfile::tempdir().unwrap();
-        let example = concat!(env!("CARGO_MANIFEST_DIR"), "/k8s/aikernel");
+        let example = redis_conformance_testing::checkout().join("k8s/aikernel");
         assert!(
-            Command::new("cp").args(["-R", example]).arg(copy.path()).status().unwrap().success()
+            Command::new("cp").arg("-R").arg(example).arg(copy.path()).status().unwrap().success()
         );
         let folder = copy.path().join("aikernel");
         assert!(find(&folder, BaseFolder::CURRENT).is_some());

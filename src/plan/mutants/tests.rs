@@ -7,7 +7,7 @@ use crate::manifest::{
 };
 use rstest::rstest;
 use serde_json::Value;
-use std::{fs, path::Path};
+use std::fs;
 
 const SINGLE: &str = "
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: kept}, spec: {accessModes: \
@@ -95,7 +95,7 @@ async fn shape(name: &str) -> ManifestSet {
         "bitnami" => ("a.yaml", BITNAMI),
         "compose" => ("compose.yaml", COMPOSE),
         path => {
-            return ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+            return ManifestSet::load(&redis_conformance_testing::checkout().join(path))
                 .await
                 .expect("manifests");
         }

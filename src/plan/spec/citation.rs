@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn a_list_of_headings_ends_at_the_first_other_word(

@@ -485,7 +485,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn any_words_match_themselves_and_any_value_arrives_whole(words in "[a-cé][a-c.*(){}\\[|$^/\\\\ ]{0,8}", value in "[a-c<>\"' é$]{0,8}") {

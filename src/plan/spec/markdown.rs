@@ -276,7 +276,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn every_section_is_found_by_its_own_heading(text in "(#{1,3} |[aé1>`*| -]|---|\r?\n){0,40}") {

@@ -214,7 +214,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn a_stray_line_is_found_among_any_steps(steps in "([ \u{a0}]{0,2}(And[ \u{a0}]é|# c|Then b\n\"\"\"\nx\n\"\"\")\n){0,5}") {

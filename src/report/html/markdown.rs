@@ -49,7 +49,7 @@ fn element(tag: &Tag<'_>) -> &'static str {
 #[cfg(test)]
 mod tests {
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn no_markup_of_the_document_becomes_an_element(text in r"(<script>|<img src=x>|!?\[a\]\(//b\)|<a://b>|&lt;|```|[`*>|\n -]){0,20}") {

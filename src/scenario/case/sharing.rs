@@ -340,9 +340,10 @@ impl CaseOrderKey {
     }
 }
 
-#[cfg(test)]
+// The tests of higher crates use this too.
 impl Case {
     /// Returns the case with these steps. Each begins with its keyword.
+    #[cfg(test)]
     pub(crate) fn with_steps(self, steps: &[&str]) -> Self {
         use cucumber::gherkin::{Step, StepType};
         let step = |line: &&str| {

@@ -452,7 +452,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(2000))]
+        #![proptest_config(redis_conformance_testing::seeded(2000))]
 
         #[test]
         fn any_query_gives_the_selectors_that_it_was_made_of_and_no_part_of_one_panics((query, expected) in any_query(), cut: Index) {

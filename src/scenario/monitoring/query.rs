@@ -208,7 +208,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_series_is_a_name_with_labels_and_no_other_query(name in "m[a-z_:0-9]{0,9}_x", label in "[a-z]{1,5}", value in "[ -~]{0,9}") {

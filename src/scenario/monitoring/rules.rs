@@ -268,18 +268,4 @@ data:
         let (place, _) = Rule::all(&set).expect_err("no query");
         assert_eq!(place.line, 10);
     }
-
-    #[rstest::rstest]
-    #[case("avg(aikernel_cache_hit_rate) < 70", true)]
-    #[case("aikernel_cache_hit_rate < 0.7", false)]
-    #[case("aikernel_cache_hit_rate * 100 < 70", false)]
-    #[case("redis_connected_slaves < 2", false)]
-    fn the_threshold_shows_the_unit_of_the_hit_rate(#[case] query: &str, #[case] percent: bool) {
-        let mut set = ManifestSet::default();
-        set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": [{ "alert": "A", "expr": query }] }] } }));
-        assert_eq!(
-            Rule::all(&set).expect("rules")[0].expects_percent(crate::systems::BUILT_INS),
-            percent
-        );
-    }
 }

@@ -29,5 +29,3 @@ pub(crate) use output::TRUNCATION_MARKER;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
 pub(crate) use scope::ToolScope;
 pub use server::{KubectlCall, Trouble};
-#[cfg(test)]
-pub(crate) use verbs::manual::page_of_tools;

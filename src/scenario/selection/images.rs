@@ -160,25 +160,3 @@ async fn manifest_sets(subject: &Subject) -> Result<Vec<Arc<ManifestSet>>, Arc<M
     }
     Ok(sets)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_guarantee_without_an_event_needs_the_image_of_redis() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("compose.yaml");
-        std::fs::write(&file, "services:\n  redis:\n    image: redis:7\n").expect("written");
-        let config = Config::default()
-            .with_built_ins(crate::systems::BUILT_INS)
-            .expect("no system lacks its features");
-
-        let all = Selection::for_name(file.to_str().expect("a path in UTF-8"), Trust::inherited());
-        let needed = Selection { guarantees: vec!["GEN-16".into()], ..all }
-            .images(&config)
-            .await
-            .expect("the manifests are read");
-        assert_eq!(Vec::from_iter(needed.images.keys()), ["redis:7"]);
-    }
-}

@@ -33,7 +33,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// The condition of a fix that applies only if no earlier one does.
-const OTHERWISE: &str = "otherwise";
+pub(crate) const OTHERWISE: &str = "otherwise";
 
 /// The fix for a failure, and the manifest location to report it at.
 #[derive(Clone, Debug, Default)]
@@ -336,7 +336,7 @@ fn redis_to_correct<'r>(
 
 /// Returns the `Fix` lines of the step's doc comment, with `{1}`, `{2}` and so on replaced by the
 /// step's arguments.
-fn fixes_from_doc_comment(step: &BoundStep) -> Vec<ConditionalFix> {
+pub(crate) fn fixes_from_doc_comment(step: &BoundStep) -> Vec<ConditionalFix> {
     let (_, mut fixes) = split_doc_comment(doc_comment(step.function.location));
     for (argument, number) in argument_texts(step).iter().zip(1..) {
         let placeholder = format!("{{{number}}}");
@@ -371,12 +371,7 @@ fn argument_texts(step: &BoundStep) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::spec::Document,
-        scenario::steps::{phrase::documented_steps, stage::workload::RedisUnderTest},
-    };
-    use cucumber::step::Location;
-    use std::path::Path;
+    use crate::scenario::steps::stage::workload::RedisUnderTest;
 
     const SINGLE: &str = "apiVersion: apps/v1
 kind: StatefulSet
@@ -431,52 +426,5 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
                 .meets("with a budget of minAvailable")),
             Some(expected)
         );
-    }
-
-    /// A change must not speak of these unless its step needs them, or a condition asks for them.
-    const OPTIONAL: [&str; 3] = ["the probes", "down-after-milliseconds", "cluster-node-timeout"];
-
-    #[test]
-    fn every_condition_is_known_and_no_general_change_speaks_of_what_a_redis_may_lack() {
-        for phrase in documented_steps(crate::systems::BUILT_INS) {
-            let path = phrase.place.file.to_str().expect("a path").to_owned().leak();
-            let location = Location {
-                path,
-                line: u32::try_from(phrase.place.line).expect("a line"),
-                column: 0,
-            };
-            for ConditionalFix { conditions, fix } in split_doc_comment(doc_comment(location)).1 {
-                let is_known = |condition: &String| {
-                    condition == OTHERWISE
-                        || with_traits(SINGLE, |traits| traits.meets(condition).is_some())
-                };
-                assert!(conditions.iter().all(is_known), "{}: {conditions:?}", phrase.place);
-                assert!(
-                    !conditions.is_empty()
-                        || !OPTIONAL.iter().any(|words| fix.text.contains(words)),
-                    "{}: {}",
-                    phrase.place,
-                    fix.text
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn every_parameter_of_a_change_is_filled_in() {
-        let features = Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("features"))
-            .expect("features");
-        let scenarios = features
-            .iter()
-            .flat_map(|feature| &feature.guarantees)
-            .flat_map(|guarantee| &guarantee.scenarios);
-        let mut steps: Vec<_> = scenarios.flat_map(|scenario| &scenario.steps).collect();
-        steps.retain(|step| {
-            let changes = fixes_from_doc_comment(
-                &BoundStep::for_step(step).expect("one function").expect("a function"),
-            );
-            changes.iter().any(|change| change.fix.text.contains('{'))
-        });
-        assert_eq!(steps.iter().map(|step| step.value.as_str()).collect::<Vec<_>>(), [""; 0]);
     }
 }

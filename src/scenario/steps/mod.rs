@@ -6,7 +6,7 @@
 //! machine on which the pods run.
 
 mod access;
-mod advice;
+pub(crate) mod advice;
 mod alert_messages;
 mod alert_simulation;
 mod aliases;
@@ -34,7 +34,7 @@ pub(crate) mod runbook;
 pub(crate) mod stage;
 mod stated_metrics;
 pub(crate) mod survival;
-mod traits;
+pub(crate) mod traits;
 pub(crate) mod words;
 mod world;
 

@@ -25,17 +25,17 @@ use crate::{
 use serde_json::Value;
 
 /// The deployment that conditions are evaluated against.
-pub(super) struct DeploymentTraits<'a> {
-    pub(super) manifests: &'a ManifestSet,
-    pub(super) roles: &'a Roles,
-    pub(super) redis: &'a RedisUnderTest,
-    pub(super) observed: RunTraits,
+pub(crate) struct DeploymentTraits<'a> {
+    pub(crate) manifests: &'a ManifestSet,
+    pub(crate) roles: &'a Roles,
+    pub(crate) redis: &'a RedisUnderTest,
+    pub(crate) observed: RunTraits,
 }
 
 /// The facts that only the run can show, which injects the faults and polls Redis. The default
 /// stands for a scenario without a run.
 #[derive(Default)]
-pub(super) struct RunTraits {
+pub(crate) struct RunTraits {
     /// A fault has not been healed.
     has_lasting_fault: bool,
     /// The last fault hit the master.
@@ -94,7 +94,7 @@ fn master_outlived(
 
 impl DeploymentTraits<'_> {
     /// Whether a condition such as `without a budget` holds. `None` if it is not a known condition.
-    pub(super) fn meets(&self, condition: &str) -> Option<bool> {
+    pub(crate) fn meets(&self, condition: &str) -> Option<bool> {
         match condition.split_once(' ')? {
             ("with", term) => self.has(term),
             ("without", term) => self.has(term).map(|has| !has),

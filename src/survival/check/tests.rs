@@ -74,7 +74,7 @@ fn a_result_does_not_stand_for_a_node_outside_the_cluster() {
 }
 
 proptest! {
-    #![proptest_config(crate::seeded(256))]
+    #![proptest_config(redis_conformance_testing::seeded(256))]
 
     #[test]
     fn the_outage_is_the_time_of_failed_writes_and_every_lost_write_is_counted(event in select(Event::ALL), stretches in stretches()) {

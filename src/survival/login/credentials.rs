@@ -257,7 +257,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn any_secrets_give_a_bounded_number_of_logins(values in prop::collection::vec("(user |redis://)?[a-cé >~*:@%\"]{0,12}", 0..60)) {

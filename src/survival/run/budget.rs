@@ -117,7 +117,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn no_data_set_exceeds_the_budget(full in 1..1u64 << 40, cost in 3..150u64, budget in 0..1u64 << 34) {

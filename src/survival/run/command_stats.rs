@@ -89,7 +89,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn subcommands_count_for_their_command(good in 0..99u64, failed in 0..99u64, rejected in 0..99u64, other in "[ -~]{0,20}") {

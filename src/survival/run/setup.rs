@@ -326,7 +326,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn each_run_of_a_container_counts_once(restarts in 0..4u64, state in 0..3usize, earlier_pods in 0..3u64) {

@@ -193,9 +193,8 @@ impl Programs {
         images.keys().any(|pattern| reference::matches_pattern(&ImageRef::parse(image), pattern))
     }
 
-    /// Returns an instance without Redis servers, registries or configured programs.
-    #[cfg(test)]
-    pub(super) fn none() -> Self {
+    /// Returns an instance without Redis servers, registries or configured programs, for tests.
+    pub(crate) fn none() -> Self {
         Self {
             own_program: PathBuf::new(),
             built_ins: BuiltIns::default(),
@@ -608,8 +607,19 @@ pub(crate) fn is_without_registries() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::systems::BUILT_INS;
+    use crate::plan::built_in::BuiltIn;
     use rstest::rstest;
+
+    const WITH_EXAMPLE_SERVER: BuiltIn = BuiltIn {
+        servers: &[ExampleServer {
+            name: "mcp-server",
+            program: "mcp-server",
+            repository: "mcp-*-server",
+            replaces_any_tag: false,
+            serve: |_| Box::pin(async { Ok(()) }),
+        }],
+        ..BuiltIn::new("mcp", "MCP-")
+    };
 
     fn programs() -> Programs {
         let redis = RedisServer {
@@ -619,7 +629,7 @@ mod tests {
         };
         Programs {
             own_program: "/opt/x/redis-conformance".into(),
-            built_ins: BUILT_INS,
+            built_ins: BuiltIns(&[WITH_EXAMPLE_SERVER]),
             redis: Ok(vec![redis]),
             configured: Vec::new(),
             needed_version: None,
@@ -685,7 +695,10 @@ mod tests {
     fn a_server_that_stands_for_valkey_has_what_its_image_has() {
         let folder = tempfile::tempdir().expect("a folder");
         let server = folder.path().join("valkey-server");
-        crate::write_script(&server, "#!/bin/sh\necho Valkey server v=8.0.1 sha=0\n");
+        redis_conformance_testing::write_script(
+            &server,
+            "#!/bin/sh\necho Valkey server v=8.0.1 sha=0\n",
+        );
         let image =
             programs().with("valkey/valkey:8", &server).image("valkey/valkey:8").expect("stands");
         assert_eq!(
@@ -724,7 +737,10 @@ mod tests {
     fn another_redis_server_of_the_users_has_what_the_official_image_has() {
         let folder = tempfile::tempdir().expect("a folder");
         let server = folder.path().join("redis-server");
-        crate::write_script(&server, "#!/bin/sh\necho Redis server v=6.2.1 sha=0\n");
+        redis_conformance_testing::write_script(
+            &server,
+            "#!/bin/sh\necho Redis server v=6.2.1 sha=0\n",
+        );
         let programs = programs().with("redis:8.2-alpine", &server);
         let image = programs.image("docker.io/library/redis:8.2-alpine").expect("stands");
         assert_eq!(

@@ -341,7 +341,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (store, program) =
             (Store::open(&folder.path().join("cache")).unwrap(), folder.path().join("docker"));
-        crate::write_script(&program, "#!/bin/sh\nexec tail -f /dev/null\n");
+        redis_conformance_testing::write_script(&program, "#!/bin/sh\nexec tail -f /dev/null\n");
         let docker = Docker::by(program);
         assert!(matches!(
             docker.inspect("redis:7", Duration::from_secs(1)),

@@ -98,7 +98,8 @@ impl DownloadedImage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{digest::Digest, fake::layer, real::Registry};
+    use crate::targets::image_store::{digest::Digest, fake::layer};
+    use redis_conformance_testing::registry::Registry;
     use std::process::Command;
 
     fn docker(arguments: &[&str]) -> String {

@@ -23,9 +23,6 @@ mod login;
 mod manifest;
 mod proxy;
 mod pull;
-#[cfg(test)]
-#[path = "../../../tests/support/registry.rs"]
-mod real;
 mod redirects;
 mod reference;
 mod registries;

@@ -103,7 +103,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_network_exempts_the_addresses_with_its_prefix(rest in 0..1u32 << 24, bit in 8..32u32, length in 8..=32u32) {

@@ -198,7 +198,7 @@ mod tests {
             "\n",
         ];
         let (accepted, digest) = (Cell::new(0), format!("@{}", Digest::from_content(b"")));
-        let config = crate::seeded(20000);
+        let config = redis_conformance_testing::seeded(20000);
         proptest!(config, |(parts in vec(select(PARTS), 1..8), has_digest in prop::bool::weighted(0.25))| {
             let text = parts.concat() + if has_digest { digest.as_str() } else { "" };
             if let Ok(reference) = CheckedImageRef::parse(&text) {

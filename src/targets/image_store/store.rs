@@ -388,10 +388,8 @@ fn mark_as_used(record_file: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{
-        fake::{FakeRegistry, layer},
-        real::Registry,
-    };
+    use crate::targets::image_store::fake::{FakeRegistry, layer};
+    use redis_conformance_testing::registry::Registry;
     use serde_json::json;
     use std::{sync::Barrier, thread};
     use tar::EntryType::Regular;

@@ -749,7 +749,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(100))]
+        #![proptest_config(redis_conformance_testing::seeded(100))]
 
         #[test]
         fn any_sequence_of_entries_makes_what_a_simple_model_says_and_nothing_outside(

@@ -1,7 +1,8 @@
 //! Images that are taken from Docker, through its real client. Only a daemon that fails is a mock.
 
 use super::{built::Built, docker, load, program, ready, told, workers};
-use crate::{alone, hub::Hub, official, registry::Registry};
+use crate::{alone, hub::Hub, official};
+use redis_conformance_testing::registry::Registry;
 use rstest::rstest;
 use serde_json::json;
 use std::{

@@ -2,9 +2,10 @@
 //! programs here.
 
 use super::scene::{Scene, pod, workload};
-use crate::{official, registry::Registry};
+use crate::official;
 use anyhow::{Context, Result, ensure};
 use redis_conformance::{image::Registries, target::image::Programs};
+use redis_conformance_testing::registry::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

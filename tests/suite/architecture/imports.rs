@@ -1,7 +1,7 @@
 //! Which module imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a
 //! circle.
 
-use super::{read, sources, support};
+use super::{read, sources};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
@@ -178,7 +178,10 @@ fn the_picture_of_the_imports_is_drawn_from_the_code() {
             picture.push_str(&format!("  {module} --> {}\n", straight.join(" & ")));
         }
     }
-    support::same_as_file("ARCHITECTURE.md", &format!("{before}{BEGIN}{picture}```\n{END}{after}"));
+    redis_conformance_testing::same_as_file(
+        "ARCHITECTURE.md",
+        &format!("{before}{BEGIN}{picture}```\n{END}{after}"),
+    );
 }
 
 #[test]

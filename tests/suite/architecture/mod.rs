@@ -7,7 +7,6 @@ mod names;
 mod systems;
 mod wording;
 
-use crate::support;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -93,7 +92,7 @@ fn the_map_is_made_from_the_modules_own_first_sentences() {
     {
         map.push_str(&format!("| `{module}` | {sentence} |\n"));
     }
-    support::same_as_file("docs/contributing/modules.md", &map);
+    redis_conformance_testing::same_as_file("docs/contributing/modules.md", &map);
 }
 
 #[test]

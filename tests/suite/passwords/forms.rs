@@ -1,14 +1,11 @@
 //! `check` shows no part of a made-up password, in whatever form it is written.
 
-#[path = "../../../src/base/redact/made_up.rs"]
-mod made_up;
-
 use super::shell;
-use made_up::{ARGUMENTS, LINES, VARIABLES, leaks, password};
 use proptest::{
     strategy::{Strategy as _, ValueTree as _},
     test_runner::TestRunner,
 };
+use redis_conformance_testing::made_up::{ARGUMENTS, LINES, VARIABLES, leaks, password};
 use serde_json::json;
 use std::fs;
 

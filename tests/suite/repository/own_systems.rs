@@ -164,7 +164,7 @@ fn shell_commands_know_the_root_from_any_folder() {
 
 #[test]
 fn the_schema_is_current() {
-    crate::support::same_as_file(
+    redis_conformance_testing::same_as_file(
         "docs/config.schema.json",
         &Repository::of(&[]).run("schema").stdout,
     );

@@ -1,7 +1,4 @@
-use crate::{
-    base::redact::{REDACTED, Redactor},
-    manifest::embedded,
-};
+use crate::base::redact::{REDACTED, Redactor};
 use serde_json::{Value, json};
 
 /// Scripts and configuration files; `§` is the password.
@@ -119,7 +116,10 @@ const FIELDS: &[&str] = &[
 fn fields(yaml: &str, password: &str) -> Value {
     let escaped = json!(password).to_string();
     serde_json::from_str(
-        &embedded(yaml).expect("YAML").to_string().replace('§', &escaped[1..escaped.len() - 1]),
+        &serde_saphyr::from_str::<Value>(yaml)
+            .expect("YAML")
+            .to_string()
+            .replace('§', &escaped[1..escaped.len() - 1]),
     )
     .expect("JSON")
 }

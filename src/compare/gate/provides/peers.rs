@@ -246,7 +246,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_shorter_prefix_covers_a_longer_one(address: IpAddr, one in 0..=32, other in 0..=32) {

@@ -138,7 +138,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn texts_have_edits_if_their_lines_differ(old in "[aé# \n-]{0,12}", new in "[aé# \n-]{0,12}") {

@@ -618,7 +618,7 @@ spec:
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn json_stays_json(at in "/new|/metadata/(new/deep|labels/new)|/spec/containers/0/(name|args|args/-|resources/limits)", value in values()) {

@@ -157,7 +157,7 @@ fn a_start_that_cannot_be_read_is_not_tested(
 }
 
 proptest! {
-    #![proptest_config(crate::seeded(128))]
+    #![proptest_config(redis_conformance_testing::seeded(128))]
 
     #[test]
     fn a_traversal_reads_all_that_it_can_reach_once(edges in prop::collection::vec(("[a-f]", "[a-f]"), 0..14)) {

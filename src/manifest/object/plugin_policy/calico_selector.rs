@@ -173,7 +173,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_negation_gives_the_opposite(selector in r"(!?(has\((app|unknown|x)\)|app (==|!=) '(redis|é)'|é|app in \{)( && | \|\| )){0,4}all\(\)") {

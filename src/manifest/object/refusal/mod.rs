@@ -13,7 +13,6 @@ mod metadata;
 mod pod;
 mod policy;
 mod service;
-#[cfg(test)]
 mod sites;
 mod storage;
 mod words;
@@ -53,7 +52,6 @@ impl Refusal {
         let dot = if group.is_empty() { "" } else { "." };
         let reason = format!("{kind}{dot}{group} \"{name}\" is invalid: {field}: {message}");
 
-        #[cfg(test)]
         Self::note_site(&reason);
         Self::verbatim(object, at, reason)
     }

@@ -9,19 +9,26 @@ use std::{cell::RefCell, panic::Location};
 type Sites = Vec<(&'static Location<'static>, String)>;
 
 thread_local! {
-    static SITES: RefCell<Sites> = const { RefCell::new(Vec::new()) };
+    /// `None` unless a test records.
+    static SITES: RefCell<Option<Sites>> = const { RefCell::new(None) };
 }
 
 impl Refusal {
-    /// Records the message together with the caller's line.
+    /// Within [`Self::record_sites`], records the message together with the caller's line.
     #[track_caller]
     pub(crate) fn note_site(reason: &str) {
         let site = Location::caller();
-        SITES.with_borrow_mut(|sites| sites.push((site, reason.to_owned())));
+        SITES.with_borrow_mut(|sites| {
+            if let Some(sites) = sites {
+                sites.push((site, reason.to_owned()));
+            }
+        });
     }
 
-    /// Returns the refusals that this thread has recorded since the last call.
-    pub(crate) fn take_sites() -> Sites {
-        SITES.take()
+    /// Returns the result of `action`, and the refusals that it made.
+    pub(crate) fn record_sites<T>(action: impl FnOnce() -> T) -> (T, Sites) {
+        SITES.set(Some(Vec::new()));
+        let result = action();
+        (result, SITES.take().unwrap_or_default())
     }
 }

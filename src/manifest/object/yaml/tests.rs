@@ -233,7 +233,7 @@ const PIECES: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(crate::seeded(5000))]
+    #![proptest_config(redis_conformance_testing::seeded(5000))]
 
     #[test]
     fn any_json_is_read_as_it_is_and_each_field_has_a_place(value in any_value()) {

@@ -179,7 +179,7 @@ mod tests {
     ];
 
     proptest! {
-        #![proptest_config(crate::seeded(500))]
+        #![proptest_config(redis_conformance_testing::seeded(500))]
 
         #[test]
         fn options_go_to_every_start_of_redis_in_any_script_and_nowhere_else(lines in vec(select(LINES), 1..5)) {

@@ -601,7 +601,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_subnet_has_the_addresses_with_its_prefix(first: u32, other: u32, prefix in 1..=32u32) {

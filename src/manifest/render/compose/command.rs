@@ -92,7 +92,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(512))]
+        #![proptest_config(redis_conformance_testing::seeded(512))]
 
         #[test]
         fn quoted_words_come_back_unchanged(words in prop::collection::vec("[$()`\"'\\\\#>;2né \n]{0,6}", 0..4)) {

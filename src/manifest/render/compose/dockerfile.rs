@@ -260,7 +260,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn comments_change_no_base(text in r"(FROM |ARG |AS |\$\{|[$}aé= \n\\]){0,16}") {

@@ -225,7 +225,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(512))]
+        #![proptest_config(redis_conformance_testing::seeded(512))]
 
         #[test]
         fn any_text_survives_double_quotes(text in "[${}\"'\\\\#=:nAé \n]{0,16}") {

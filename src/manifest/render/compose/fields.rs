@@ -566,8 +566,7 @@ mod tests {
 
     #[test]
     fn each_field_in_the_schema_of_docker_compose_has_a_class() {
-        let fields = std::fs::read_to_string("fixtures/docker-compose/fields.txt")
-            .expect("the recorded fields");
+        let fields = redis_conformance_testing::read("fixtures/docker-compose/fields.txt");
         let without_class: Vec<&str> = fields.lines().filter(|field| !is_field(field)).collect();
         assert!(fields.lines().count() > 80 && without_class.is_empty(), "{without_class:?}");
     }

@@ -138,7 +138,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn the_upper_file_wins_and_a_second_merge_changes_nothing(mut merged in service(), upper in service()) {

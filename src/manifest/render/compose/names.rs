@@ -250,7 +250,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn different_hosts_get_different_valid_names(hosts in prop::collection::btree_set("[a2][a2_.-]{0,3}(a{61})?", 1..12)) {

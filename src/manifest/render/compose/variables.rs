@@ -149,7 +149,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(512))]
+        #![proptest_config(redis_conformance_testing::seeded(512))]
 
         #[test]
         fn doubled_signs_keep_any_text_as_it_is(text in "[${}:+?ABé -]{0,16}") {

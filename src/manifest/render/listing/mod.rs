@@ -341,7 +341,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(16))]
+        #![proptest_config(redis_conformance_testing::seeded(16))]
 
         #[test]
         fn it_gives_the_objects_that_kustomize_builds(

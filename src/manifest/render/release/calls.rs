@@ -145,7 +145,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(512))]
+        #![proptest_config(redis_conformance_testing::seeded(512))]
 
         #[test]
         fn everything_else_is_kept(template in r#"(\{\{|-?\}\}|now|lookup|/\*|\*/|[ \n"`\\()|.$é]){0,40}"#) {

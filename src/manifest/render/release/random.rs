@@ -234,7 +234,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn values_depend_only_on_the_generation(one in ["[a-zA-Z0-9]{20}", "[a-z]{6}"], other in ["[a-zA-Z0-9]{20}", "[a-z]{6}"]) {

@@ -335,7 +335,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn each_key_of_a_set_argument_is_one_leaf(pairs in prop::collection::vec(("[a-z]{1,3}(\\.[a-z]{1,3}){0,2}", "[a-z=]{0,4}"), 1..4)) {

@@ -106,7 +106,7 @@ fn judged(changes: impl IntoIterator<Item = Change>) -> Result<AcceptedRepair, S
 }
 
 proptest! {
-    #![proptest_config(crate::seeded(128))]
+    #![proptest_config(redis_conformance_testing::seeded(128))]
 
     #[test]
     fn a_change_passes_until_one_part_of_it_does_harm(

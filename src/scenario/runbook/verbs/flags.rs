@@ -362,7 +362,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn docker_passes_any_command_on(command in proptest::collection::vec("-{0,2}[a-z=é]{0,3}", 0..5)) {

@@ -4,8 +4,16 @@
 use super::{BuiltInTool, RESTRICTED_FLAGS, RestrictedFlag, VERBS, docker, flags, helm};
 use std::fmt::Write as _;
 
+#[test]
+fn the_page_of_tools_is_current() {
+    let origin = "<!-- Generated from src/scenario/runbook/verbs/; run UPDATE=1 cargo test --lib \
+                  verbs::manual to update it. -->";
+    let page = format!("{origin}\n{}", page_of_tools());
+    redis_conformance_testing::same_as_file("docs/reference/kubectl-and-docker.md", &page);
+}
+
 /// Returns the page as Markdown.
-pub(crate) fn page_of_tools() -> String {
+fn page_of_tools() -> String {
     let global_flags = flags::GLOBAL_FLAGS.split_whitespace().filter(|flag| !selects_cluster(flag));
 
     format!(

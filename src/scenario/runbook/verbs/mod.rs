@@ -25,7 +25,7 @@ mod jsonpath;
 mod kinds;
 mod logs;
 #[cfg(test)]
-pub(super) mod manual;
+mod manual;
 mod patch;
 mod pods;
 mod print;

@@ -362,9 +362,10 @@ mod tests {
         #[case] is_new: bool,
         #[case] expected: bool,
     ) {
-        let json = std::fs::read("fixtures/survival/observations/control-single.pod-deleted.json")
-            .expect("recorded");
-        let observation: EventObservation = serde_json::from_slice(&json).expect("an observation");
+        let json = redis_conformance_testing::read(
+            "fixtures/survival/observations/control-single.pod-deleted.json",
+        );
+        let observation: EventObservation = serde_json::from_str(&json).expect("an observation");
         let mut shard = observation.shards[0].clone();
         shard.persistence.storage = storage;
         shard.persistence.host_volume = host_volume.map(str::to_owned);

@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn no_line_is_dropped_without_an_error(lines in proptest::collection::vec(proptest::sample::select(&[

@@ -414,7 +414,7 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn the_url_holds_any_login(username in proptest::option::of("[a-z@:/]{1,4}"), password in "[ -~é]{1,12}") {

@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(32))]
+        #![proptest_config(redis_conformance_testing::seeded(32))]
 
         #[test]
         fn each_parameter_gives_one_value(

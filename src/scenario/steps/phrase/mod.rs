@@ -120,7 +120,7 @@ fn describe_function(
 }
 
 /// Returns the doc comment of the step function at this location, or an empty text.
-pub(super) fn doc_comment(location: cucumber::step::Location) -> &'static str {
+pub(crate) fn doc_comment(location: cucumber::step::Location) -> &'static str {
     // The table has paths within a crate, and the location begins with the folder of the crate.
     let entry = inventory::iter::<Explanations>
         .into_iter()
@@ -185,8 +185,8 @@ const UNSAFE_FIX_MARK: &str = " Unsafe fix";
 #[derive(Clone, Debug)]
 pub(crate) struct ConditionalFix {
     /// The fix applies only if all of these conditions hold. An example is `with Sentinels`.
-    pub(in crate::scenario::steps) conditions: Vec<String>,
-    pub(in crate::scenario::steps) fix: Fix,
+    pub(crate) conditions: Vec<String>,
+    pub(crate) fix: Fix,
 }
 
 /// Splits the doc comment of a step, joined into one line, into its explanation and the fixes after
@@ -195,7 +195,7 @@ pub(crate) struct ConditionalFix {
 /// A fix begins with `Fix` or `Unsafe fix`, followed by optional conditions and a colon. For
 /// example, `Checks the probe. Fix with Sentinels: Add one.` has one fix, with the condition
 /// `with Sentinels`.
-pub(super) fn split_doc_comment(comment: &str) -> (&str, Vec<ConditionalFix>) {
+pub(crate) fn split_doc_comment(comment: &str) -> (&str, Vec<ConditionalFix>) {
     // Cut one fix after the other off the end. What remains is the explanation.
     let mut explanation = comment;
     let mut fixes = Vec::new();
@@ -223,54 +223,4 @@ fn last_fix_mark(text: &str) -> Option<(usize, &'static str)> {
         .into_iter()
         .filter_map(|mark| Some((text.rfind(mark)?, mark)))
         .max()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::systems::BUILT_INS;
-
-    #[test]
-    fn no_phrase_shows_a_pattern() {
-        let all = documented_steps(BUILT_INS);
-        assert!(!all.is_empty());
-        for phrase in all {
-            assert!(
-                !phrase.expression.contains(['\\', '[', '?', '*']),
-                "{} at {}",
-                phrase.expression,
-                phrase.place
-            );
-        }
-    }
-
-    #[test]
-    fn every_phrase_has_a_topic_and_is_explained_in_one_line() {
-        for DocumentedStep { expression, explanation, topic, place, .. } in
-            documented_steps(BUILT_INS)
-        {
-            assert!(
-                !topic.is_empty(),
-                "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics \
-                 of its system"
-            );
-            assert!(
-                explanation.ends_with('.'),
-                "{place}: say in a sentence above the function what {expression:?} does"
-            );
-            assert!(
-                explanation.chars().count() <= 140,
-                "{place}: explain {expression:?} in one line"
-            );
-            assert_ne!(
-                words(explanation),
-                words(&expression),
-                "{place}: the explanation only repeats the phrase"
-            );
-        }
-    }
-
-    fn words(text: &str) -> String {
-        text.to_lowercase().trim_end_matches('.').to_owned()
-    }
 }

@@ -375,7 +375,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn no_attribute_changes_the_name_or_the_value(attributes in "(;|; |=|Path|Max-Age|Expires|Domain|SameSite|/|é|-|9999999999999|, ){0,12}") {

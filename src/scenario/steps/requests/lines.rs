@@ -313,7 +313,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn each_field_of_info_has_its_own_value(fields in prop::collection::btree_map("[ab_]{1,4}", "[a-c0-9.]{0,5}", 1..8)) {

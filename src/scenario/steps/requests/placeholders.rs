@@ -229,7 +229,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_text_without_a_name_stays(text in r"(\$|\{|\}|A|é| |\$\{){0,12}") {

@@ -24,7 +24,7 @@ pub(super) mod names;
 pub(super) mod obstacles;
 pub(crate) mod services;
 pub(crate) mod variants;
-pub(super) mod workload;
+pub(crate) mod workload;
 
 mod allowed;
 mod apply;

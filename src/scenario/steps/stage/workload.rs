@@ -98,10 +98,7 @@ impl RedisUnderTest {
     ///
     /// # Errors
     /// Fails if the set has no Redis, or several unrelated ones and no index is given.
-    pub(in crate::scenario::steps) fn in_set(
-        set: &ManifestSet,
-        index: Option<usize>,
-    ) -> StepResult<Self> {
+    pub(crate) fn in_set(set: &ManifestSet, index: Option<usize>) -> StepResult<Self> {
         Self::from_roles(&Roles::of(set), set, index)
     }
 

@@ -364,8 +364,8 @@ mod tests {
 
     fn recorded(name: &str) -> EventObservation {
         let json =
-            std::fs::read(format!("fixtures/survival/observations/{name}.json")).expect("recorded");
-        serde_json::from_slice(&json).expect("an observation")
+            redis_conformance_testing::read(format!("fixtures/survival/observations/{name}.json"));
+        serde_json::from_str(&json).expect("an observation")
     }
 
     #[rstest]

@@ -86,7 +86,7 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn any_bytes_can_be_written_in_double_quotes(words in vec(vec(any::<u8>(), 0..6), 0..4)) {

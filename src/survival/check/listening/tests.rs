@@ -106,7 +106,10 @@ fn a_workload_that_fails_for_good_need_not_have_blocked(
 #[test]
 fn each_recorded_verdict_agrees_with_a_real_job() {
     let mut seen = 0;
-    for file in fs::read_dir("fixtures/workers/observations").expect("the recordings") {
+    for file in
+        fs::read_dir(redis_conformance_testing::checkout().join("fixtures/workers/observations"))
+            .expect("the recordings")
+    {
         let path = file.expect("an entry").path();
         let (did_job, listening): (BTreeMap<String, bool>, ListeningRecord) =
             serde_json::from_slice(&fs::read(&path).expect("a recording")).expect("JSON");

@@ -284,7 +284,7 @@ mod tests {
     ];
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn a_map_of_resp_3_is_the_flat_list_of_resp_2(values in proptest::collection::vec(proptest::sample::select(&SCALARS[..]), 0..5)) {

@@ -82,7 +82,7 @@ impl Scene {
 
     fn script(&self, name: &str, content: &str) -> PathBuf {
         let path = self.folder.path().join(name);
-        crate::write_script(&path, content);
+        redis_conformance_testing::write_script(&path, content);
         path
     }
 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::manifest::{ManifestSet, kinds::is_cluster_scoped, renderer};
 use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
-use std::{cell::Cell, path::Path};
+use std::cell::Cell;
 
 const RUN: &str = "20261127-131214-121f";
 
@@ -266,7 +266,7 @@ fn any_text_comes_back_as_it_was() {
     ];
     let names = names();
     let changed = Cell::new(0);
-    let config = crate::seeded(5000);
+    let config = redis_conformance_testing::seeded(5000);
     proptest!(config, |(pieces in vec(select(PIECES), 0..12))| {
         let text = pieces.concat();
         let outgoing = sent(&names, &with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text })));
@@ -654,7 +654,7 @@ async fn our_own_manifests_come_back_as_they_were() {
         renderer().is_some(),
         "neither kubectl nor kustomize is in PATH: run ci/bootstrap --all"
     );
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s");
+    let root = redis_conformance_testing::checkout().join("k8s");
     for folder in [
         "mcp",
         "mcp/overlays/fast-ssd",

@@ -480,6 +480,7 @@ pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> any
 mod tests {
     use super::*;
     use crate::{base::host::recorded::RecordedHost, targets::image::archive::Archived};
+    use redis_conformance_testing::recorded_host;
     use rstest::rstest;
     use std::fs;
 
@@ -501,7 +502,7 @@ case "$1 $2" in
   'exec node-2') cat second ;;
 esac
 "#;
-        crate::write_script(&path, script);
+        redis_conformance_testing::write_script(&path, script);
         path
     }
 
@@ -511,7 +512,7 @@ esac
             tool,
             program: HostProgram { path: path.clone() },
             docker: HostProgram { path },
-            host: Arc::new(RecordedHost::load(host)),
+            host: Arc::new(recorded_host::<RecordedHost>(host)),
             supplier: Arc::new(ImageSupplier::without_settings()),
             name: "conformance".into(),
             keep: false,

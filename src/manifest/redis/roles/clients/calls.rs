@@ -176,7 +176,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn each_way_to_name_a_host_gives_it_with_its_port(host in "[a-z]{1,8}(\\.[a-z]{1,8})?", port: u16) {

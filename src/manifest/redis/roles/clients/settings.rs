@@ -549,7 +549,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn a_text_without_commas_has_at_most_one_entry_a_line(text in "[a é:=\\[\\]{}$()\"#\n-]{0,60}") {

@@ -124,7 +124,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(64))]
+        #![proptest_config(redis_conformance_testing::seeded(64))]
 
         #[test]
         fn each_tunnel_gives_its_upstream(port: u16, host in "r[a-k]{0,5}(\\.[a-k]{1,5}){0,2}", comment in "[ -~]*") {

@@ -82,7 +82,7 @@ fn a_proxy_is_found_and_kept(
 }
 
 proptest! {
-    #![proptest_config(crate::seeded(256))]
+    #![proptest_config(redis_conformance_testing::seeded(256))]
 
     #[test]
     fn any_text_can_be_read(text in "(listen |backend |bind |server |tcp-check expect |[a1:.$#é\"]{1,5}| |\n){0,30}") {

@@ -201,7 +201,7 @@ fn no_script_makes_it_stumble() {
         "/run.sh ",
         "$CLUSTER",
     ];
-    let config = crate::seeded(3000);
+    let config = redis_conformance_testing::seeded(3000);
     proptest!(config, |(pieces in vec(select(PIECES), 0..40))| {
         let _ = read(&pieces.concat(), false);
     });
@@ -231,7 +231,7 @@ fn no_script_makes_it_stumble() {
 }
 
 proptest! {
-    #![proptest_config(crate::seeded(256))]
+    #![proptest_config(redis_conformance_testing::seeded(256))]
 
     #[test]
     fn arguments_go_to_each_start_and_nowhere_else(

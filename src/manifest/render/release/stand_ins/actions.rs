@@ -239,7 +239,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(512))]
+        #![proptest_config(redis_conformance_testing::seeded(512))]
 
         #[test]
         fn any_text_is_read_and_keeps_its_lines(template in r#"(\{\{|-?\}\}|with |end|fail|\.Values|:=|/\*|\*/|[ \n"`\\.$aé]){0,40}"#) {

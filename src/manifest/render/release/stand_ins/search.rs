@@ -413,7 +413,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(crate::seeded(128))]
+        #![proptest_config(redis_conformance_testing::seeded(128))]
 
         #[test]
         fn both_forms_of_a_schema_error_name_the_same_values(top in "[a-z]{1,5}", map in "[a-zA-Z]{1,5}", key in "[a-z_]{1,5}") {

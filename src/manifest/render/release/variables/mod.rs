@@ -407,7 +407,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded(256))]
+        #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn any_text_is_read_and_an_escaped_one_stays(text in r"(\$\{|[$}Aé:=#%/*^1-]){0,14}\n") {

@@ -277,7 +277,7 @@ impl ScenarioStage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{manifest::roles::Volume, systems::BUILT_INS};
+    use crate::manifest::roles::Volume;
 
     /// Redis with a claim for backups before the one for its data.
     const TWO_CLAIMS: &str = "apiVersion: v1
@@ -307,7 +307,7 @@ spec:
     fn derived(name: &str) -> ManifestSet {
         let set =
             ManifestSet::parse(TWO_CLAIMS, std::path::Path::new("a.yaml")).expect("manifests");
-        derive(name, &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"))
+        derive(name, &set, BuiltIns::default()).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
     #[test]
@@ -332,8 +332,8 @@ spec:
         let text =
             TWO_CLAIMS.replace("{ name: d, persistentVolumeClaim: { claimName: data } }", volume);
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
-        let derived =
-            derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
+        let derived = derive("emptydir", &set, BuiltIns::default())
+            .unwrap_or_else(|failure| panic!("{failure}"));
         assert_eq!(
             derived.objects[2].json["spec"]["template"]["spec"]["volumes"][1],
             json!({ "name": "d", "emptyDir": {} })
@@ -344,8 +344,8 @@ spec:
     fn where_nothing_holds_the_data_an_empty_dir_does() {
         let text = TWO_CLAIMS.replace("mountPath: /data", "mountPath: /elsewhere");
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
-        let derived =
-            derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
+        let derived = derive("emptydir", &set, BuiltIns::default())
+            .unwrap_or_else(|failure| panic!("{failure}"));
         let data = crate::manifest::Roles::of(&derived).redis.remove(0).data;
         assert_eq!((data.dir.as_str(), data.volume), ("/data", Volume::EmptyDir { memory: false }));
     }
@@ -362,12 +362,10 @@ spec:
         #[case] setting: &str,
         #[case] value: &str,
     ) {
-        let tree = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/fixtures/independent/aikernel/infrastructure/kubernetes/redis"
-        );
-        let set = ManifestSet::load(std::path::Path::new(tree)).await.expect("manifests");
-        let roles = Roles::of(&derive(name, &set, BUILT_INS).expect("a variant"));
+        let tree = redis_conformance_testing::checkout()
+            .join("fixtures/independent/aikernel/infrastructure/kubernetes/redis");
+        let set = ManifestSet::load(&tree).await.expect("manifests");
+        let roles = Roles::of(&derive(name, &set, BuiltIns::default()).expect("a variant"));
         assert_eq!(roles.redis[0].server.config.value(setting), Some(value));
         assert_ne!(roles.sentinels[0].server.config.value(setting), Some(value));
     }

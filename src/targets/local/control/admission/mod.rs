@@ -50,7 +50,6 @@ pub(super) fn forbidden(object: &Value, message: impl AsRef<str>) -> ApiRefusal 
         text(object, "/metadata/name"),
         message.as_ref()
     );
-    #[cfg(test)]
     manifest::Refusal::note_site(&reason);
     ApiRefusal::Forbidden(reason)
 }

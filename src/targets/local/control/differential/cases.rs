@@ -13,7 +13,7 @@ use super::super::{
 };
 use crate::manifest::{self, Object, Place, Workload, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
-use std::{env, fs, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 /// One `apply` of an object.
 pub(super) struct ApplyRequest {
@@ -183,9 +183,7 @@ impl DifferentialCases {
 
 /// Returns the path of a file in `fixtures/apiserver`.
 pub(super) fn fixture(name: &str) -> PathBuf {
-    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default())
-        .join("fixtures/apiserver")
-        .join(name)
+    redis_conformance_testing::checkout().join("fixtures/apiserver").join(name)
 }
 
 fn is_mistake(patch_id: &str) -> bool {

@@ -160,7 +160,7 @@ fn collect_refusing_lines(path: &Path, lines: &mut BTreeSet<String>) {
         return;
     }
 
-    let absolute = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    let absolute = redis_conformance_testing::checkout().join(path);
     if absolute.is_dir() {
         for entry in fs::read_dir(absolute).expect("a folder") {
             collect_refusing_lines(&path.join(entry.expect("an entry").file_name()), lines);

@@ -61,9 +61,9 @@ impl ComparedServer for OurApiServer {
         let object = Object::made(request.object.clone(), Place::default());
         // The `check` command validates the object as it is written, without defaults. It must not
         // refuse an object that the server accepts.
-        let predicted = object.refusals();
-        let reply = self.put(&object);
-        self.refusal_sites.push(Refusal::take_sites());
+        let ((predicted, reply), sites) =
+            Refusal::record_sites(|| (object.refusals(), self.put(&object)));
+        self.refusal_sites.push(sites);
 
         if reply.is_ok()
             && let Some(refusal) = predicted.first()

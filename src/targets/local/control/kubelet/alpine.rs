@@ -175,7 +175,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        #![proptest_config(crate::seeded(200))]
+        #![proptest_config(redis_conformance_testing::seeded(200))]
 
         #[test]
         fn nothing_but_exec_is_added(script in "(redis-server|[ ;&|\n'\"\\\\()>ä]){0,12}") {

@@ -125,7 +125,7 @@ fn schemas() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(crate::seeded(256))]
+    #![proptest_config(redis_conformance_testing::seeded(256))]
 
     #[test]
     fn any_schema_gets_all_required_arguments_and_no_others(schema in schemas()) {

@@ -14,15 +14,15 @@ use tempfile::TempDir;
 use ureq::Agent;
 
 /// `tester:open-sesame`, as Docker's `config.json` and a request have it.
-pub(crate) const LOGIN: &str = "dGVzdGVyOm9wZW4tc2VzYW1l";
+pub const LOGIN: &str = "dGVzdGVyOm9wZW4tc2VzYW1l";
 const HTPASSWD: &str = "tester:$2y$04$abcdefghijklmnopqrstuuXcjcm5avyCiJoD2uS24xa2lb6fjMB3G\n";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// A registry that ends when it is dropped.
-pub(crate) struct Registry {
+pub struct Registry {
     /// `127.0.0.1:PORT`.
-    pub(crate) host: String,
+    pub host: String,
     process: Child,
     log: Receiver<Value>,
     agent: Agent,
@@ -31,7 +31,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Starts an empty registry. A private one requires [`LOGIN`].
-    pub(crate) fn start(is_private: bool) -> Self {
+    pub fn start(is_private: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let mut config = json!({
             "version": 0.1,
@@ -78,7 +78,7 @@ impl Registry {
     /// digest of the index.
     ///
     /// The image is for this machine, unless `config` names another architecture.
-    pub(crate) fn push(&self, name: &str, tag: &str, config: &Value, layers: &[Vec<u8>]) -> String {
+    pub fn push(&self, name: &str, tag: &str, config: &Value, layers: &[Vec<u8>]) -> String {
         let here = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
         let image = |os: &str, architecture: &str, mut config: Value, layers: &[Vec<u8>]| {
             (config["os"], config["architecture"]) = (os.into(), architecture.into());
@@ -109,7 +109,7 @@ impl Registry {
     }
 
     /// The requests since the last call or push, such as `GET /v2/x/manifests/1`.
-    pub(crate) fn requests(&self) -> Vec<String> {
+    pub fn requests(&self) -> Vec<String> {
         // Each request is logged before it is answered, so this one marks the end.
         let end = self
             .agent

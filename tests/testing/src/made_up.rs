@@ -9,7 +9,7 @@ const MARK: &str = "zq";
 
 /// Templates for the arguments of Redis. In all templates, `§` stands for the password without
 /// quotes, `¶` in quotes, `±` partly in quotes, and `¤` percent-encoded.
-pub(crate) const ARGUMENTS: &[&str] = &[
+pub const ARGUMENTS: &[&str] = &[
     "--requirepass §",
     "--requirepass ¶",
     "--requirepass ±",
@@ -20,7 +20,7 @@ pub(crate) const ARGUMENTS: &[&str] = &[
 ];
 
 /// Templates for the environment variables of a client.
-pub(crate) const VARIABLES: &[&str] = &[
+pub const VARIABLES: &[&str] = &[
     "REDIS_PASSWORD=§",
     "REDIS_URL=redis://:§@jobs:6380/0",
     "REDIS_URL=rediss://shop:¤@jobs:6380",
@@ -34,7 +34,7 @@ pub(crate) const VARIABLES: &[&str] = &[
 ];
 
 /// Templates for lines of configuration files, scripts and Helm templates.
-pub(crate) const LINES: &[&str] = &[
+pub const LINES: &[&str] = &[
     "requirepass §",
     "# masterauth §",
     "masterauth ¶",
@@ -56,10 +56,10 @@ pub(crate) const LINES: &[&str] = &[
 
 /// A password in two parts. The form `±` puts only the first one in quotes.
 #[derive(Clone, Debug)]
-pub(crate) struct Password(String, String);
+pub struct Password(String, String);
 
 /// Generates passwords of two marked words, with special characters before and between them.
-pub(crate) fn password() -> impl Strategy<Value = Password> {
+pub fn password() -> impl Strategy<Value = Password> {
     let start = select(
         &["", "", "/", "./", "/run/", "12/", "$", "!", "*", "%", "-", "ab$", "ab,", "ab ", "A"][..],
     );
@@ -71,7 +71,7 @@ pub(crate) fn password() -> impl Strategy<Value = Password> {
 
 impl Password {
     /// Fills the password into one of [`ARGUMENTS`], [`VARIABLES`] or [`LINES`].
-    pub(crate) fn written(&self, form: &str) -> String {
+    pub fn written(&self, form: &str) -> String {
         let Self(head, tail) = self;
         let whole = format!("{head}{tail}");
         form.replace('§', &whole)
@@ -86,6 +86,6 @@ fn percent_encode(byte: u8) -> String {
 }
 
 /// The lines of an output that show a part of a password.
-pub(crate) fn leaks(output: &str) -> Vec<&str> {
+pub fn leaks(output: &str) -> Vec<&str> {
     output.lines().filter(|line| line.contains(MARK)).collect()
 }
