@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 /// The measurements of one event. Each event fills in its own part.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Capacity {
     /// Redis' `maxmemory`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,7 +73,6 @@ pub struct Capacity {
 /// How Redis behaves when its memory or its volume is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum WhenFull {
     /// It drops keys.
     Evicts,
@@ -89,7 +87,6 @@ pub enum WhenFull {
 /// One probe of the Redis container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Probe {
     /// `startup`, `liveness` or `readiness`.
     pub kind: String,

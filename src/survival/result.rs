@@ -48,7 +48,6 @@ pub enum Severity {
 /// The writes made during an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct InFlight {
     /// Writes that Redis acknowledged.
     pub acknowledged: usize,
@@ -65,7 +64,6 @@ pub struct InFlight {
 /// The outcome of one fault that took a master away.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Failover {
     /// A description of the fault, such as `redis-0 is frozen`.
     pub fault: String,
@@ -87,7 +85,6 @@ pub struct Failover {
 /// The result of applying the old manifests again after an upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Rollback {
     /// Writes made before the upgrade that are missing afterwards.
     pub lost: usize,

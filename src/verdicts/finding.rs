@@ -18,7 +18,6 @@ pub(crate) const ASSUMPTION_PREFIX: &str = " This assumes that ";
 
 /// One cause, reported once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// The rule's id, stable across releases: `sentinel-quorum-unreachable`.
     pub id: String,
@@ -117,7 +116,6 @@ pub enum Basis {
 
 /// The change that removes a finding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Fix {
     /// The advice, such as `Set the quorum to 2.`
     pub text: String,

@@ -24,7 +24,6 @@ pub(crate) const SURVIVAL_RULE_ID: &str = "survival";
 
 /// A finding with the manifests that it is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Reported {
     /// The finding, merged over all events.
     #[serde(flatten, serialize_with = "with_title")]

@@ -107,7 +107,6 @@ pub enum Outcome {
 // with them, and stores `gap` as a finding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-#[non_exhaustive]
 pub struct ScenarioResult {
     /// The system as the user named it: `mcp`, `agentsmith`, or a path.
     pub system: String,

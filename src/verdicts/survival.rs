@@ -86,7 +86,6 @@ pub struct Survival {
 /// The measurements and findings of one event. Older reports have none.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Details {
     /// Whether the Redis is a service of a Compose file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -17,7 +17,6 @@ macro_rules! registry {
         /// Something that can happen to a Redis. The variants are in the order of the report.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
-        #[non_exhaustive]
         pub enum Event {
             $(#[doc = "See [`Event::meaning`]."] $variant,)+
         }
