@@ -67,7 +67,7 @@ fn git(root: &Path, arguments: &[&str]) -> Option<String> {
 /// Tells builds apart by their sources. It is FNV-1a, because the hasher of `std` may differ
 /// between two compilers.
 fn digest(root: &Path) -> io::Result<String> {
-    let mut files = inputs(root, &["src", "features", "k8s"])?;
+    let mut files = inputs(root, &["src", "crates", "features", "k8s"])?;
     for name in ["build.rs", "Cargo.toml", "Cargo.lock", "ci/kind.yaml", "ci/k3d.yaml"] {
         if root.join(name).is_file() {
             println!("cargo::rerun-if-changed={name}");
@@ -138,8 +138,9 @@ fn explanations(root: &Path) -> io::Result<String> {
 fn inputs(root: &Path, folders: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for folder in folders {
-        println!("cargo::rerun-if-changed={folder}");
+        // A published package has no `crates/`, and a missing path would run this script every time.
         if root.join(folder).is_dir() {
+            println!("cargo::rerun-if-changed={folder}");
             gather(&root.join(folder), &mut files)?;
         }
     }

@@ -55,6 +55,8 @@
 //! All other items are internal. These pages do not show them, but their paths keep resolving;
 //! `docs/contributing/modules.md` has a map.
 
+#![warn(missing_docs, reason = "users read only the docs of this crate")]
+
 // The code that Cucumber's macros generate refers to `::cucumber::codegen`. This crate takes the
 // name `cucumber`, so that the macros find our own `codegen` module. The other items that they
 // need are imported from the real Cucumber below.
@@ -70,7 +72,6 @@ use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, wh
 pub use redis;
 use scenario::steps::codegen;
 
-mod base;
 pub mod cli;
 mod compare;
 mod compat;
@@ -89,3 +90,9 @@ mod verdicts;
 
 #[doc(hidden)]
 pub use compat::*;
+
+#[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
+compile_error!(
+    "enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its \
+         default provider, or else `ring`"
+);

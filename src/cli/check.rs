@@ -13,7 +13,6 @@ use super::{
     report_file::{ReportFile, report_parser},
 };
 use crate::{
-    base::{redact::Redactor, root::BaseFolder},
     config_file::Config,
     manifest::{
         ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles, Untested,
@@ -36,6 +35,7 @@ use crate::{
     },
 };
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use std::{
     collections::BTreeSet,
     io,

@@ -10,7 +10,6 @@ use super::{
     target::with_registries,
 };
 use crate::{
-    base::{time::written, trust::Trust},
     config_file::Config,
     report::{Event, size},
     scenario::selection::Selection,
@@ -23,6 +22,7 @@ use crate::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
+use redis_conformance_base::{time::written, trust::Trust};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
@@ -290,9 +290,8 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{
-        base::trust::Trust, config_file::Config, scenario::selection::Selection, systems::BUILT_INS,
-    };
+    use crate::{config_file::Config, scenario::selection::Selection, systems::BUILT_INS};
+    use redis_conformance_base::trust::Trust;
 
     #[tokio::test]
     async fn a_guarantee_without_an_event_needs_the_image_of_redis() {

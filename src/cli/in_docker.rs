@@ -9,10 +9,10 @@ use super::{
     target::{check_docker_host, supplier},
 };
 use crate::{
-    base::root::BaseFolder,
     config_file,
     config_file::Config,
-    manifest::{self, compose::BuiltImage},
+    manifest,
+    manifest::compose::BuiltImage,
     report::{ColorWhen, Event, Style},
     scenario::{
         named_files::named_files,
@@ -29,6 +29,7 @@ use crate::{
     verdicts::Exit,
 };
 use anyhow::Context as _;
+use redis_conformance_base::root::BaseFolder;
 use std::{
     env, fs, io,
     path::{Path, PathBuf},

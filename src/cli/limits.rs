@@ -6,12 +6,12 @@
 
 use super::{CommandError, headings, session::RunSession};
 use crate::{
-    base::time::duration,
     config_file::{Config, PathLimits},
     report::RunReport,
     verdicts::{SurvivalLimits, survival::Event},
 };
 use clap::Args;
+use redis_conformance_base::time::duration;
 use std::{path::Path, time::Duration};
 
 #[derive(Debug, Args)]

@@ -2,7 +2,6 @@
 
 use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
 use crate::{
-    base::trust::Trust,
     config_file::Config,
     manifest::{
         LoadOptions, STANDARD_INPUT,
@@ -14,6 +13,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_base::trust::Trust;
 use std::{io, path::PathBuf};
 
 /// List the deployments that have a Redis, each with the command that tests it.

@@ -360,9 +360,12 @@ impl Mutate {
             TableFormat::Text => {
                 mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color))
             }
-            TableFormat::Json => {
-                mutation_run_json(run, &self.what.place.target, took, crate::base::build::version())
-            }
+            TableFormat::Json => mutation_run_json(
+                run,
+                &self.what.place.target,
+                took,
+                redis_conformance_base::build::version(),
+            ),
         }
     }
 }

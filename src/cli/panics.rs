@@ -2,10 +2,8 @@
 //! the program exits with 70.
 
 use super::output::print_error;
-use crate::{
-    base::redact::REDACTED,
-    scenario::steps::own::{record_panic, rust_steps},
-};
+use crate::scenario::steps::own::{record_panic, rust_steps};
+use redis_conformance_base::redact::REDACTED;
 use std::{
     backtrace::Backtrace,
     cell::Cell,
@@ -80,7 +78,7 @@ fn report(panic: &PanicHookInfo<'_>) {
         without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
         "redis-conformance {}\nat {location}\n{message}\narguments: {arguments:?}\n\n{}\n",
-        crate::base::build::version(),
+        redis_conformance_base::build::version(),
         Backtrace::force_capture()
     );
 

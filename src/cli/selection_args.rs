@@ -6,7 +6,6 @@
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use crate::{
-    base::{root::BaseFolder, trust::Trust},
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
@@ -20,6 +19,7 @@ use crate::{
     targets::image::cache,
 };
 use clap::Args;
+use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use std::{
     collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,
 };

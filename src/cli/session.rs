@@ -15,7 +15,6 @@ use super::{
     target,
 };
 use crate::{
-    base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
     report::{
@@ -36,6 +35,7 @@ use crate::{
     verdicts::{ScenarioResult, SurvivalLimits, Verdict},
 };
 use anyhow::Context as _;
+use redis_conformance_base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339};
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -390,7 +390,7 @@ impl RunSession {
         RunReport {
             id: self.id.clone(),
             target: selection_args.place.target.clone(),
-            version: crate::base::build::version().into(),
+            version: redis_conformance_base::build::version().into(),
             started: rfc3339(self.clock.began()),
             took,
             strict: false,
@@ -460,7 +460,7 @@ impl RunSession {
         }
     }
 
-    pub(super) fn redactor(&self) -> &crate::base::redact::Redactor {
+    pub(super) fn redactor(&self) -> &redis_conformance_base::redact::Redactor {
         self.runner.store.redactor()
     }
 

@@ -6,7 +6,6 @@
 
 use super::{CliArguments, CommandError, output::print};
 use crate::{
-    base::root::BaseFolder,
     plan::spec::{Document, definitions},
     report::{Paint, Style},
     scenario::steps::{
@@ -19,6 +18,7 @@ use crate::{
     systems::BUILT_INS,
 };
 use clap::{Args, ValueEnum};
+use redis_conformance_base::root::BaseFolder;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt::Write as _};
 

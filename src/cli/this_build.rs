@@ -1,6 +1,6 @@
 //! Describes this build from what `build.rs` found, and registers it for the other crates.
 
-use crate::base::build::{self, Build};
+use redis_conformance_base::{build, build::Build};
 
 inventory::submit!(Build {
     version: concat!(env!("CARGO_PKG_VERSION"), "-", env!("REDIS_CONFORMANCE_BUILD")),

@@ -3,11 +3,11 @@
 //! It is converted from the current type in `config_file`, here called the engine's. Keys that were
 //! added later are accepted in the file, and dropped by the conversion.
 
-use crate::base::root::BaseFolder;
 pub use crate::config_file::{
     Acceptance, ConfigError, FILE, PathLimits, RegistryConfig, SystemPaths, Use,
 };
 use bytesize::ByteSize;
+use redis_conformance_base::root::BaseFolder;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,

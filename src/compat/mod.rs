@@ -61,7 +61,7 @@ pub mod mutants {
 }
 
 pub mod redact {
-    pub use crate::base::redact::{REDACTED, Redactor};
+    pub use redis_conformance_base::redact::{REDACTED, Redactor};
 }
 
 pub mod run {
@@ -139,7 +139,7 @@ pub mod steps {
 }
 
 pub mod time {
-    pub use crate::base::time::{in_seconds, read, rfc3339, written};
+    pub use redis_conformance_base::time::{in_seconds, read, rfc3339, written};
 }
 
 pub mod traffic {
@@ -199,5 +199,7 @@ pub mod versions {
 }
 
 pub mod wait {
-    pub use crate::base::wait::{Look, TimedOut, Until, Waiting, at_most, pause, watched};
+    pub use redis_conformance_base::wait::{
+        Look, TimedOut, Until, Waiting, at_most, pause, watched,
+    };
 }

@@ -1,7 +1,7 @@
 //! The `clients` section of the config file: logins that the manifests do not hold.
 
 use super::{ConfigError, existing_path};
-use crate::base::root::BaseFolder;
+use redis_conformance_base::root::BaseFolder;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};

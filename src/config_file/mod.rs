@@ -22,7 +22,6 @@ mod systems;
 
 pub use crate::manifest::applications::Use;
 use crate::{
-    base::root::{BaseFolder, Under as _},
     manifest::{
         ObjectKey,
         applications::{ApplicationAnalysis, RedisUsage},
@@ -33,6 +32,7 @@ use crate::{
 };
 use bytesize::ByteSize;
 pub(crate) use exemptions::Exemption;
+use redis_conformance_base::root::{BaseFolder, Under as _};
 pub(crate) use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -183,7 +183,7 @@ pub struct PathLimits {
 fn duration<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Duration>, D::Error> {
-    crate::base::time::duration(&String::deserialize(deserializer)?)
+    redis_conformance_base::time::duration(&String::deserialize(deserializer)?)
         .map(Some)
         .map_err(serde::de::Error::custom)
 }

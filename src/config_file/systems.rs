@@ -7,10 +7,10 @@
 
 use super::{ConfigError, Exemption, SystemPaths, existing_path};
 use crate::{
-    base::root::{BaseFolder, Under as _},
     manifest::{Place, compose::is_compose_file, is_chart_reference, normalize_path, plain_files},
     plan::built_in::BuiltIns,
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;

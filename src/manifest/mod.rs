@@ -22,7 +22,6 @@ mod render;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::base::products::mentions_redis;
 pub use object::error::ManifestError;
 pub(crate) use object::{
     defaults,
@@ -54,6 +53,7 @@ pub(crate) use redis::{
     tags::FileCompatibility,
     untested::{Untested, describe_partly_unknown, unanalyzable_servers},
 };
+pub(crate) use redis_conformance_base::products::mentions_redis;
 pub(crate) use render::{
     build_repair::BuildRepair,
     compose, inputs,

@@ -6,7 +6,7 @@ use super::{
     redis::{redis_content::is_about_redis, untested::is_operator_resource},
     render::plan::hints_at_redis,
 };
-use crate::base::redact::{REDACTED, Redactor};
+use redis_conformance_base::redact::{REDACTED, Redactor};
 use rstest::rstest;
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use super::{
     built_in::BuiltIns,
     spec::{System, SystemError},
 };
-use crate::base::root::BaseFolder;
+use redis_conformance_base::root::BaseFolder;
 use std::path::Path;
 
 impl System {

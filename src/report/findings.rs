@@ -15,7 +15,6 @@ use super::{
     terminal::nearby,
 };
 use crate::{
-    base::build,
     manifest::{Place, normalize_path},
     verdicts::{
         Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
@@ -23,6 +22,7 @@ use crate::{
         finding::Severity,
     },
 };
+use redis_conformance_base::build;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};

@@ -223,7 +223,7 @@ fn as_json(fix_report: &FixReport, _: &Style) -> String {
         fix_report.results.each_ref().map(|(verdict, ending)| result_json(verdict, ending));
     let report = serde_json::json!({
         "schema": json::SCHEMA,
-        "tool": json::tool(crate::base::build::version()),
+        "tool": json::tool(redis_conformance_base::build::version()),
         "exit": after["exit"],
         "fixes": fix_report.fixes,
         "unfixed": fix_report.remaining_findings,

@@ -6,10 +6,10 @@ use super::{
     problems::{ProblemInputs, ReportedProblem, Urgency},
 };
 use crate::{
-    base::build,
     plan::spec::Coverage,
     verdicts::{Ending, sorted_ids},
 };
+use redis_conformance_base::build;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -6,7 +6,6 @@
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
 use crate::{
-    base::redact::Redactor,
     config_file::Config,
     manifest::{
         ObjectIndex, Roles,
@@ -16,6 +15,7 @@ use crate::{
     },
     verdicts::outlook::Outlook,
 };
+use redis_conformance_base::redact::Redactor;
 use serde::Serialize;
 use std::fmt::Write as _;
 
@@ -210,7 +210,7 @@ fn text(listing: &DeploymentList, style: &Style) -> String {
 fn as_json(listing: &DeploymentList, _: &Style) -> String {
     let report = serde_json::json!({
         "schema": json::SCHEMA,
-        "tool": json::tool(crate::base::build::version()),
+        "tool": json::tool(redis_conformance_base::build::version()),
         "deployments": listing.deployments,
         "without_redis": listing.without_redis,
     });

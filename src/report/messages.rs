@@ -11,10 +11,8 @@
 //! The id of a step adds the step's position, as in `0/2/1/pickle/3`.
 
 use super::{RunReport, Style};
-use crate::{
-    base::build,
-    verdicts::{Guarantee, Outcome, ScenarioResult},
-};
+use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
+use redis_conformance_base::build;
 use serde_json::{Value, json};
 use std::{
     env::consts,
@@ -58,7 +56,7 @@ struct MessageCase<'v> {
 
 /// Renders the whole run. The style does not apply to this format.
 pub(super) fn render(run: &RunReport, _: &Style) -> String {
-    let run_start = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
+    let run_start = redis_conformance_base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
     let guarantees = run.verdict.guarantees();
     let mut messages = vec![meta(run)];
 

@@ -328,7 +328,7 @@ fn faults_json(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::
 fn as_json(predicted: &Predicted, _: &Style) -> String {
     let report = serde_json::json!({
         "schema": json::SCHEMA,
-        "tool": json::tool(crate::base::build::version()),
+        "tool": json::tool(redis_conformance_base::build::version()),
         "exit": json::exit(&predicted.exit()),
         "findings": faults_json(predicted, &predicted.findings),
         "hints": faults_json(predicted, &predicted.hints),

@@ -5,7 +5,8 @@
 //! modules, so this file recognizes them by their wording.
 
 use super::style::plural;
-use crate::{base::host::pods::POLLED_LIMITS_NOTE, manifest::SECOND_DOCUMENT};
+use crate::manifest::SECOND_DOCUMENT;
+use redis_conformance_base::host::pods::POLLED_LIMITS_NOTE;
 use std::collections::BTreeSet;
 
 const RUN_APPLICATIONS: &str =

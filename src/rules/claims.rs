@@ -5,7 +5,6 @@
 //! is their view of the manifests, and a `Server` is a Redis or Sentinel container in them.
 
 use crate::{
-    base::products,
     manifest::{
         Object, Place, Workload, is_built_in,
         json::{every_text, labels, list, text},
@@ -13,6 +12,7 @@ use crate::{
     },
     rules::ManifestFacts,
 };
+use redis_conformance_base::products;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 

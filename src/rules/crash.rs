@@ -8,7 +8,6 @@ use super::{
     stand_ins::{ImageStandIn, StandInGap},
 };
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{
         ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload,
         WorkloadReference,
@@ -20,6 +19,7 @@ use crate::{
     targets::{Applied, Obstacle},
     verdicts::Cause,
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 
 /// How many lines of a log are reported.
 const LOG_LINES: usize = 6;

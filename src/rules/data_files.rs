@@ -4,13 +4,13 @@
 //! that is not understood has an unknown effect, and is never taken to be harmless.
 
 use crate::{
-    base::{glob::Glob, products},
     manifest::{
         normalize_path,
         roles::{Script, ScriptCommand, Server, commands_of},
     },
     rules::ManifestFacts,
 };
+use redis_conformance_base::{glob::Glob, products};
 use std::path::{Path, PathBuf};
 
 /// Programs and words of the shell that change the content of no file, except by a redirection.

@@ -52,7 +52,7 @@ pub(super) fn severity(impact: FindingImpact, sources: &[FactSource]) -> Severit
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::assumption::{Assumption, AssumptionKind};
+    use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 
     fn stand_in() -> FactSource {
         FactSource::assumed(

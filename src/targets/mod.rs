@@ -45,13 +45,7 @@ mod owner;
 mod schedulable;
 pub(crate) mod status;
 
-use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait::TimedOut,
-    },
-    manifest::{Object, ObjectKey, Place},
-};
+use crate::manifest::{Object, ObjectKey, Place};
 pub(crate) use accepted::{RefusedObject, apply_accepted, strategy_patch};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
@@ -63,6 +57,10 @@ pub use manner::Manner;
 pub use obstacle::permanent_obstacle as hopeless;
 pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
 pub(crate) use owner::pod_belongs_to;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait::TimedOut,
+};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

@@ -122,7 +122,7 @@ impl<'p> ContainerStatus<'p> {
 
     pub(crate) fn running_since(&self) -> Option<std::time::SystemTime> {
         if let ContainerState::Running { since } = self.state {
-            crate::base::time::read(since)
+            redis_conformance_base::time::read(since)
         } else {
             None
         }

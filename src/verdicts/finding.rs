@@ -7,10 +7,10 @@
 
 pub use crate::survival::Severity;
 use crate::{
-    base::assumption::Assumption,
     manifest::{ObjectKey, Place},
     survival::Event,
 };
+use redis_conformance_base::assumption::Assumption;
 use serde::{Deserialize, Serialize};
 
 /// Begins the last sentence of a finding that rests on a guess.

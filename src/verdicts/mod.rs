@@ -41,10 +41,7 @@ pub(crate) mod title;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{
-    base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::StepLine,
-    targets::Capability,
-};
+use crate::{config_file::Exemption, manifest::Place, plan::spec::StepLine, targets::Capability};
 use cause::BLOCKED_PREFIX;
 pub use cause::Cause;
 pub(crate) use cause::{CauseKey, mask_numbered_words, step_and_message};
@@ -59,6 +56,7 @@ use history::Span;
 pub(crate) use limits::SurvivalLimits;
 pub use mutation::{Fate, MutantResult, Mutation};
 pub(crate) use qualifier::Qualifier;
+use redis_conformance_base::assumption::Assumption;
 use serde::{Deserialize, Serialize};
 pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};

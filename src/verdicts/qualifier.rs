@@ -8,7 +8,7 @@
 //! dashboard. It is *not asked* if the step could not check it.
 
 use super::{Guarantee, Outcome, ScenarioResult, finding::GuaranteeGap};
-use crate::base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use serde::{Deserialize, Serialize};
 
 /// A long list of members or containers is cut to this many names.

@@ -2,7 +2,7 @@
 //! quote.
 
 use super::{Outcome, Qualifier, ScenarioResult, excerpt::Excerpts, finding::Finding};
-use crate::base::redact::Redactor;
+use redis_conformance_base::redact::Redactor;
 
 /// Redacts every text of a scenario's result that a report can show.
 pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {

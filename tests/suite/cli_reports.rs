@@ -1,8 +1,8 @@
 //! Every report format over every recorded run, compared with what is checked in.
 
 use crate::executable;
-use redis_conformance_testing::same_as_file;
 use redis_conformance::report::{FORMATS, Format, HTML, Run, Style};
+use redis_conformance_testing::same_as_file;
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path, process::Command};
 

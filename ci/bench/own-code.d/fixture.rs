@@ -17,7 +17,9 @@ struct Baskets(redis::Client);
 
 impl Baskets {
     async fn connect(&self) -> redis::RedisResult<redis::aio::MultiplexedConnection> {
-        let config = redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+        let config = redis::AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None);
         self.0.get_multiplexed_async_connection_with_config(&config).await
     }
 
@@ -57,7 +59,10 @@ async fn baskets_follow_a_failover(
     let baskets = Baskets(shop.redis().await?);
     baskets.add("alice", "tea").await?;
     shop.step("When the master is stopped").await?;
-    shop.step("Then another Redis is master within 60 seconds\nAnd Redis recovers within 60 seconds").await?;
+    shop.step(
+        "Then another Redis is master within 60 seconds\nAnd Redis recovers within 60 seconds",
+    )
+    .await?;
     baskets.add("alice", "cake").await?;
     assert_eq!(baskets.of("alice").await?, ["tea", "cake"]);
     Ok(())
@@ -76,14 +81,23 @@ async fn first_reply() -> anyhow::Result<()> {
 
         let began = Instant::now();
         let ready = WaitFor::message_on_stdout("Ready to accept connections");
-        let container = GenericImage::new("redis", "7-alpine").with_exposed_port(6379.tcp()).with_wait_for(ready).start().await?;
-        Baskets(redis::Client::open(("127.0.0.1", container.get_host_port_ipv4(6379).await?))?).of("alice").await?;
+        let container = GenericImage::new("redis", "7-alpine")
+            .with_exposed_port(6379.tcp())
+            .with_wait_for(ready)
+            .start()
+            .await?;
+        Baskets(redis::Client::open(("127.0.0.1", container.get_host_port_ipv4(6379).await?))?)
+            .of("alice")
+            .await?;
         theirs.push(began.elapsed());
         container.rm().await?;
     }
     for (name, mut times) in [("the fixture", ours), ("testcontainers", theirs)] {
         times.sort();
-        println!("first reply with {name}: median {:.2?}, from {:.2?} to {:.2?}", times[4], times[0], times[8]);
+        println!(
+            "first reply with {name}: median {:.2?}, from {:.2?} to {:.2?}",
+            times[4], times[0], times[8]
+        );
     }
     Ok(())
 }

@@ -22,5 +22,8 @@ async fn has_everything(shop: &mut Scenario<Shop>, customer: String) -> anyhow::
 }
 
 fn main() -> std::process::ExitCode {
-    Steps::new().given("{word} has put {string} into the basket", adds).then("{word} still has everything", has_everything).cargo_test(&[])
+    Steps::new()
+        .given("{word} has put {string} into the basket", adds)
+        .then("{word} still has everything", has_everything)
+        .cargo_test(&[])
 }

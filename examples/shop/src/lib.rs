@@ -1,6 +1,8 @@
 //! The code under test: shopping baskets in Redis.
 
-use redis::{AsyncConnectionConfig, AsyncTypedCommands as _, Client, RedisResult, aio::MultiplexedConnection};
+use redis::{
+    AsyncConnectionConfig, AsyncTypedCommands as _, Client, RedisResult, aio::MultiplexedConnection,
+};
 use std::time::Duration;
 
 /// By default, `redis` waits half a second for a reply. A failover takes longer.
@@ -20,7 +22,9 @@ impl Baskets {
 
     /// A restart or a failover closes a connection, so each call opens its own.
     async fn connect(&self) -> RedisResult<MultiplexedConnection> {
-        let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT));
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
         self.0.get_multiplexed_async_connection_with_config(&config).await
     }
 }

@@ -2,11 +2,11 @@
 //! that waits for it. There is one such process for each target, the place where pods run.
 
 use crate::{
-    base::trust::Trust,
     scenario::protocol::{RunRequest, TestFilter, TestOutcome, VerifyCommand, VerifyOutput},
     verdicts::Exit,
 };
 use anyhow::Context as _;
+use redis_conformance_base::trust::Trust;
 use std::{collections::BTreeMap, path::Path, sync::mpsc::Sender};
 use tokio::runtime::Builder;
 

@@ -2,12 +2,10 @@
 //! lack. A target is where the pods run.
 
 use super::DoctorRow;
-use crate::{
-    base::{
-        host::{HostCheck, docker, pods, programs},
-        remedy::Os,
-    },
-    report::{Paint, Style},
+use crate::report::{Paint, Style};
+use redis_conformance_base::{
+    host::{HostCheck, docker, pods, programs},
+    remedy::Os,
 };
 use std::fmt::Write as _;
 

@@ -6,13 +6,13 @@ mod resources;
 
 use super::{CliArguments, CommandError, output::print, target::has_feature};
 use crate::{
-    base::{
-        host::{Host, HostCheck, HostCheckStatus, ThisHost, docker, pods, programs},
-        remedy::Os,
-    },
     report::{Paint, Style},
     targets::local::node,
     verdicts::Exit,
+};
+use redis_conformance_base::{
+    host::{Host, HostCheck, HostCheckStatus, ThisHost, docker, pods, programs},
+    remedy::Os,
 };
 use std::fmt::Write as _;
 
@@ -124,7 +124,7 @@ fn render(commands: &commands::CommandSupport<'_>, style: &Style) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::host::recorded::RecordedHost;
+    use redis_conformance_base::host::recorded::RecordedHost;
     use redis_conformance_testing::recorded_host;
     use std::{env, fs, path::Path};
 

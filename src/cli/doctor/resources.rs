@@ -3,14 +3,6 @@
 
 use super::{super::CliArguments, DoctorRow};
 use crate::{
-    base::{
-        host::{
-            Host, HostCheckStatus,
-            programs::{ProgramVersion, installed},
-        },
-        open_files,
-        remedy::Os,
-    },
     report::evidence::free_mebibytes,
     systems::BUILT_INS,
     targets::{
@@ -18,6 +10,14 @@ use crate::{
         image_store::Store,
         local::node,
     },
+};
+use redis_conformance_base::{
+    host::{
+        Host, HostCheckStatus,
+        programs::{ProgramVersion, installed},
+    },
+    open_files,
+    remedy::Os,
 };
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 

@@ -6,7 +6,6 @@
 
 use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
 use crate::{
-    base::root::BaseFolder,
     manifest::{
         guard::canonical_path,
         inventory::{CandidateKind, markdown_files},
@@ -19,6 +18,7 @@ use crate::{
     scenario::selection::home::locate_built_ins,
 };
 use anyhow::Context as _;
+use redis_conformance_base::root::BaseFolder;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

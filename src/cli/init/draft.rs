@@ -11,7 +11,8 @@ use super::{
     statements::{DocumentStatement, statements},
     words::{NEGATIONS, Words},
 };
-use crate::{base::products::mentions_redis, plan::spec::Markdown};
+use crate::plan::spec::Markdown;
+use redis_conformance_base::products::mentions_redis;
 
 /// Headings of sections that guarantee nothing.
 const IGNORED_HEADINGS: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see \

@@ -2,10 +2,10 @@
 //! deployment the document describes.
 
 use crate::{
-    base::root::BaseFolder,
     manifest::{guard::canonical_path, is_manifest_name},
     plan::spec::Markdown,
 };
+use redis_conformance_base::root::BaseFolder;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

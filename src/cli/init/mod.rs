@@ -26,7 +26,6 @@ use super::{
     output::print,
 };
 use crate::{
-    base::{redact::Redactor, root::BaseFolder, trust::Trust},
     config_file::{Config, FILE},
     manifest::{
         LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
@@ -48,6 +47,7 @@ use clap::Args;
 use links::ManifestLinks;
 use manifests::SystemManifests;
 use recognize::ExampleTopology;
+use redis_conformance_base::{redact::Redactor, root::BaseFolder, trust::Trust};
 use serde_json::Value;
 use std::{
     cmp::Reverse,

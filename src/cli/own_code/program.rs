@@ -5,11 +5,11 @@
 //! links it against the library that it has built for the tests.
 
 use crate::{
-    base::build,
     cli::this_build,
     scenario::protocol::{EXAMPLE_FILE, PROGRAM_NAME, ScenarioRequestError},
 };
 use anyhow::{Context as _, ensure};
+use redis_conformance_base::build;
 use std::{
     env,
     ffi::{OsStr, OsString},

@@ -7,7 +7,6 @@
 
 use super::steps::{Scenario, Steps};
 use crate::{
-    base::root::BaseFolder,
     cli::{
         CommandError,
         progress::{interrupt, on_thread},
@@ -16,7 +15,10 @@ use crate::{
     },
     config_file::Config,
     manifest::{Place, inventory::OnBuildError},
-    plan::spec::{self, definitions, expand},
+    plan::{
+        spec,
+        spec::{definitions, expand},
+    },
     report::{Event, Purpose},
     scenario::{
         case::{Case, DEPLOYS_TAG, DISRUPTIVE},
@@ -27,6 +29,7 @@ use crate::{
     verdicts::{Exit, Outcome, step_and_message},
 };
 use anyhow::Context as _;
+use redis_conformance_base::root::BaseFolder;
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{
     Mutex,

@@ -8,20 +8,15 @@ mod cluster;
 mod local;
 
 use super::{CommandError, headings};
-use crate::{
-    base::{
-        build, host,
-        host::{ThisHost, pods},
-    },
-    config_file::Config,
-    report::Event,
-    scenario::case::Provider,
-    targets::local::node,
-};
+use crate::{config_file::Config, report::Event, scenario::case::Provider, targets::local::node};
 use clap::Args;
 #[cfg(feature = "docker")]
 pub(super) use local::supplier;
 pub(super) use local::with_registries;
+use redis_conformance_base::{
+    build, host,
+    host::{ThisHost, pods},
+};
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 

@@ -27,7 +27,6 @@ use super::{
     shard::{ShardNumber, ShardSplit},
 };
 use crate::{
-    base::root::BaseFolder,
     config_file::{Config, Exemption},
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
@@ -43,6 +42,7 @@ use crate::{
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_base::root::BaseFolder;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.

@@ -15,7 +15,6 @@ use super::{
     trial::FixTrial,
 };
 use crate::{
-    base::{redact::Redactor, root::BaseFolder},
     manifest::{
         BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
         compose::STAND_IN_PASSWORD,
@@ -33,6 +32,7 @@ use crate::{
     },
 };
 use anyhow::Context as _;
+use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

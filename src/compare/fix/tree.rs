@@ -1,11 +1,9 @@
 //! Holds the user's files in memory, so that `fix` can edit and test copies of them. At the end it
 //! writes the edited files over the originals.
 
-use crate::{
-    base::redact::Redactor,
-    manifest::{Edit, normalize_path, relative},
-};
+use crate::manifest::{Edit, normalize_path, relative};
 use anyhow::{Context as _, bail};
+use redis_conformance_base::redact::Redactor;
 use similar::TextDiff;
 use std::{
     collections::{BTreeMap, BTreeSet},

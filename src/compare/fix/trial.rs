@@ -6,9 +6,9 @@
 //! a warning by default.
 
 use crate::{
-    base::trust::Trust,
     manifest::applications::UseOrigin,
-    rules::{self, Category, push_new},
+    rules,
+    rules::{Category, push_new},
     scenario::{
         problem::CommandError,
         protocol::{CompareOptions, RunRequest, VerifyCommand},
@@ -20,6 +20,7 @@ use crate::{
         survival::{Details, Event, Survival},
     },
 };
+use redis_conformance_base::trust::Trust;
 use std::{cmp::Reverse, collections::BTreeSet, path::Path};
 
 /// The order in which exit codes outweigh each other when results are merged. A code that is not in

@@ -4,10 +4,8 @@
 //! A change cannot turn the applications off, and can turn them on only with `--trust-change`.
 
 use super::request::GateRequest;
-use crate::{
-    base::trust::TRUST_CHANGE_HINT, config_file::Config, scenario::problem::CommandError,
-    verdicts::change::Changes,
-};
+use crate::{config_file::Config, scenario::problem::CommandError, verdicts::change::Changes};
+use redis_conformance_base::trust::TRUST_CHANGE_HINT;
 
 /// Takes `run-applications` from the config files, unless the command line has decided. An
 /// untrusted edit of that key is ignored, and is reported in `changes` as undecided.

@@ -80,7 +80,7 @@ mod tests {
         let run = async |wanted: &usize| {
             let share = budget.take(*wanted).await.unwrap();
             most.set(most.get().max(total - budget.free.available_permits()));
-            crate::base::wait::pause(Duration::from_secs(1)).await;
+            redis_conformance_base::wait::pause(Duration::from_secs(1)).await;
             share.pods
         };
 

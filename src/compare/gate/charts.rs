@@ -12,15 +12,18 @@ use super::{
     diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side,
 };
 use crate::{
-    base::root::{BaseFolder, Under as _},
     manifest::{
         embedded, has_redis_below,
         inventory::Survey,
         is_manifest_name,
         json::{list, text},
-        mentions_redis, relative,
+        relative,
     },
     scenario::{problem::CommandError, selection::Selection},
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
 };
 use serde_json::Value;
 use std::{

@@ -598,7 +598,10 @@ mod tests {
         #[case] undecided: usize,
     ) {
         let remark = Remark {
-            text: format!("another runs in its place: {}", crate::base::trust::TRUST_CHANGE_HINT),
+            text: format!(
+                "another runs in its place: {}",
+                redis_conformance_base::trust::TRUST_CHANGE_HINT
+            ),
             kind,
         };
         let (results, mut changes) =

@@ -5,7 +5,7 @@
 //! The parsing is rough, and serves `make`, `just`, Task and `package.json` alike.
 
 use super::shell_words;
-use crate::base::glob::Glob;
+use redis_conformance_base::glob::Glob;
 use regex::Regex;
 use std::{collections::BTreeSet, path::Path, sync::LazyLock};
 

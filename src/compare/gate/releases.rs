@@ -12,12 +12,13 @@ use super::{
     side::ComparedSide,
     version::Side,
 };
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        ManifestSet, Object, ObjectKey, ReleaseSummary, Roles, has_redis_below,
-        inputs::RenderInputs, is_built_in, is_policy, mentions_redis,
-    },
+use crate::manifest::{
+    ManifestSet, Object, ObjectKey, ReleaseSummary, Roles, has_redis_below, inputs::RenderInputs,
+    is_built_in, is_policy,
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
 };
 use std::{collections::BTreeSet, fs};
 

@@ -4,7 +4,6 @@
 //! deployment with guarantees, written in Gherkin.
 
 use crate::{
-    base::root::BaseFolder,
     config_file::{Config, FILE, ManifestArguments},
     plan::built_in::BuiltIns,
     scenario::{
@@ -13,6 +12,7 @@ use crate::{
     },
     verdicts::Exit,
 };
+use redis_conformance_base::root::BaseFolder;
 use std::path::{Path, PathBuf};
 
 /// The command line of `gate`, and the callbacks that the command provides.

@@ -7,13 +7,13 @@
 
 use super::version::Side;
 use crate::{
-    base::redact::Redactor,
     plan::spec::{Document, Scenario},
     verdicts::{
         ScenarioResult, Verdict,
         change::{EditKind, RuleEdit},
     },
 };
+use redis_conformance_base::redact::Redactor;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// One scenario of a Rule. A draft Rule has a placeholder without steps.

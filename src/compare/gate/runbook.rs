@@ -10,7 +10,6 @@ use super::{
     version::VersionCheckout,
 };
 use crate::{
-    base::root::{BaseFolder, Under as _},
     manifest::{
         LoadOptions, folders_near,
         inputs::{InputGraph, files_below},
@@ -24,6 +23,7 @@ use crate::{
         steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
     },
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

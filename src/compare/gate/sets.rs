@@ -25,7 +25,6 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use crate::{
-    base::root::Under as _,
     manifest::{
         ChartOptions, LoadOptions, Object, Releases, compose,
         inventory::{CandidateKind, DeploymentCandidate, is_example},
@@ -34,6 +33,7 @@ use crate::{
     scenario::problem::CommandError,
     verdicts::change::Changes,
 };
+use redis_conformance_base::root::Under as _;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -19,13 +19,12 @@ use super::{
     version::VersionCheckout,
 };
 use crate::{
-    base::{root::Under as _, trust::Trust},
     config_file::Config,
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
         inputs::{InputGraph, RenderInputs},
         inventory::{CandidateKind, DeploymentCandidate, Survey},
-        mentions_redis, normalize_path,
+        normalize_path,
     },
     plan::spec::{Property, System},
     scenario::{
@@ -35,6 +34,7 @@ use crate::{
         selection::Selection,
     },
 };
+use redis_conformance_base::{products::mentions_redis, root::Under as _, trust::Trust};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

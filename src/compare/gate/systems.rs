@@ -18,13 +18,13 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use crate::{
-    base::redact::Redactor,
     config_file::Config,
     manifest::is_manifest_name,
     plan::spec::{Document, Markdown},
     scenario::{problem::CommandError, run::shadowing_definition_errors, selection::Selection},
     verdicts::{change::Changes, is_generic},
 };
+use redis_conformance_base::redact::Redactor;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

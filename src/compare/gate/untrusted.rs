@@ -13,13 +13,9 @@ use super::{
     used_files::has_shebang,
     version::{Side, VersionCheckout},
 };
-use crate::{
-    base::trust::{Confinement, TRUST_CHANGE_HINT, Trust},
-    config_file::Config,
-    scenario::problem::CommandError,
-    verdicts::change::Changes,
-};
+use crate::{config_file::Config, scenario::problem::CommandError, verdicts::change::Changes};
 use anyhow::Context as _;
+use redis_conformance_base::trust::{Confinement, TRUST_CHANGE_HINT, Trust};
 use serde_json::{Value, json};
 use std::{
     fs, io,

@@ -9,7 +9,7 @@ use super::{
     recipes::{self, Recipe},
     shell_words,
 };
-use crate::base::glob::Glob;
+use redis_conformance_base::glob::Glob;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

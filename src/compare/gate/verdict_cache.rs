@@ -6,7 +6,6 @@
 
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use crate::{
-    base::root::Under as _,
     config_file::Config,
     manifest::{ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path},
     scenario::protocol::{RemarkKind, RunResults},
@@ -16,6 +15,7 @@ use crate::{
     },
     verdicts::{Outcome, ScenarioResult, survival::Fate},
 };
+use redis_conformance_base::root::Under as _;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
@@ -227,7 +227,7 @@ fn machine_key() -> impl Hash {
     let paths = [env::current_exe().ok(), which::which("redis-server").ok()];
     let programs = paths.map(|path| size_and_mtime(&path?));
     let tools = NODE_PROGRAMS.map(|name| which::which(name).is_ok());
-    (RESULTS_VERSION, crate::base::build::version(), programs, tools, cached_images())
+    (RESULTS_VERSION, redis_conformance_base::build::version(), programs, tools, cached_images())
 }
 
 /// Returns the size and modification time of a program, which change when another version is

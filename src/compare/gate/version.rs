@@ -6,7 +6,6 @@
 
 use super::request::GateRequest;
 use crate::{
-    base::{root::BaseFolder, trust::Trust},
     compare::versions::{LeftOut, Repository, VersionError},
     config_file::Config,
     manifest::{compose, normalize_path},
@@ -15,6 +14,7 @@ use crate::{
         selection::{Selection, home::locate_built_ins},
     },
 };
+use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use std::{
     collections::BTreeSet,
     ops::{Index, IndexMut},

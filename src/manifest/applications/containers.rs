@@ -10,20 +10,15 @@ use super::{
     client::{ClientContainer, ClientEvidence},
     destination::{REDIS_PORT, RedisNetwork, SENTINEL_PORT},
 };
-use crate::{
-    base::products,
-    manifest::{
-        Container, FactSource, ObjectIndex, ObjectKey, Roles,
-        redis::roles::{
-            Proxy, Script, ScriptCommand,
-            clients::{
-                configured::{self, ConfiguredAddress},
-                settings::ContainerSetting,
-            },
-            is_admin_console,
-        },
+use crate::manifest::{
+    Container, FactSource, ObjectIndex, ObjectKey, Roles,
+    redis::roles::{
+        Proxy, Script, ScriptCommand,
+        clients::{configured, configured::ConfiguredAddress, settings::ContainerSetting},
+        is_admin_console,
     },
 };
+use redis_conformance_base::products;
 use std::collections::{BTreeSet, HashSet};
 
 /// An address of a container, with the connection that it gives.

@@ -7,18 +7,16 @@
 //! The set is all objects of the manifests. A `FactSource` says how certain a fact is: written in
 //! the files, or inferred under an assumption that its text states.
 
-use crate::{
-    base::products,
-    manifest::{
-        FactSource, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
-        object::{index::service_selects, json},
-        redis::{
-            roles::{Proxy, Redis, Server, clients::settings::is_placeholder},
-            stand_in::typos::is_typo_of,
-        },
-        render::compose::{Dns, DnsAnswer, is_loopback},
+use crate::manifest::{
+    FactSource, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
+    object::{index::service_selects, json},
+    redis::{
+        roles::{Proxy, Redis, Server, clients::settings::is_placeholder},
+        stand_in::typos::is_typo_of,
     },
+    render::compose::{Dns, DnsAnswer, is_loopback},
 };
+use redis_conformance_base::products;
 use serde_json::Value;
 use std::{
     cell::OnceCell,

@@ -10,20 +10,18 @@ use super::{
     client::{ClientContainer, has_hidden_settings},
     destination::RedisNetwork,
 };
-use crate::{
-    base::redact::names::{SecretKind, usual_words},
-    manifest::{
-        Container, FactSource, ObjectIndex, Workload,
-        redis::roles::{
-            Config, Redis, Variable,
-            clients::{
-                configured::ConfiguredAddress,
-                settings::{ContainerSetting, is_placeholder},
-            },
+use crate::manifest::{
+    Container, FactSource, ObjectIndex, Workload,
+    redis::roles::{
+        Config, Redis, Variable,
+        clients::{
+            configured::ConfiguredAddress,
+            settings::{ContainerSetting, is_placeholder},
         },
-        render::compose::STAND_IN_PASSWORD,
     },
+    render::compose::STAND_IN_PASSWORD,
 };
+use redis_conformance_base::redact::names::{SecretKind, usual_words};
 use std::fmt;
 
 const NO_PASSWORD: &str = "Redis asks for a password, and it has none";

@@ -29,10 +29,10 @@ use super::{
     redis::{relevant::describe_unrelated_objects, roles::Redis},
     render::compose::{ComposeNames, Development},
 };
-use crate::base::redact::Redactor;
 pub(crate) use connection::{AppConnection, Dial, Outdated, Via, is_for_readers};
 pub(crate) use fault::{ConnectionFault, ConnectionFaultKind};
 pub(crate) use login::{ClientLogin, NEEDLESS_PASSWORD};
+use redis_conformance_base::redact::Redactor;
 pub(crate) use restore::Restore;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};

@@ -1,13 +1,11 @@
 //! Finds the init container or Job that copies a backup into the data directory of a Redis.
 
-use crate::{
-    base::products,
-    manifest::{
-        Container, ObjectIndex, Place, Workload,
-        object::json,
-        redis::roles::{Redis, Variable, Volume},
-    },
+use crate::manifest::{
+    Container, ObjectIndex, Place, Workload,
+    object::json,
+    redis::roles::{Redis, Variable, Volume},
 };
+use redis_conformance_base::products;
 use std::collections::HashMap;
 
 /// Programs whose last argument is the destination.

@@ -10,20 +10,18 @@ use super::{
     client::{BundledSetting, ClientContainer, ClientEvidence},
     destination::RedisNetwork,
 };
-use crate::{
-    base::products,
-    manifest::{
-        FactSource, ObjectKey, Place,
-        redis::{
-            job_libraries,
-            roles::{
-                Redis,
-                clients::{configured::ConfiguredAddress, settings::ContainerSetting},
-            },
+use crate::manifest::{
+    FactSource, ObjectKey, Place,
+    redis::{
+        job_libraries,
+        roles::{
+            Redis,
+            clients::{configured::ConfiguredAddress, settings::ContainerSetting},
         },
-        words,
     },
+    words,
 };
+use redis_conformance_base::products;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

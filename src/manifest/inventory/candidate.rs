@@ -3,22 +3,20 @@
 //! Candidates are found without rendering anything. Loading one gives a [`DiscoveredDeployment`].
 
 use super::{DiscoveredDeployment, fingerprint};
-use crate::{
-    base::{products::mentions_redis, root::BaseFolder},
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
-        object::files,
-        redis::{redis_content::has_redis_below, untested::unknown_servers},
-        render::{
-            compose,
-            kustomization::Kustomization,
-            load::run_blocking,
-            plan::{RenderPlan, is_chart, plain_files},
-            release::{Release, chart_of_values},
-            sources::{sources, sources_of_plan},
-        },
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
+    object::files,
+    redis::{redis_content::has_redis_below, untested::unknown_servers},
+    render::{
+        compose,
+        kustomization::Kustomization,
+        load::run_blocking,
+        plan::{RenderPlan, is_chart, plain_files},
+        release::{Release, chart_of_values},
+        sources::{sources, sources_of_plan},
     },
 };
+use redis_conformance_base::{products::mentions_redis, root::BaseFolder};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

@@ -2,14 +2,12 @@
 //! repository has no manifests. Such a command explains a host name that no manifest defines.
 
 use super::is_in_excluded_folder;
-use crate::{
-    base::{products::mentions_redis, root::BaseFolder},
-    manifest::{
-        Place,
-        object::files,
-        redis::roles::{ScriptCommand, commands_of},
-    },
+use crate::manifest::{
+    Place,
+    object::files,
+    redis::roles::{ScriptCommand, commands_of},
 };
+use redis_conformance_base::{products::mentions_redis, root::BaseFolder};
 use std::{
     ffi::OsStr,
     fs::Metadata,

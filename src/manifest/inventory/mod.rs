@@ -28,10 +28,10 @@ use super::{
     LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files,
     render::release::AppliedFolder,
 };
-use crate::base::root::{BaseFolder, Under as _};
 pub(crate) use candidate::{CandidateKind, DeploymentCandidate};
 use futures::{FutureExt as _, StreamExt as _, stream};
 pub(crate) use plain::is_example;
+use redis_conformance_base::root::{BaseFolder, Under as _};
 pub(crate) use repaired::OnBuildError;
 use std::{
     collections::{BTreeMap, BTreeSet},

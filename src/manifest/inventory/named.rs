@@ -2,16 +2,14 @@
 //! with `kubectl apply -f A -f B`.
 
 use super::{CandidateKind, DeploymentCandidate, projects};
-use crate::{
-    base::root::Under as _,
-    manifest::{
-        LoadOptions, ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
-        object::{files, json::every_text},
-        redis::untested,
-        render::{plan::plain_files, release::may_declare_release},
-        roles::has_words,
-    },
+use crate::manifest::{
+    LoadOptions, ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
+    object::{files, json::every_text},
+    redis::untested,
+    render::{plan::plain_files, release::may_declare_release},
+    roles::has_words,
 };
+use redis_conformance_base::root::Under as _;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -1,12 +1,10 @@
 //! Finds the manifests of a Kubernetes operator in a directory tree.
 
 use super::walk::walk;
-use crate::{
-    base::root::Under as _,
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, object::files, redis::operator::CRD,
-    },
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, object::files, redis::operator::CRD,
 };
+use redis_conformance_base::root::Under as _;
 use std::{collections::BTreeSet, path::Path};
 
 /// Loads the charts, kustomizations and folders below `top` that define the API group `group`, or

@@ -10,18 +10,16 @@
 //! grouped.
 
 use super::{CandidateKind, DeploymentCandidate, rendered::RenderedPaths};
-use crate::{
-    base::{products::mentions_redis, root::Under as _},
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-        object::files,
-        redis::{redis_content::is_about_redis, untested},
-        render::{
-            plan::{RenderPlan, hints_at_redis},
-            sources::find_releases,
-        },
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    object::files,
+    redis::{redis_content::is_about_redis, untested},
+    render::{
+        plan::{RenderPlan, hints_at_redis},
+        sources::find_releases,
     },
 };
+use redis_conformance_base::{products::mentions_redis, root::Under as _};
 use std::{
     cell::{LazyCell, OnceCell},
     collections::{BTreeSet, HashMap},

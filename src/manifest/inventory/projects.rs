@@ -5,13 +5,11 @@
 //! only changes the services of a *base* file, so its bases are guessed from the service names.
 
 use super::DeploymentCandidate;
-use crate::{
-    base::{products::mentions_any_server, root::BaseFolder, trust::Trust},
-    manifest::{
-        object::files,
-        render::{compose, compose::ServiceNames},
-    },
+use crate::manifest::{
+    object::files,
+    render::{compose, compose::ServiceNames},
 };
+use redis_conformance_base::{products::mentions_any_server, root::BaseFolder, trust::Trust};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -3,20 +3,18 @@
 //! kustomize or Helm reads those files, so the scan must not also treat them as plain manifests.
 
 use super::{CandidateKind, DeploymentCandidate, candidate::CandidateRole};
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    ChartOptions,
+    object::{files, files::FolderListing},
+    render::{
+        kustomization::Kustomization,
+        plan::{hints_at_redis, is_chart, may_lead_to_redis},
+        release::{ReleaseDeclaration, chart_of_values, of_kustomization},
     },
-    manifest::{
-        ChartOptions,
-        object::{files, files::FolderListing},
-        render::{
-            kustomization::Kustomization,
-            plan::{hints_at_redis, is_chart, may_lead_to_redis},
-            release::{ReleaseDeclaration, chart_of_values, of_kustomization},
-        },
-    },
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use std::{
     collections::BTreeSet,

@@ -5,12 +5,10 @@
 //! Afterwards every location is mapped back, so that findings point at the original files.
 
 use super::{CandidateKind, DeploymentCandidate, DiscoveredDeployment};
-use crate::{
-    base::root::Under as _,
-    manifest::{
-        BuildRepair, Edit, LoadOptions, ManifestSet, Place, Releases, Roles, object::files,
-    },
+use crate::manifest::{
+    BuildRepair, Edit, LoadOptions, ManifestSet, Place, Releases, Roles, object::files,
 };
+use redis_conformance_base::root::Under as _;
 use std::{
     env,
     fs::{self, Permissions},

@@ -16,22 +16,20 @@ use super::{
     unused_values,
     walk::walk,
 };
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object,
-        object::{files, files::FolderListing, yaml},
-        redis::redis_content::is_compose,
-        render::{
-            compose,
-            plan::{RenderPlan, plan_for_chart},
-            release::{
-                ReleaseDeclaration, helmfiles_in, is_helmfile, is_values_file, may_declare_release,
-            },
-            sources::find_releases,
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object,
+    object::{files, files::FolderListing, yaml},
+    redis::redis_content::is_compose,
+    render::{
+        compose,
+        plan::{RenderPlan, plan_for_chart},
+        release::{
+            ReleaseDeclaration, helmfiles_in, is_helmfile, is_values_file, may_declare_release,
         },
+        sources::find_releases,
     },
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     path::{Path, PathBuf},

@@ -8,18 +8,16 @@ use super::{
     CandidateKind, DeploymentCandidate, DiscoveredDeployment, OnBuildError,
     candidate::CandidateRole, load_all, named, scan::Scan, walk::walk, without_bare_charts,
 };
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        LoadOptions, ManifestError,
-        object::{
-            files,
-            json::{list, text},
-            yaml,
-        },
-        render::{compose, kustomization::Kustomization},
+use crate::manifest::{
+    LoadOptions, ManifestError,
+    object::{
+        files,
+        json::{list, text},
+        yaml,
     },
+    render::{compose, kustomization::Kustomization},
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

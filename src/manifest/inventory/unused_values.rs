@@ -5,13 +5,11 @@
 //! points that out.
 
 use super::rendered::RenderedPaths;
-use crate::{
-    base::root::BaseFolder,
-    manifest::{
-        object::{files, json::map, yaml},
-        render::release::{chart_of_values, is_values_file},
-    },
+use crate::manifest::{
+    object::{files, json::map, yaml},
+    render::release::{chart_of_values, is_values_file},
 };
+use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

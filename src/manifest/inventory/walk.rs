@@ -4,16 +4,14 @@
 //! Paths are relative to a [`BaseFolder`], the current folder or a copy of it. `path.under(root)`
 //! gives the path for the operating system.
 
-use crate::{
-    base::{
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{
-        ManifestError,
-        object::{files, files::FolderListing, git},
-        redis::redis_content::is_tool_file,
-    },
+use crate::manifest::{
+    ManifestError,
+    object::{files, files::FolderListing, git},
+    redis::redis_content::is_tool_file,
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
 };
 use std::{
     cell::RefCell,

@@ -108,7 +108,7 @@ pub enum ManifestError {
         "{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it \
          with {helm}; or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and \
          give that file",
-        helm = crate::base::remedy::HELM,
+        helm = redis_conformance_base::remedy::HELM,
         chart = .chart.display()
     )]
     Chart {
@@ -154,7 +154,7 @@ pub enum ManifestError {
     #[error(
         "{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install \
          one of them with {kubectl}",
-        kubectl = crate::base::remedy::KUBECTL,
+        kubectl = redis_conformance_base::remedy::KUBECTL,
         path = .path.display()
     )]
     NoKustomize {

@@ -4,7 +4,7 @@
 //! A finding, that is a reported problem, rests on facts. The least certain of them limits the
 //! finding's severity.
 
-use crate::base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 
 /// How a fact is known. The variants are ordered from the most certain to the least certain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

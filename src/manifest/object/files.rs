@@ -5,10 +5,8 @@
 //! `path.under(base_folder)` gives the path for the operating system.
 
 use super::encoding;
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{ManifestError, Place, STANDARD_INPUT},
-};
+use crate::manifest::{ManifestError, Place, STANDARD_INPUT};
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     fs::{self, File},
     io::{self, Read},

@@ -3,7 +3,7 @@
 //! Outside a repository, or if git is not installed, nothing is ignored and there is no commit.
 
 use super::{files::is_manifest_name, guard::canonical_path};
-use crate::base::root::{BaseFolder, Under as _};
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     collections::{BTreeSet, HashSet},
     ffi::OsStr,

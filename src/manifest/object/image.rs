@@ -1,6 +1,6 @@
 //! Parses container image references, and recognizes the images of Redis and Valkey.
 
-use crate::base::products;
+use redis_conformance_base::products;
 use std::fmt;
 
 /// Words that may stand beside `redis` in the name of a server. The empty word is included because

@@ -8,10 +8,8 @@ use super::{
     json::{map, text},
     workload::{POD_INDEX_LABEL, POD_NAME_LABEL},
 };
-use crate::{
-    base::root::BaseFolder,
-    manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector},
-};
+use crate::manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector};
+use redis_conformance_base::root::BaseFolder;
 use serde_json::{Map, Value};
 use std::{
     collections::{HashMap, HashSet},

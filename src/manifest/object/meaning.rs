@@ -2,7 +2,7 @@
 //! only in comments or layout.
 
 use super::{files, yaml};
-use crate::base::root::BaseFolder;
+use redis_conformance_base::root::BaseFolder;
 use std::{fs, path::Path, sync::Arc};
 
 /// The extensions of languages in which `//` starts a comment.

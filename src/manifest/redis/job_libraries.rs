@@ -1,10 +1,8 @@
 //! The libraries that keep jobs in Redis, and how commands, settings and dependency files name
 //! them. Such a library is evidence that an application uses its Redis as a queue.
 
-use crate::{
-    base::trust::Trust,
-    manifest::{Place, object::files},
-};
+use crate::manifest::{Place, object::files};
+use redis_conformance_base::trust::Trust;
 use serde_json::Value;
 use std::path::Path;
 

@@ -11,16 +11,14 @@ use super::{
         references::WorkloadReference, secret_generators::SecretGenerator, typos::is_typo_of,
     },
 };
-use crate::{
-    base::products::mentions_redis,
-    manifest::{
-        Container, Object, ObjectIndex, ObjectKey, Workload, is_built_in,
-        object::{
-            index::service_selects,
-            json::{every_text, list, map, text},
-        },
+use crate::manifest::{
+    Container, Object, ObjectIndex, ObjectKey, Workload, is_built_in,
+    object::{
+        index::service_selects,
+        json::{every_text, list, map, text},
     },
 };
+use redis_conformance_base::products::mentions_redis;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

@@ -1,15 +1,13 @@
 //! Separates the workloads that make up a Redis from the other workloads in the same manifests.
 
 use super::roles::clients::may_name_outside_host;
-use crate::{
-    base::products,
-    manifest::{
-        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-        compose::Restart,
-        is_built_in,
-        roles::{Redis, Script},
-    },
+use crate::manifest::{
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    compose::Restart,
+    is_built_in,
+    roles::{Redis, Script},
 };
+use redis_conformance_base::products;
 use std::collections::BTreeSet;
 
 /// The `redis-cli` commands that join nodes into a Redis Cluster.

@@ -5,20 +5,18 @@
 //! which other modules recognise files about Redis.
 
 use super::untested::is_operator_resource;
-use crate::{
-    base::{
-        products::{mentions_redis, mentions_redis_with_suffix},
-        redact::names::{CREDENTIALS, names_secret_of_kind},
-        root::{BaseFolder, Under as _},
+use crate::manifest::{
+    ManifestSet, Object, Roles, Workload, is_built_in,
+    object::{
+        files,
+        json::{every_text, map},
+        yaml,
     },
-    manifest::{
-        ManifestSet, Object, Roles, Workload, is_built_in,
-        object::{
-            files,
-            json::{every_text, map},
-            yaml,
-        },
-    },
+};
+use redis_conformance_base::{
+    products::{mentions_redis, mentions_redis_with_suffix},
+    redact::names::{CREDENTIALS, names_secret_of_kind},
+    root::{BaseFolder, Under as _},
 };
 use serde_json::{Map, Value};
 use std::{collections::BTreeSet, path::Path, sync::Arc};

@@ -5,10 +5,8 @@
 //! mounted scripts.
 
 use super::roles::{Redis, Script, ScriptCommand, Server, Variable, Volume, possible_hosts};
-use crate::{
-    base::products,
-    manifest::{Container, Object, ObjectIndex, Roles, Workload, pointer},
-};
+use crate::manifest::{Container, Object, ObjectIndex, Roles, Workload, pointer};
+use redis_conformance_base::products;
 use serde_json::{Value, json};
 use std::mem::discriminant;
 

@@ -1,13 +1,11 @@
 //! Finds each Redis, or possible Redis, that cannot be tested, so that no report omits it.
 
 use super::roles::{Redis, Server, Unknown};
-use crate::{
-    base::products,
-    manifest::{
-        Container, ImageRef, ManifestSet, Object, ObjectIndex, Place, Roles, Workload, is_built_in,
-        object::{image::is_server_name, json, pointer},
-    },
+use crate::manifest::{
+    Container, ImageRef, ManifestSet, Object, ObjectIndex, Place, Roles, Workload, is_built_in,
+    object::{image::is_server_name, json, pointer},
 };
+use redis_conformance_base::products;
 use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
 

@@ -6,13 +6,11 @@
 use super::{
     duplicate_secret::has_all_values, error_redactor::without_remedy, kustomization::Kustomization,
 };
-use crate::{
-    base::root::BaseFolder,
-    manifest::{
-        Edit, ManifestError, ManifestSet, Object, Place,
-        object::{files, yaml},
-    },
+use crate::manifest::{
+    Edit, ManifestError, ManifestSet, Object, Place,
+    object::{files, yaml},
 };
+use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
 use std::{path::PathBuf, sync::Arc};
 

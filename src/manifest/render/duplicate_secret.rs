@@ -3,16 +3,14 @@
 //! The result shows whether the generator can replace them without losing or changing a value.
 
 use super::kustomization::Kustomization;
-use crate::{
-    base::{redact::placeholder::is_placeholder, root::BaseFolder},
-    manifest::{
-        Object,
-        object::{
-            files,
-            json::{list, map, text},
-        },
+use crate::manifest::{
+    Object,
+    object::{
+        files,
+        json::{list, map, text},
     },
 };
+use redis_conformance_base::{redact::placeholder::is_placeholder, root::BaseFolder};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path};
 

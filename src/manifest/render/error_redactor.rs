@@ -7,15 +7,13 @@
 //! methods `secret` and `object` do that for one value, and for all secrets of an object.
 
 use super::kustomization::Kustomization;
-use crate::{
-    base::{
-        redact::{Redactor, names},
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{
-        Object, Place,
-        object::{files, json::list, yaml},
-    },
+use crate::manifest::{
+    Object, Place,
+    object::{files, json::list, yaml},
+};
+use redis_conformance_base::{
+    redact::{Redactor, names},
+    root::{BaseFolder, Under as _},
 };
 use serde_json::{Deserializer, Value};
 use std::{

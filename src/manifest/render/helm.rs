@@ -3,10 +3,8 @@
 //! It finds out whether a chart needs Helm and which of its files Helm reads. It also traces
 //! rendered lines back to their templates, and strips the report that Helm prints around manifests.
 
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{ManifestError, Object, Place, object::files},
-};
+use crate::manifest::{ManifestError, Object, Place, object::files};
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap},

@@ -2,15 +2,13 @@
 //!
 //! One use is to recognise a file of secrets that is missing only because git ignores it.
 
-use crate::{
-    base::{
-        glob::{LONGEST_PATTERN, literal_braces},
-        redact::names::{CREDENTIALS, SecretKind, mentions},
-        root::{BaseFolder, Under as _},
-    },
-    manifest::object::{files, git},
-};
+use crate::manifest::object::{files, git};
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use redis_conformance_base::{
+    glob::{LONGEST_PATTERN, literal_braces},
+    redact::names::{CREDENTIALS, SecretKind, mentions},
+    root::{BaseFolder, Under as _},
+};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

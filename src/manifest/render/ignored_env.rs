@@ -2,13 +2,11 @@
 //! repository, so they must stay out of the logs and reports of a run too.
 
 use super::ignore::is_ignored;
-use crate::{
-    base::{
-        products::mentions_redis,
-        redact::looks_random,
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{ManifestSet, Object, object::files},
+use crate::manifest::{ManifestSet, Object, object::files};
+use redis_conformance_base::{
+    products::mentions_redis,
+    redact::looks_random,
+    root::{BaseFolder, Under as _},
 };
 use std::{collections::BTreeMap, path::Path};
 

@@ -11,16 +11,14 @@ use super::{
     },
     sources::find_releases,
 };
-use crate::{
-    base::{
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{
-        LoadOptions, Object,
-        object::{files, json, yaml},
-        redis::redis_content::is_tool_file,
-    },
+use crate::manifest::{
+    LoadOptions, Object,
+    object::{files, json, yaml},
+    redis::redis_content::is_tool_file,
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
 };
 use serde_json::Value;
 use std::{

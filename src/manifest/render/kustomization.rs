@@ -2,20 +2,18 @@
 //!
 //! Nothing is rendered here. Only kustomize decides what a kustomization means.
 
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    ManifestError, Object, Place,
+    object::{
+        files,
+        guard::traverse,
+        json::{every_text, list, text},
+        yaml,
     },
-    manifest::{
-        ManifestError, Object, Place,
-        object::{
-            files,
-            guard::traverse,
-            json::{every_text, list, text},
-            yaml,
-        },
-    },
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::Value;
 use std::{

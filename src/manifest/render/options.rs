@@ -2,7 +2,7 @@
 //! may reach.
 
 use super::release::ChartOptions;
-use crate::base::{root::BaseFolder, trust::Trust};
+use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},

@@ -9,17 +9,15 @@
 //! field's JSON pointer. Variables named `at` hold such pointers.
 
 use super::kustomization::{Kustomization, Patch};
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        ManifestError, Object, Place,
-        object::{
-            files,
-            json::{map, text},
-            pointer, yaml,
-        },
+use crate::manifest::{
+    ManifestError, Object, Place,
+    object::{
+        files,
+        json::{map, text},
+        pointer, yaml,
     },
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, HashMap},

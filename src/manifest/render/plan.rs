@@ -2,16 +2,14 @@
 //! which files are read as they are.
 
 use super::{helm, kustomization::Kustomization};
-use crate::{
-    base::{
-        products::mentions_any_server,
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{
-        ManifestError, ManifestSet, STANDARD_INPUT,
-        object::{files, files::FolderListing},
-        redis::redis_content::{is_compose, may_declare_release},
-    },
+use crate::manifest::{
+    ManifestError, ManifestSet, STANDARD_INPUT,
+    object::{files, files::FolderListing},
+    redis::redis_content::{is_compose, may_declare_release},
+};
+use redis_conformance_base::{
+    products::mentions_any_server,
+    root::{BaseFolder, Under as _},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,10 +5,8 @@
 //! the example are unchanged, which a digest in its first line shows.
 
 use super::{kustomization::Kustomization, program::RendererOutput};
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::object::files,
-};
+use crate::manifest::object::files;
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use sha2::{Digest as _, Sha256};
 use std::{
     collections::BTreeMap,
@@ -80,7 +78,10 @@ mod tests {
                 root.join("k8s").join(name.split('/').next().unwrap()),
             );
             let (output, wrapper) = kustomize::render(
-                &kustomize::KustomizeBuild::new(&folder, &crate::base::trust::Trust::inherited()),
+                &kustomize::KustomizeBuild::new(
+                    &folder,
+                    &redis_conformance_base::trust::Trust::inherited(),
+                ),
                 &BTreeMap::new(),
             )
             .await

@@ -2,13 +2,11 @@
 //!
 //! It extracts their error messages from the surrounding output, but does not interpret them.
 
-use crate::{
-    base::{
-        host::{ThisHost, programs::old_helm},
-        root::{BaseFolder, Under as _},
-        trust::Trust,
-    },
-    manifest::ManifestError,
+use crate::manifest::ManifestError;
+use redis_conformance_base::{
+    host::{ThisHost, programs::old_helm},
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use std::{ffi::OsStr, panic::resume_unwind, path::Path, process::Stdio, time::Duration};
 use tokio::{process::Command, sync::OnceCell, task::spawn_blocking};

@@ -3,15 +3,13 @@
 //! Passwords can be in the objects, and in the Helm values and Compose variables that the objects
 //! were rendered from.
 
-use crate::{
-    base::{
-        redact::Redactor,
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{
-        ManifestSet,
-        object::{files, yaml},
-    },
+use crate::manifest::{
+    ManifestSet,
+    object::{files, yaml},
+};
+use redis_conformance_base::{
+    redact::Redactor,
+    root::{BaseFolder, Under as _},
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};

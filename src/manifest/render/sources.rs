@@ -11,14 +11,12 @@ use super::{
         may_declare_release, of_kustomization,
     },
 };
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        LoadOptions, Object,
-        object::{files, yaml},
-        redis::redis_content::has_redis_below,
-    },
+use crate::manifest::{
+    LoadOptions, Object,
+    object::{files, yaml},
+    redis::redis_content::has_redis_below,
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -6,10 +6,8 @@
 //! the tool. `runbook:ID` is true if the tree's README marks a block of commands with that id.
 
 use super::{Document, SpecError};
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::kustomize_root_under,
-};
+use crate::manifest::kustomize_root_under;
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{collections::BTreeSet, fs, path::Path};
 
 const REFERENCE: &str = "reference";

@@ -20,10 +20,7 @@ mod syntax;
 mod system;
 mod tags;
 
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::Place,
-};
+use crate::manifest::Place;
 pub(crate) use citation::Citation;
 pub(crate) use coverage::{CitationMismatch, Coverage};
 pub(crate) use cucumber::gherkin::Step as GherkinStep;
@@ -34,6 +31,7 @@ pub(crate) use expansion::{StepLine, expand};
 pub(crate) use intent::normalize_steps;
 pub(crate) use markdown::{Markdown, Section};
 pub(crate) use properties::{Declaration, Property, StepWording, declare, has_step_function};
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -2,8 +2,8 @@
 //! error message shows them.
 
 use super::{Document, SpecError};
-use crate::base::redact::Redactor;
 use cucumber::gherkin;
+use redis_conformance_base::redact::Redactor;
 
 impl Document {
     /// Makes the passwords in the feature's steps known to a redactor. It also registers the names

@@ -6,10 +6,10 @@
 
 use super::{Document, SpecError, conditions::Conditions};
 use crate::{
-    base::root::{BaseFolder, Under as _},
     manifest::kustomization_in,
     plan::built_in::{BuiltIn, BuiltIns},
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::path::{Path, PathBuf};
 
 /// A system under test: its manifests, and the features that state its guarantees.

@@ -609,7 +609,7 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         .collect();
     let report = json!({
         "schema": SCHEMA,
-        "tool": tool(crate::base::build::version()),
+        "tool": tool(redis_conformance_base::build::version()),
         "base": compared.base,
         "head": compared.head,
         "strict": compared.strict,

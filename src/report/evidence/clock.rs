@@ -1,7 +1,7 @@
 //! The clock for the evidence of a run, which is the timelines and logs that it stores. It gives
 //! the time since the run began, and the wall-clock time.
 
-use crate::base::time::written;
+use redis_conformance_base::time::written;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The clock of a run.

@@ -5,16 +5,13 @@ use super::{
     Clock, EvidenceError,
     writer::{self, WriterMessage},
 };
-use crate::{
-    base::{
-        redact::{
-            Redactor,
-            names::{ALL_SECRET_KINDS, mentions},
-        },
-        time::rfc3339,
+use crate::{manifest::ManifestSet, verdicts::ScenarioResult};
+use redis_conformance_base::{
+    redact::{
+        Redactor,
+        names::{ALL_SECRET_KINDS, mentions},
     },
-    manifest::ManifestSet,
-    verdicts::ScenarioResult,
+    time::rfc3339,
 };
 use serde_json::{Value, json};
 use std::{

@@ -9,11 +9,11 @@ mod slug;
 mod store;
 mod writer;
 
-pub use crate::base::redact::{REDACTED, Redactor};
 pub use clock::{Clock, run_id};
 pub use diagnose::diagnose;
 pub use folder::Evidence;
 pub use recorded::Recorded;
+pub use redis_conformance_base::redact::{REDACTED, Redactor};
 pub use slug::slug;
 use std::{io, path::PathBuf};
 pub(crate) use store::{EvidenceContents, replacement_for, reserve_run};

@@ -5,11 +5,11 @@
 //! Throughout, `root` is the folder that holds one subfolder for each run.
 
 use super::{Clock, Evidence, EvidenceError, run_id, slug};
-use crate::base::redact::Redactor;
 use nix::{
     fcntl::{Flock, FlockArg},
     sys::statvfs::statvfs,
 };
+use redis_conformance_base::redact::Redactor;
 use std::{
     fs::{self, File},
     io::{self, Write as _},

@@ -5,7 +5,7 @@
 //! `manifest.json`, lists every file of the folder with its size and hash.
 
 use super::EvidenceError;
-use crate::base::redact::Redactor;
+use redis_conformance_base::redact::Redactor;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::{

@@ -1,7 +1,6 @@
 //! Rule: Redis listens only inside its own pod.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{
         Container, FactSource,
         compose::is_loopback,
@@ -10,6 +9,7 @@ use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::view::MemberState,
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "bound-to-loopback",

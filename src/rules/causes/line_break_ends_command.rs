@@ -1,13 +1,13 @@
 //! Rule: a line break in a script cuts the options off a command of Redis.
 
 use crate::{
-    base::products,
     manifest::{
         Container, FactSource,
         roles::{Script, ScriptCommand},
     },
     rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
+use redis_conformance_base::products;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "line-break-ends-command",

@@ -8,7 +8,6 @@
 //! finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    base::products,
     manifest::{
         Edit, FactSource,
         roles::{Monitor, ScriptCommand, Server},
@@ -19,6 +18,7 @@ use crate::{
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
+use redis_conformance_base::products;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-resolve",

@@ -6,12 +6,12 @@
 //! A member is a Redis or Sentinel container in a run.
 
 use crate::{
-    base::products,
     manifest::roles::Server,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
 };
+use redis_conformance_base::products;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "server-daemonizes",

@@ -6,7 +6,6 @@
 //! describes the manifests from the view of the one Redis.
 
 use crate::{
-    base::assumption::{ProposedVerdict, VerdictTopic, check_against_assumptions},
     manifest::{
         FactSource, Object,
         applications::{AppConnection, ConnectionFaultKind},
@@ -20,6 +19,9 @@ use crate::{
     },
     survival::Event,
     verdicts::outlook::{KeptWrites, Outlook},
+};
+use redis_conformance_base::assumption::{
+    ProposedVerdict, VerdictTopic, check_against_assumptions,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -9,10 +9,8 @@
 //! is the content of that value before the change.
 
 use super::wanted::Want;
-use crate::{
-    base::redact::names::{CREDENTIALS, mentions},
-    manifest::{Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer},
-};
+use crate::manifest::{Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer};
+use redis_conformance_base::redact::names::{CREDENTIALS, mentions};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

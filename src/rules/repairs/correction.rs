@@ -16,11 +16,11 @@ use super::{
     values::advise_values,
 };
 use crate::{
-    base::redact::Redactor,
     manifest::{Place, Releases, pointer},
     rules::{ManifestFacts, causes, check, push_new},
     verdicts::finding::{Correction, Finding, Fix},
 };
+use redis_conformance_base::redact::Redactor;
 use serde_json::Value;
 
 /// Returns the advice for the corrections of a step that failed at `place`, and the line to edit.

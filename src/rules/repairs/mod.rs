@@ -19,7 +19,6 @@ mod values;
 mod wanted;
 
 use crate::{
-    base::root::BaseFolder,
     manifest::{
         Container, Edit, ImageFamily, ManifestSet, ObjectIndex, Place, Releases, Roles,
         applications::{ApplicationAnalysis, RedisUsage},
@@ -32,6 +31,7 @@ pub(crate) use copy::{LineShift, apply_repair_to_copy};
 pub(crate) use correction::advise_corrections;
 pub(crate) use correction_edits::is_sentinel_option;
 pub(super) use proposal::add_cautions;
+use redis_conformance_base::root::BaseFolder;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 pub(crate) use trial::{TrialDeployment, new_findings, try_advice};

@@ -15,7 +15,6 @@ use super::{
     },
 };
 use crate::{
-    base::redact::Redactor,
     config_file::Config,
     manifest::{
         Difference, Edit, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
@@ -26,6 +25,7 @@ use crate::{
     rules::{Category, ManifestFacts, category, check, priority},
     verdicts::finding::{Finding, Fix, Severity},
 };
+use redis_conformance_base::redact::Redactor;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

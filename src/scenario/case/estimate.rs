@@ -5,12 +5,12 @@
 
 use super::Case;
 use crate::{
-    base::time::duration,
     plan::spec::Property,
     survival::{Event, events::PodReplacement},
     targets::Manner,
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_base::time::duration;
 use std::time::Duration;
 
 /// The base time that every step takes.

@@ -8,7 +8,6 @@
 
 use super::{Provider, Subject};
 use crate::{
-    base::{redact::Redactor, wait, wait::Poll},
     manifest::{
         ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
         inventory::operators::load_for_api_group,
@@ -17,6 +16,7 @@ use crate::{
     },
     targets::{Target, TargetError},
 };
+use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

@@ -9,7 +9,6 @@
 
 use super::{sets::SetRepresentatives, starts::StartHistory};
 use crate::{
-    base::{redact::Redactor, root::Under as _},
     config_file::Config,
     manifest::{
         BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
@@ -24,6 +23,7 @@ use crate::{
     targets::WithoutProgram,
     verdicts::{Cause, finding::Finding, survival::Survival},
 };
+use redis_conformance_base::{redact::Redactor, root::Under as _};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

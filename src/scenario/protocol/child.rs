@@ -4,13 +4,14 @@
 //! its standard error is its log.
 
 use super::{DecodeError, RunMessage, RunRequest, RunResults, TestOutcome, decode};
-use crate::{base::trust::Trust, report::escape_ci_commands, verdicts::Exit};
+use crate::{report::escape_ci_commands, verdicts::Exit};
 use anyhow::Context as _;
 use futures::future::try_join;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use redis_conformance_base::trust::Trust;
 use std::{
     convert::Infallible,
     env,
@@ -282,7 +283,7 @@ mod tests {
 
     #[rstest::rstest]
     #[case("99.0.0", "redis-conformance 99.0.0, and this is")]
-    #[case(crate::base::build::version(), "another build")]
+    #[case(redis_conformance_base::build::version(), "another build")]
     #[tokio::test]
     async fn another_program_is_recognised(#[case] version: &str, #[case] words: &str) {
         let line =

@@ -11,7 +11,8 @@ use super::{
     },
     decode,
 };
-use crate::{base::build, report::escape_ci_commands};
+use crate::report::escape_ci_commands;
+use redis_conformance_base::build;
 use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},

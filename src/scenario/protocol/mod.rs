@@ -15,13 +15,13 @@ mod fixture_server;
 mod reply;
 mod request;
 
-use crate::base::build;
 pub(crate) use child::{PROGRAM_NAME, VerifyCommand, VerifyOutput};
 pub(crate) use conversation::{
     Hidden, ParsedStep, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply,
     ScenarioRequest, ScenarioRequestError, send_scenario_reply,
 };
 pub(crate) use fixture_server::{EXAMPLE_FILE, FixtureServer};
+use redis_conformance_base::build;
 pub(crate) use reply::{Remark, RemarkKind, RunMessage, RunResults, TestOutcome};
 pub(crate) use request::{CompareOptions, RunRequest, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

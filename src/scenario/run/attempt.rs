@@ -11,17 +11,17 @@
 
 use super::{Round, end::ScenarioEnd, load::Throttle};
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     scenario::{
         case::Case,
         steps::{
             Circumstance, World,
-            survival::whole_run::{self, WritesOutcome},
+            survival::{whole_run, whole_run::WritesOutcome},
         },
     },
     survival::Severity,
     verdicts::{Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding},
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 
 /// A retry after a stall or an overload may use the usual number of jobs divided by this.
 const RETRY_JOBS_DIVISOR: usize = 4;

@@ -6,13 +6,9 @@
 //! definition that leads to the step.
 
 use crate::{
-    base::root::BaseFolder,
     plan::{
         built_in::BuiltIns,
-        spec::{
-            SpecError, StepLine, System,
-            definitions::{self, Definition},
-        },
+        spec::{SpecError, StepLine, System, definitions, definitions::Definition},
     },
     scenario::{
         case::Case,
@@ -21,6 +17,7 @@ use crate::{
     verdicts::Outcome,
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_base::root::BaseFolder;
 
 /// Returns the function of each step, or else an outcome that names every step that cannot run.
 pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {

@@ -15,10 +15,6 @@ use super::{
     release_unused_environment, violations,
 };
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait::{pause, watched},
-    },
     plan::spec::Guarantee,
     report::{
         Event,
@@ -31,6 +27,10 @@ use crate::{
     verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult, redaction::redact},
 };
 use futures::FutureExt as _;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait::{pause, watched},
+};
 use std::{
     cell::RefCell,
     slice,

@@ -12,12 +12,10 @@ use super::{
     refusals::refusals,
 };
 use crate::{
-    base::{redact::Redactor, root::BaseFolder},
     config_file::not_started_message,
     manifest::{ManifestSet, Place, Workload},
     plan::spec::{
-        Coverage, Property, SpecError, StepLine,
-        definitions::{self, Definition},
+        Coverage, Property, SpecError, StepLine, definitions, definitions::Definition,
         normalize_steps,
     },
     scenario::{
@@ -29,6 +27,7 @@ use crate::{
     },
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},
     sync::Arc,

@@ -5,7 +5,6 @@
 //! which the run differed from production.
 
 use crate::{
-    base::assumption::Assumption,
     scenario::{
         case::{Case, DEPLOYS_TAG, ExporterCrash},
         steps::{
@@ -15,6 +14,7 @@ use crate::{
     },
     verdicts::{Qualifier, ScenarioResult},
 };
+use redis_conformance_base::assumption::Assumption;
 
 /// The reservations with which a scenario passes.
 #[derive(Debug, Default)]

@@ -6,18 +6,19 @@
 //! in place of a container image.
 
 use crate::{
-    base::{
-        assumption::{VerdictEffect, VerdictTopic},
-        redact::Redactor,
-    },
     manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server},
-    rules::{self, Category},
+    rules,
+    rules::Category,
     scenario::{
         case::Subject,
         steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
     },
     targets::image::Programs,
     verdicts::finding::{Finding, Severity},
+};
+use redis_conformance_base::{
+    assumption::{VerdictEffect, VerdictTopic},
+    redact::Redactor,
 };
 
 /// Returns one line for each fault that `check` predicts, with the errors first.

@@ -36,10 +36,6 @@ pub use crate::scenario::case::{
     Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant,
 };
 use crate::{
-    base::{
-        open_files,
-        wait::{Waiting, pause},
-    },
     report::{Event, evidence::Store},
     scenario::case::order_for_cluster,
     survival::traffic::Progress,
@@ -55,6 +51,10 @@ pub(crate) use load::JOBS_PER_CORE;
 use load::Throttle;
 pub(crate) use mistakes::MistakeExperiment;
 pub(crate) use other_findings::add_other_findings;
+use redis_conformance_base::{
+    open_files,
+    wait::{Waiting, pause},
+};
 pub(crate) use side_checks::mark_untried;
 use std::{
     collections::VecDeque,
@@ -356,11 +356,11 @@ fn emit(events: &UnboundedSender<Event>, event: Event) {
 mod tests {
     use super::*;
     use crate::{
-        base::wait::watched,
         report::evidence::Clock,
         targets::{Target, TargetError},
     };
     use async_trait::async_trait;
+    use redis_conformance_base::wait::watched;
     use tokio::{sync::mpsc::unbounded_channel, time};
 
     struct Nowhere;
@@ -389,7 +389,7 @@ mod tests {
             calm: Duration::ZERO,
         };
         let began = time::Instant::now().into_std();
-        let step = crate::base::wait::at_most(
+        let step = redis_conformance_base::wait::at_most(
             Duration::from_secs(9),
             "the answer to AUTH hunter22",
             std::future::pending::<()>(),

@@ -4,7 +4,6 @@
 //! them, and the crashes at startup that another fault has hidden.
 
 use crate::{
-    base::redact::Redactor,
     manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames},
     rules,
     scenario::case::Subject,
@@ -15,6 +14,7 @@ use crate::{
         redaction::redact_finding,
     },
 };
+use redis_conformance_base::redact::Redactor;
 
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
 ///

@@ -7,7 +7,6 @@
 
 use super::{Runner, binding, end::ScenarioEnd};
 use crate::{
-    base::wait::{pause, watched},
     plan::spec::{Property, Scenario},
     report::Event,
     scenario::{
@@ -20,6 +19,7 @@ use crate::{
     verdicts::{Cause, Outcome},
 };
 use cucumber::gherkin::StepType;
+use redis_conformance_base::wait::{pause, watched};
 use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};
 

@@ -13,12 +13,13 @@ use super::{
     server::{KubectlCall, ToolServer, Trouble},
     wire::{SOCKET_FILE, SOCKET_VARIABLE},
 };
-use crate::{base::wait::at_most, manifest::LoadOptions, targets::Target};
+use crate::{manifest::LoadOptions, targets::Target};
 use nix::{
     errno::Errno,
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
+use redis_conformance_base::wait::at_most;
 use std::{
     collections::BTreeMap,
     ffi::OsString,

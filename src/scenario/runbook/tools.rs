@@ -1,7 +1,7 @@
 //! Lists the programs that this one replaces on the PATH of a runbook's shell commands. The real
 //! ones would act on the user's own systems, and not on the scenario under test.
 
-use crate::base::products::REDIS_AND_FORKS;
+use redis_conformance_base::products::REDIS_AND_FORKS;
 
 /// The role that this program takes when it is called by the name of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,14 +4,12 @@
 //!
 //! This file also suggests corrections for a misspelt system or guarantee.
 
-use crate::{
-    base::{
-        build,
-        root::{BaseFolder, Under as _},
-    },
-    scenario::problem::CommandError,
-};
+use crate::scenario::problem::CommandError;
 use anyhow::Context as _;
+use redis_conformance_base::{
+    build,
+    root::{BaseFolder, Under as _},
+};
 use std::{
     fs,
     path::{Path, PathBuf},

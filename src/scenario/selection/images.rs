@@ -6,7 +6,6 @@
 
 use super::{ChartSettings, Selection};
 use crate::{
-    base::trust::Trust,
     config_file::Config,
     manifest::{ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError},
     plan::spec::Property,
@@ -18,6 +17,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use futures::future::join_all;
+use redis_conformance_base::trust::Trust;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -6,11 +6,12 @@
 
 use super::Selection;
 use crate::{
-    base::root::{BaseFolder, Under as _},
     config_file::Config,
-    manifest::{self, LoadOptions, STANDARD_INPUT, inventory},
+    manifest,
+    manifest::{LoadOptions, STANDARD_INPUT, inventory},
     scenario::monitoring::Dashboard,
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::{
     fs,
     path::{Path, PathBuf},

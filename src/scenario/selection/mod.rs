@@ -18,10 +18,6 @@ mod subjects;
 mod systems;
 
 use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
-    },
     config_file::{Config, mixed_manifests_problem},
     manifest,
     manifest::{
@@ -32,6 +28,10 @@ use crate::{
 pub(crate) use charts::ChartSettings;
 pub(crate) use choice::EventChoice;
 pub(crate) use home::similar_names;
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
+};
 use std::path::{Path, PathBuf};
 pub(crate) use subjects::{Subjects, manifest_problem};
 

@@ -17,7 +17,6 @@ use super::{
     similar_names,
 };
 use crate::{
-    base::root::Under as _,
     config_file::{Config, Exemption, SystemPaths},
     manifest::{
         LoadOptions, ManifestError,
@@ -29,6 +28,7 @@ use crate::{
         problem::CommandError,
     },
 };
+use redis_conformance_base::root::Under as _;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

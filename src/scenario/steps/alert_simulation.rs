@@ -9,7 +9,6 @@
 //! skipped.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     plan::built_in::BuiltIns,
     scenario::{
         monitoring::{
@@ -19,6 +18,7 @@ use crate::{
         steps::{Failure, StepResult, stage::ScenarioStage},
     },
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use std::time::Duration;
 
 /// Prometheus evaluates rules once a minute by default.

@@ -10,10 +10,6 @@
 //! `broken` that the step could not decide.
 
 use crate::{
-    base::{
-        assumption::{self, Assumption, VerdictEffect},
-        wait::{Look, Until},
-    },
     plan::spec::{Property, declare},
     scenario::steps::{
         Failure, Premise, StepResult, World, backup, blame,
@@ -37,6 +33,11 @@ use crate::{
     },
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::{
+    assumption,
+    assumption::{Assumption, VerdictEffect},
+    wait::{Look, Until},
+};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

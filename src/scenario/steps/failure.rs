@@ -9,7 +9,6 @@
 //! run and production.
 
 use crate::{
-    base::{assumption::Assumption, wait::TimedOut},
     manifest::{ManifestError, Place},
     survival::traffic::TrafficError,
     targets::{Capability, TargetError, Unsupported},
@@ -19,6 +18,7 @@ use crate::{
         title::is_title,
     },
 };
+use redis_conformance_base::{assumption::Assumption, wait::TimedOut};
 use std::fmt;
 
 /// The result of a step, and of the helpers that steps call.

@@ -13,10 +13,6 @@
 //! application in such a deployment that publishes metrics of its own, such as its hit rate.
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        wait::{Look, Until},
-    },
     manifest::{
         ManifestSet, Place, Roles,
         roles::{Exporter, Server},
@@ -43,6 +39,10 @@ use crate::{
     },
 };
 use cucumber::then;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    wait::{Look, Until},
+};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -6,10 +6,10 @@
 
 use super::{FaultError, PROOF_TIMEOUT, kill_container, terminate_container};
 use crate::{
-    base::wait::{Look, Until},
     manifest::ObjectKey,
     targets::{ContainerRef, Kill, Order, Target, TargetError, status::ContainerStatus},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -5,10 +5,8 @@
 //! repeats a poll until it returns [`Look::Ready`], or fails after a timeout.
 
 use super::{FaultError, PROOF_TIMEOUT};
-use crate::{
-    base::wait::{Look, Until},
-    targets::{Link, Loss, Target},
-};
+use crate::targets::{Link, Loss, Target};
+use redis_conformance_base::wait::{Look, Until};
 use std::{
     future::Future,
     sync::atomic::{AtomicU32, Ordering},
@@ -140,7 +138,7 @@ mod tests {
     ) {
         let asked = AtomicU32::new(0);
         let ask = || async {
-            crate::base::wait::pause(Duration::from_secs(2)).await;
+            redis_conformance_base::wait::pause(Duration::from_secs(2)).await;
             Ok(if asked.fetch_add(1, Ordering::Relaxed) < answered {
                 Canary::Heard("PONG".into())
             } else {

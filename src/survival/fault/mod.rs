@@ -15,10 +15,6 @@ mod links;
 mod replacement;
 
 use crate::{
-    base::{
-        time::rfc3339,
-        wait::{Look, TimedOut, Until},
-    },
     manifest::{ObjectKey, json},
     survival::traffic::TrafficError,
     targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
@@ -27,6 +23,10 @@ pub(crate) use container::{
     await_container, restart_after_next_exit, start_container, stop_container,
 };
 pub use links::{Canary, cut_off, reconnect};
+use redis_conformance_base::{
+    time::rfc3339,
+    wait::{Look, TimedOut, Until},
+};
 pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
 };

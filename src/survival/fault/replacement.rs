@@ -10,10 +10,10 @@
 
 use super::{Deletion, FaultError, PROOF_TIMEOUT, delete_pod, key_of};
 use crate::{
-    base::wait::{Look, Until},
     manifest::{ObjectKey, json},
     targets::{Target, TargetError, pod_belongs_to},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 
 /// The name of the scheduler that does not exist.

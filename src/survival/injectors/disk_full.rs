@@ -8,7 +8,6 @@
 //! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
 
 use crate::{
-    base::{wait, wait::Poll},
     survival::{
         Result, SurvivalError, WhenFull,
         capacity::scale,
@@ -18,6 +17,7 @@ use crate::{
     },
     targets::Volume,
 };
+use redis_conformance_base::{wait, wait::Poll};
 use std::{cell::Cell, time::Duration};
 
 /// The size of the volume after the space is given back: 1 TiB.

@@ -4,7 +4,6 @@
 //! A [`HealthView`] shows the state of all Redis and Sentinel containers at one moment.
 
 use crate::{
-    base::wait::Poll,
     survival::{
         Result, SurvivalError,
         run::SurvivalRun,
@@ -12,6 +11,7 @@ use crate::{
     },
     targets::{Capability, Loss},
 };
+use redis_conformance_base::wait::Poll;
 
 /// A replica counts as cut off if it hears nothing from its master for this long. A working link is
 /// never so quiet, because a client keeps writing.

@@ -6,7 +6,6 @@
 //! one watched volume.
 
 use crate::{
-    base::{wait, wait::Poll},
     survival::{
         Result, SurvivalError, observation::ShardRecord, run::SurvivalRun, traffic::Progress,
         view::Member,
@@ -14,6 +13,7 @@ use crate::{
     targets::{Capability, Disk},
 };
 use futures::future::{select_all, try_join_all};
+use redis_conformance_base::{wait, wait::Poll};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::sync::watch::Receiver;
 

@@ -6,18 +6,16 @@
 //! The data budget limits the memory and disk space that the tests may use on this machine. If the
 //! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
 
-use crate::{
-    base::wait::Poll,
-    survival::{
-        Result, SurvivalError,
-        capacity::scale,
-        deadline::WaitProgress,
-        fault,
-        fault::Deletion,
-        run::{FillOutcome, SaveKind, SurvivalRun},
-        view::{HealthView, Member, MemberState},
-    },
+use crate::survival::{
+    Result, SurvivalError,
+    capacity::scale,
+    deadline::WaitProgress,
+    fault,
+    fault::Deletion,
+    run::{FillOutcome, SaveKind, SurvivalRun},
+    view::{HealthView, Member, MemberState},
 };
+use redis_conformance_base::wait::Poll;
 
 /// How many bytes of the data budget one byte of Redis data uses.
 const COST_PER_BYTE: u64 = 3;

@@ -4,12 +4,12 @@
 //! tries the likely combinations against the Redis that the test has started.
 
 use crate::{
-    base::{
-        products,
-        redact::names::{SecretKind, names_secret_of_kind},
-    },
     manifest::roles::Config,
     survival::traffic::{Endpoint, Secret},
+};
+use redis_conformance_base::{
+    products,
+    redact::names::{SecretKind, names_secret_of_kind},
 };
 use std::iter;
 

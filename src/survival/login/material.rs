@@ -10,7 +10,6 @@ use super::{
     credentials::{Credentials, distinct},
 };
 use crate::{
-    base::redact::Redactor,
     config_file::login::ClientConfig,
     manifest::{
         Container, ManifestSet, ObjectKey, Roles, Workload,
@@ -20,6 +19,7 @@ use crate::{
     targets::{ContainerRef, Target, TargetError},
 };
 use k8s_openapi::api::core::v1;
+use redis_conformance_base::redact::Redactor;
 use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, env, fs, path::Path};
 

@@ -16,7 +16,6 @@ pub(crate) mod passwordless;
 mod probe;
 
 use crate::{
-    base::redact::Redactor,
     config_file::Config,
     manifest::{ManifestSet, Roles, roles::Server},
     survival::traffic::{Client, Endpoint, Limits, TrafficError},
@@ -27,6 +26,7 @@ use credentials::{Credential, Credentials, NOPASS};
 use k8s_openapi::api::core::v1::Pod;
 use material::LoginMaterial;
 use probe::{GrantedLogin, LoginFailure};
+use redis_conformance_base::redact::Redactor;
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,

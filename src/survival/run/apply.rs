@@ -6,7 +6,6 @@
 
 use super::{SurvivalPlan, SurvivalRun, peers};
 use crate::{
-    base::wait::Poll,
     manifest::{
         Object, ObjectKey, Workload,
         applications::{AppConnection, Outdated, changed_configuration, is_reloaded},
@@ -15,6 +14,7 @@ use crate::{
     survival::{Result, SurvivalError, fault, observation::RefusedUpdate},
     targets::{RefusedObject, Target, apply_accepted, strategy_patch},
 };
+use redis_conformance_base::wait::Poll;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -13,10 +13,6 @@ use super::{
     setup::{self, FailedSetup, SetupAttempts},
 };
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        wait::Poll,
-    },
     manifest::{Object, ObjectKey, roles::ScriptCommand},
     survival::{
         Result, SurvivalError,
@@ -25,6 +21,10 @@ use crate::{
         traffic::Answer,
         view::{HealthView, Member, RedisStatus},
     },
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    wait::Poll,
 };
 use std::collections::BTreeMap;
 

@@ -10,7 +10,6 @@
 
 use super::SurvivalRun;
 use crate::{
-    base::{wait, wait::Poll},
     manifest::{
         ObjectKey,
         applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
@@ -24,6 +23,7 @@ use crate::{
     targets::{Capability, ContainerRef, TargetError},
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use redis_conformance_base::{wait, wait::Poll};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in

@@ -58,7 +58,6 @@ use super::{
     view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
 use crate::{
-    base::{redact::Redactor, wait, wait::Poll},
     config_file::Config,
     manifest::{ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles},
     survival::{
@@ -72,6 +71,7 @@ pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, why_event_cannot_happen};
 pub(crate) use inject::{RedisFaultKind, Victim, ping_from};
+use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
 pub(crate) use scenario::WaitGoal;
 pub(crate) use setup::cluster_setups;
 pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};

@@ -6,7 +6,6 @@
 
 use super::{SurvivalPlan, SurvivalRun};
 use crate::{
-    base::wait::Poll,
     manifest::{
         ObjectKey,
         applications::is_for_readers,
@@ -19,6 +18,7 @@ use crate::{
         view::{HealthProblem, HealthView, ProblemKind},
     },
 };
+use redis_conformance_base::wait::Poll;
 
 /// How long an operator is assumed to need to notice a failed master. No server reports this time.
 pub(super) const DETECTION_MS: u64 = 15_000;

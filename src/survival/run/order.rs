@@ -10,7 +10,6 @@
 
 use super::{SurvivalRun, logs};
 use crate::{
-    base::wait::Poll,
     manifest::{ObjectIndex, ObjectKey, Workload, json, roles::Script},
     survival::{
         Result, SurvivalError,
@@ -21,6 +20,7 @@ use crate::{
     },
     targets::pod_belongs_to,
 };
+use redis_conformance_base::wait::Poll;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 

@@ -9,7 +9,6 @@
 
 use super::{SurvivalRun, logs, route::LiveRoute};
 use crate::{
-    base::wait,
     survival::{
         Event, Result, SurvivalError,
         deadline::WaitProgress,
@@ -19,6 +18,7 @@ use crate::{
     },
     targets::Skip,
 };
+use redis_conformance_base::wait;
 use std::time::{Duration, Instant};
 
 /// How long a sidecar or Job may take to give a running replica its password.

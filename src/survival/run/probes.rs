@@ -6,12 +6,12 @@
 
 use super::SurvivalRun;
 use crate::{
-    base::wait,
     survival::{Probe, Result, view::Member},
     targets::TargetError,
 };
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Probe as ProbeSpec;
+use redis_conformance_base::wait;
 use std::time::Duration;
 
 // Kubernetes' defaults for the fields of a probe.

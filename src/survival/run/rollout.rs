@@ -4,14 +4,12 @@
 //! members, and a member answers if it replied to that poll.
 
 use super::SurvivalRun;
-use crate::{
-    base::wait::Poll,
-    survival::{
-        Result,
-        deadline::WaitProgress,
-        view::{HealthView, Member, MemberState},
-    },
+use crate::survival::{
+    Result,
+    deadline::WaitProgress,
+    view::{HealthView, Member, MemberState},
 };
+use redis_conformance_base::wait::Poll;
 
 /// A rollout that does not finish.
 pub(in crate::survival) struct StuckRollout {

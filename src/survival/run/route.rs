@@ -8,7 +8,6 @@
 
 use super::{SurvivalRun, shards::LiveShard};
 use crate::{
-    base::wait::Poll,
     manifest::{
         ObjectIndex,
         applications::is_for_readers,
@@ -24,6 +23,7 @@ use crate::{
     targets::pod_belongs_to,
 };
 use k8s_openapi::api::core::v1::Pod;
+use redis_conformance_base::wait::Poll;
 use serde::Deserialize as _;
 use serde_json::Value;
 

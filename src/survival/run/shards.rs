@@ -10,10 +10,6 @@
 
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
 use crate::{
-    base::{
-        redact::names::{CREDENTIALS, names_secret_of_kind},
-        wait::Poll,
-    },
     manifest::{Object, ObjectKey},
     survival::{
         Result, SurvivalError,
@@ -26,6 +22,10 @@ use crate::{
         },
         view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
     },
+};
+use redis_conformance_base::{
+    redact::names::{CREDENTIALS, names_secret_of_kind},
+    wait::Poll,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

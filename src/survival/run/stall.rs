@@ -1,6 +1,6 @@
 //! Notices when this machine stalls, because timeouts then say nothing about the manifests.
 
-use crate::base::wait::pause;
+use redis_conformance_base::wait::pause;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 

@@ -16,7 +16,6 @@ use super::{
     inject::{LastingFault, RedisFaultKind, RestartBarrier},
 };
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{Object, ObjectKey, json, roles},
     survival::{
         Result, SurvivalError, fault,
@@ -26,6 +25,7 @@ use crate::{
     targets::{Capability, ContainerRef, Order, TargetError, status::ContainerStatus},
 };
 use futures::future::try_join_all;
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use serde_json::Value;
 use std::{net::IpAddr, slice};
 

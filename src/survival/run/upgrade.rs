@@ -10,7 +10,6 @@
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
 use crate::{
-    base::wait::Poll,
     manifest::{FileCompatibility, ImageRef},
     survival::{
         Result, SurvivalError,
@@ -21,6 +20,7 @@ use crate::{
         view::{HealthProblem, HealthView, Member, ProblemKind},
     },
 };
+use redis_conformance_base::wait::Poll;
 use serde_json::json;
 use std::{collections::BTreeSet, slice};
 

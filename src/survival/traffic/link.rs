@@ -9,7 +9,8 @@ use super::{
     TrafficError,
     agent::wire::{AgentRecord, AgentRequest, Op, PROTOCOL_VERSION, RecordBody},
 };
-use crate::{base::wait::at_most, targets::Attached};
+use crate::targets::Attached;
+use redis_conformance_base::wait::at_most;
 use std::{
     collections::HashMap,
     pin::Pin,

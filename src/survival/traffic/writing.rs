@@ -9,7 +9,7 @@ use super::{
     agent::wire::{Fate, RecordBody, Written},
     link::{Records, lock},
 };
-use crate::base::wait::at_most;
+use redis_conformance_base::wait::at_most;
 use std::{
     collections::HashMap,
     fmt,

@@ -8,10 +8,6 @@
 //! decide, and `Failure::absent` if the manifests lack the thing to check.
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait::{Look, Until},
-    },
     manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
         Failure, StepResult, World,
@@ -20,6 +16,10 @@ use crate::{
     survival::traffic::{Client, Endpoint, HttpRequest, Limits},
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait::{Look, Until},
+};
 use serde_json::{Value, json};
 use std::{
     sync::Arc,

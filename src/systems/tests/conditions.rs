@@ -1,10 +1,10 @@
 //! Which scenarios of the built-in systems a tree of manifests gets.
 
 use crate::{
-    base::root::BaseFolder,
     plan::spec::{Guarantee, System},
     systems::BUILT_INS,
 };
+use redis_conformance_base::root::BaseFolder;
 use redis_conformance_testing::checkout;
 use std::path::Path;
 

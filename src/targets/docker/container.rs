@@ -8,14 +8,9 @@
 //! [`DockerError::Here`] that an operation on this machine failed.
 
 use super::{CONTAINER_LABEL, DockerError, IN_DOCKER_VARIABLE, SHORT_ID_LENGTH, Signals, files};
-use crate::{
-    base::wait::{Look, Until},
-    targets::{
-        Attached,
-        image_store::{self, STANDS_FOR},
-    },
-};
+use crate::targets::{Attached, image_store, image_store::STANDS_FOR};
 use futures::{StreamExt as _, TryStreamExt as _, future::LocalBoxFuture};
+use redis_conformance_base::wait::{Look, Until};
 use std::{
     env,
     ffi::OsString,
@@ -369,7 +364,7 @@ async fn start_container(
     let request = GenericImage::new(name, tag)
         .with_entrypoint("/bin/sh")
         .with_cmd(["-c", MAIN_SCRIPT])
-        .with_label(CONTAINER_LABEL, crate::base::build::version())
+        .with_label(CONTAINER_LABEL, redis_conformance_base::build::version())
         .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
         .with_security_opt("seccomp=unconfined")
         .with_security_opt("apparmor=unconfined")

@@ -2,7 +2,7 @@
 //! Their messages include a remedy where there is one.
 
 use super::image_name;
-use crate::base::{remedy::Os, wait::TimedOut};
+use redis_conformance_base::{remedy::Os, wait::TimedOut};
 use std::{env, error::Error, io, path::PathBuf, sync::LazyLock};
 use testcontainers::bollard::errors::Error as BollardError;
 

@@ -154,12 +154,12 @@ fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
 
 /// Returns the name of the image for this version of the program.
 fn image_name() -> String {
-    format!("{NODE_IMAGE}:{}", crate::base::build::version())
+    format!("{NODE_IMAGE}:{}", redis_conformance_base::build::version())
 }
 
 /// Connects to Docker and checks that it answers.
 async fn connect() -> Result<Docker, DockerError> {
-    crate::base::tls::ensure_default_provider();
+    redis_conformance_base::tls::ensure_default_provider();
     let docker =
         docker_client_instance().await.map_err(|error| DockerError::unreachable(&error))?;
 

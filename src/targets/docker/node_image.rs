@@ -5,10 +5,8 @@
 //! [`DockerError::Here`] means that an operation on this machine failed.
 
 use super::{DockerError, error::no_image};
-use crate::{
-    base::wait::{Look, Until},
-    targets::image::{NODE_IMAGE, build::build, cache},
-};
+use crate::targets::image::{NODE_IMAGE, build::build, cache};
+use redis_conformance_base::wait::{Look, Until};
 use std::{
     env,
     fs::{self, File, TryLockError},

@@ -33,7 +33,7 @@ pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
 }
 
 async fn build_from_source(name: &str) -> anyhow::Result<()> {
-    let source = Path::new(crate::base::build::current().source_folder);
+    let source = Path::new(redis_conformance_base::build::current().source_folder);
     ensure!(
         source.join("Dockerfile").is_file(),
         "its source is not at {}; in a checkout, run: docker build --tag {name} .",

@@ -5,10 +5,8 @@
 //! change is reported as an [`Assumption`]: a difference between the run and production.
 
 use super::{Programs, WITHOUT_REGISTRY_VARIABLE, is_without_registries, skeleton::below_root};
-use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
-    manifest::{Object, compose::BuiltImage, json::text},
-};
+use crate::manifest::{Object, compose::BuiltImage, json::text};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use serde_json::Value;
 use std::{fs, path::Path};
 

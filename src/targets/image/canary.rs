@@ -5,7 +5,7 @@
 //! container and waits until network policies admit its pod. All three are hidden commands of
 //! this binary, which the module `multicall` starts.
 
-use crate::base::wait::{at_most, pause};
+use redis_conformance_base::wait::{at_most, pause};
 use std::{io, net::Ipv6Addr, process::ExitCode, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

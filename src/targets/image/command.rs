@@ -5,10 +5,8 @@
 //! real image, and that file does not exist when a configured program replaces the image.
 
 use super::Programs;
-use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
-    manifest::{Container, Object, Workload, json},
-};
+use crate::manifest::{Container, Object, Workload, json};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use serde_json::Value;
 use std::path::Path;
 

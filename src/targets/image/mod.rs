@@ -31,7 +31,6 @@ pub(in crate::targets) mod skeleton;
 pub(crate) mod supply;
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{ImageRef, compose::BuiltImage},
     plan::{built_in::BuiltIns, example_server::ExampleServer},
     targets::{
@@ -46,6 +45,7 @@ pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::NODE_IMAGE;
 pub(crate) use node::NODE_PROGRAMS;
 use redis::RedisServer;
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 pub(crate) use registry::pull_policy;
 use registry::{ImagePuller, PullResult};
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};

@@ -1,10 +1,8 @@
 //! Interprets image references: recognizes the official images, matches the patterns of the config
 //! file's `images`, and validates the names of the images that we build.
 
-use crate::{
-    base::glob::Glob,
-    manifest::{ImageFamily, ImageRef, compose::BuiltImage},
-};
+use crate::manifest::{ImageFamily, ImageRef, compose::BuiltImage};
+use redis_conformance_base::glob::Glob;
 
 const MAX_TAG_LENGTH: usize = 128;
 

@@ -8,11 +8,11 @@ use super::{
     registry::{Listener, PullFailure, pull_failure},
 };
 use crate::{
-    base::host::find_program,
     manifest::ImageRef,
     targets::image_store::{DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store},
 };
 use anyhow::{Context as _, anyhow, ensure};
+use redis_conformance_base::host::find_program;
 use std::{process::Stdio, sync::Arc, thread};
 use tokio::{process::Command, sync::oneshot};
 

@@ -9,8 +9,8 @@ use super::{
     reference::CheckedImageRef,
     registries::{Registries, RepositoryEndpoint, is_loopback},
 };
-use crate::base::wait;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use redis_conformance_base::wait;
 use serde::Deserialize;
 use std::{fs, io, sync::LazyLock, time::Duration};
 use tokio_rustls::rustls::{self, CertificateError};
@@ -66,7 +66,7 @@ impl RegistryConnection {
         };
 
         let tls_config = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(crate::base::tls::provider())
+            .unversioned_rustls_crypto_provider(redis_conformance_base::tls::provider())
             .root_certs(RootCerts::from(trusted_certificates(registries)?))
             .build();
         let connect_timeout = registries.connect;

@@ -6,7 +6,7 @@ use super::{
     manifest::Descriptor,
     registry::{RECONNECT_PAUSES, Registry},
 };
-use crate::base::wait;
+use redis_conformance_base::wait;
 use std::io::{self, Read};
 use ureq::BodyReader;
 

@@ -15,7 +15,7 @@ use super::{
     registries::{Registries, RepositoryEndpoint},
     suggestions::similar_tags,
 };
-use crate::base::wait;
+use redis_conformance_base::wait;
 use serde::Deserialize;
 use std::{cell::RefCell, time::Duration};
 use ureq::{

@@ -40,7 +40,7 @@ impl Access {
         // A rejected request is a result that scenarios check, so the client must not retry it.
         config.default_retry = false;
 
-        crate::base::tls::ensure_default_provider();
+        redis_conformance_base::tls::ensure_default_provider();
         Client::try_from(config).with_context(|| format!("context {context} of {path}"))
     }
 }

@@ -18,10 +18,6 @@ use super::{
     scenario::ClusterScenario,
 };
 use crate::{
-    base::{
-        assumption::{self, Assumption},
-        wait::{Look, Until},
-    },
     manifest::{Container, Object, Place, Workload, json},
     targets::{
         Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,
@@ -30,6 +26,11 @@ use crate::{
 };
 use futures::future::{join, join_all, try_join_all};
 use kube::api::{Patch, PatchParams};
+use redis_conformance_base::{
+    assumption,
+    assumption::Assumption,
+    wait::{Look, Until},
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -10,13 +10,13 @@ use super::{
     workers::{OBSERVER_LABEL, tolerations},
 };
 use crate::{
-    base::wait::{Look, Until},
     manifest::{ObjectKey, json},
     targets::{
         ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle,
         status::ContainerStatus,
     },
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 

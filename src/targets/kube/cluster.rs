@@ -19,7 +19,6 @@ use super::{
     workers::OBSERVER_LABEL,
 };
 use crate::{
-    base::wait::{Look, Until, at_most},
     manifest::{json, operator::CRD},
     targets::{
         TargetError,
@@ -32,6 +31,7 @@ use kube::{
     Client, ResourceExt as _,
     api::{DeleteParams, ListParams, Patch, PatchParams},
 };
+use redis_conformance_base::wait::{Look, Until, at_most};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -14,10 +14,10 @@ use super::{
     scenario::{ClusterLock, ClusterScenario, not_owned_error},
 };
 use crate::{
-    base::wait::{Look, Until},
     manifest::{ObjectKey, json},
     targets::{Capability, DEFAULT_CLASS, Target as _, TargetError, Unsupported},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::{
     future::ready,
@@ -295,6 +295,7 @@ fn default_class_annotation(object: &Value) -> Option<&Value> {
 /// Whether a node is Ready, with a heartbeat later than `since`.
 fn has_reported_ready(node: &Value, since: SystemTime) -> bool {
     let Some(condition) = json::condition(node, "Ready") else { return false };
-    let heartbeat = condition["lastHeartbeatTime"].as_str().and_then(crate::base::time::read);
+    let heartbeat =
+        condition["lastHeartbeatTime"].as_str().and_then(redis_conformance_base::time::read);
     condition["status"] == "True" && heartbeat.is_some_and(|time| time > since)
 }

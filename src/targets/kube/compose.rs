@@ -2,14 +2,17 @@
 //! service runs as a plain pod.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{
         Object,
         compose::Restart,
         json::{list, text},
-        mentions_redis, roles,
+        roles,
     },
     targets::{Applied, Capability, Unsupported},
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    products::mentions_redis,
 };
 use serde_json::Value;
 

@@ -10,10 +10,7 @@ use super::{
     names::RUN_LABEL,
     watches::Watches,
 };
-use crate::{
-    base::wait::{Look, Until, at_most},
-    manifest::json,
-};
+use crate::manifest::json;
 use anyhow::{Context as _, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{
@@ -21,6 +18,7 @@ use kube::{
     api::{DeleteParams, ListParams, PostParams, Preconditions},
     core::DynamicObject,
 };
+use redis_conformance_base::wait::{Look, Until, at_most};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 

@@ -7,7 +7,6 @@ use super::{
     cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
 };
 use crate::{
-    base::wait::{Look, Until},
     manifest::json,
     targets::{
         Obstacle, RESTARTS, TargetError, permanent_obstacle,
@@ -20,6 +19,7 @@ use kube::{
     Api,
     api::{DeleteParams, EvictParams, LogParams, PostParams},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::time::Duration;
 

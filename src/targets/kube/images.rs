@@ -12,7 +12,6 @@ use super::{
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
 use crate::{
-    base::wait::Look,
     manifest::{ImageRef, Object, Place, compose::BuiltImage},
     targets::{
         Applied, Capability, TargetError, Unsupported,
@@ -20,6 +19,7 @@ use crate::{
         status::{ContainerState, ContainerStatus, container_spec},
     },
 };
+use redis_conformance_base::wait::Look;
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, PoisonError},

@@ -6,11 +6,11 @@
 //! alive.
 
 use super::access::Access;
-use crate::base::{
+use anyhow::Context as _;
+use redis_conformance_base::{
     process::start_of_process,
     wait::{Look, Until},
 };
-use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

@@ -11,7 +11,6 @@ use super::{
     workers::{OBSERVER_LABEL, tolerations},
 };
 use crate::{
-    base::wait::{Look, Until},
     manifest::{Object, Workload, json, operator::CRD, pointer},
     targets::{RESTARTS, TargetError, permanent_obstacle, status::ContainerStatus},
 };
@@ -21,6 +20,7 @@ use kube::{
     Api, ResourceExt as _,
     api::{ListParams, LogParams},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -9,7 +9,6 @@ use super::{
     scenario::{ClusterScenario, ContainerOnNode},
 };
 use crate::{
-    base::wait::at_most,
     manifest::ObjectKey,
     targets::{
         Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
@@ -22,6 +21,7 @@ use kube::{
     Api,
     api::{AttachParams, AttachedProcess, LogParams},
 };
+use redis_conformance_base::wait::at_most;
 use serde_json::Value;
 use std::{
     io,

@@ -1,11 +1,11 @@
 //! Runs the programs on this machine that manage clusters: Docker, kind and k3d.
 
-use crate::base::{
+use anyhow::{Context as _, bail};
+use redis_conformance_base::{
     host,
     host::{ThisHost, docker, find_program},
     wait::at_most,
 };
-use anyhow::{Context as _, bail};
 use std::{
     path::PathBuf,
     process::{Output, Stdio},

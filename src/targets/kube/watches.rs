@@ -5,17 +5,14 @@
 //! it, so that later reads see the change.
 
 use super::{error::cluster_failure, kinds::ServedKind};
-use crate::{
-    base::wait::{at_most, pause},
-    manifest::json,
-    targets::TargetError,
-};
+use crate::{manifest::json, targets::TargetError};
 use anyhow::anyhow;
 use futures::StreamExt as _;
 use kube::{
     core::DynamicObject,
     runtime::watcher::{self, Event, watcher},
 };
+use redis_conformance_base::wait::{at_most, pause};
 use serde_json::Value;
 use std::{
     collections::BTreeMap,

@@ -75,7 +75,7 @@ pub mod node {
 
     /// Always returns `None`. On Linux, this function tries out whether the namespaces for pods can
     /// be created.
-    pub(crate) fn trial() -> Option<crate::base::host::pods::NamespaceTrial> {
+    pub(crate) fn trial() -> Option<redis_conformance_base::host::pods::NamespaceTrial> {
         None
     }
 

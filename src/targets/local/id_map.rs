@@ -4,8 +4,8 @@
 //! The namespace belongs to a child process, the keeper. The process that the user has started
 //! writes the maps, from outside the namespace.
 
-use crate::base::host::{ThisHost, id_ranges, pods::uid_range_remedy};
 use nix::unistd::{Gid, Pid, Uid};
+use redis_conformance_base::host::{ThisHost, id_ranges, pods::uid_range_remedy};
 use std::{fmt::Write, fs, io, process::Command};
 
 /// Writes the id maps of the user namespace of `pid`. If only a single user could be mapped,

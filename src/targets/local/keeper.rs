@@ -15,13 +15,7 @@ use super::{
     status::{StartupStage, StartupStatus},
     this_node,
 };
-use crate::{
-    base::{
-        process::read_start_time,
-        wait::{Look, TimedOut, Until},
-    },
-    targets::image::remove_leftovers,
-};
+use crate::targets::image::remove_leftovers;
 use nix::{
     sched::{CloneFlags, unshare},
     sys::{
@@ -29,6 +23,10 @@ use nix::{
         signal::{SigSet, Signal, kill},
     },
     unistd::{Pid, getppid},
+};
+use redis_conformance_base::{
+    process::read_start_time,
+    wait::{Look, TimedOut, Until},
 };
 use std::{
     ffi::OsString,
@@ -313,7 +311,7 @@ fn force_stop(node: &mut Child, signal: Signal) -> io::Result<u8> {
 fn wait_for_report(node: &mut Child) -> io::Result<Option<ExitStatus>> {
     let start = std::time::Instant::now();
     while node.try_wait()?.is_none() && start.elapsed() < REPORT_TIMEOUT {
-        crate::base::wait::block(Duration::from_millis(20));
+        redis_conformance_base::wait::block(Duration::from_millis(20));
     }
     node.try_wait()
 }

@@ -5,12 +5,12 @@
 //! and the kernel releases that lock when the keeper dies, however it dies. All run directories
 //! share a parent, the base, which has a `lock` file of its own.
 
-use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
     fcntl::{Flock, FlockArg},
     sys::statfs::{self, TMPFS_MAGIC},
     unistd::Uid,
 };
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use std::{
     collections::BTreeSet,
     env, fs, io,

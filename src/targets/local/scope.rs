@@ -1,9 +1,9 @@
 //! Moves a run of this tool into a scope unit of the user's systemd. A login session may not create
 //! cgroups, so a run that stayed in the session could not limit the memory of its containers.
 
-use crate::base::wait::{Look, Until};
 use anyhow::ensure;
 use nix::unistd::{Pid, Uid};
+use redis_conformance_base::wait::{Look, Until};
 use std::{
     env, fs,
     path::Path,

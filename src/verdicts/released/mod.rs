@@ -12,11 +12,8 @@ use super::{
     Cause, Counts, Ending, History, Outcome, Reported, Standing, StepResult, finding, redaction,
     survival::{Survival, Survivals},
 };
-use crate::{
-    base::redact::{Redactable, Redactor},
-    manifest::Place,
-    verdicts as engine,
-};
+use crate::{manifest::Place, verdicts as engine};
+use redis_conformance_base::redact::{Redactable, Redactor};
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
 

@@ -243,7 +243,7 @@ fn only_its_owners_import_a_dependency() {
 #[test]
 fn only_wait_sleeps() {
     for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
-        if path == Path::new("src/base/wait/mod.rs")
+        if path == Path::new("crates/base/src/wait/mod.rs")
             || path == Path::new("tests/suite/architecture/mod.rs")
         {
             continue;
@@ -284,7 +284,7 @@ fn only_one_module_lists_the_words_for_secrets() {
                 WORDS.iter().filter(|word| line.contains(&format!("\"{word}\""))).collect();
             assert!(
                 listed.len() < 2,
-                "{} lists {listed:?}: ask src/base/redact/names.rs",
+                "{} lists {listed:?}: ask crates/base/src/redact/names.rs",
                 path.display()
             );
         }

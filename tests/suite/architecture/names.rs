@@ -62,8 +62,8 @@ fn only_one_module_lists_the_products() {
     for name in ["\"keydb", "\"redict", "\"dragonfly", "\"kvrocks"] {
         let found = locations(&lines, name);
         assert!(
-            matches!(found[..], [only] if only.starts_with("src/base/products.rs:")),
-            "{found:?}: ask src/base/products.rs"
+            matches!(found[..], [only] if only.starts_with("crates/base/src/products.rs:")),
+            "{found:?}: ask crates/base/src/products.rs"
         );
     }
 }

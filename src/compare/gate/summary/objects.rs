@@ -10,13 +10,13 @@
 
 use super::{fields::FieldEdit, text};
 use crate::{
-    base::redact::{Redactor, is_switch, names::resembles_secret_name},
     compare::gate::version::Side,
     manifest::{
         ManifestSet, Object, ObjectIndex, ObjectKey, Place,
         compose::{BOUND_PATH_ANNOTATION, CONTAINER_LAYER},
     },
 };
+use redis_conformance_base::redact::{Redactor, is_switch, names::resembles_secret_name};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,10 +7,8 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    base::root::BaseFolder,
-    manifest::{ManifestError, Place},
-};
+use crate::manifest::{ManifestError, Place};
+use redis_conformance_base::root::BaseFolder;
 use std::{
     collections::{HashMap, HashSet},
     hash::{BuildHasher as _, Hash, RandomState},

@@ -1,11 +1,9 @@
 //! Each reader answers or refuses when its references form a cycle or multiply.
 
 use super::*;
-use crate::{
-    base::root::BaseFolder,
-    manifest::{ManifestSet, ObjectIndex, Roles, sources, unanalyzable_servers},
-};
+use crate::manifest::{ManifestSet, ObjectIndex, Roles, sources, unanalyzable_servers};
 use proptest::prelude::*;
+use redis_conformance_base::root::BaseFolder;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs, os::unix::fs::symlink};

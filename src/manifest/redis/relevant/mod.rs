@@ -7,13 +7,11 @@ mod namespace;
 mod system;
 
 use super::stand_in::typos::is_typo_of;
-use crate::{
-    base::products,
-    manifest::{
-        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
-        object::{index::service_selects, json::text, selector},
-    },
+use crate::manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
+    object::{index::service_selects, json::text, selector},
 };
+use redis_conformance_base::products;
 use serde_json::{Map, Value};
 use std::{
     cmp::Reverse,

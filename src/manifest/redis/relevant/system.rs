@@ -5,12 +5,10 @@
 //! objects than Redis itself needs.
 
 use super::{RedisDependencies, service_selects};
-use crate::{
-    base::products,
-    manifest::{
-        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, object::json::every_text,
-    },
+use crate::manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, object::json::every_text,
 };
+use redis_conformance_base::products;
 use std::collections::BTreeSet;
 
 /// Kinds that start nothing, and that a runbook or a client may use by name.

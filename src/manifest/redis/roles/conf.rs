@@ -12,13 +12,11 @@ use super::{
         UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
     },
 };
-use crate::{
-    base::redact::names::{CREDENTIALS, names_secret_of_kind},
-    manifest::{
-        Place,
-        object::guard::{Guard, GuardError},
-    },
+use crate::manifest::{
+    Place,
+    object::guard::{Guard, GuardError},
 };
+use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 
 /// Redis's default `save` points, as (seconds, changes).

@@ -7,10 +7,8 @@ use super::{
     mounted::{self, MountedFile},
     unresolved::{UNRESOLVED_START, has_unresolved_part, mark_unresolved},
 };
-use crate::{
-    base::glob::Glob,
-    manifest::{Container, ImageFamily, Place, object::guard::Guard},
-};
+use crate::manifest::{Container, ImageFamily, Place, object::guard::Guard};
+use redis_conformance_base::glob::Glob;
 use std::collections::BTreeMap;
 
 /// The `PATH` of the usual images.

@@ -24,12 +24,9 @@ mod service_links;
 mod tls;
 mod unresolved;
 
-use crate::{
-    base::products,
-    manifest::{
-        Container, ImageRef, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
-        object::guard::Guard, parallel_map,
-    },
+use crate::manifest::{
+    Container, ImageRef, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
+    object::guard::Guard, parallel_map,
 };
 pub use clients::Address;
 pub(crate) use clients::calls::HostCall;
@@ -41,6 +38,7 @@ pub use environment::Variable;
 use mounted::MountedFile;
 use program::ContainerStart;
 pub(crate) use proxy::{ListenerKind, Proxy, RedisListener, is_admin_console, is_tunnel};
+use redis_conformance_base::products;
 pub(crate) use script::{
     PREDEFINED_VARIABLES, ParentProcess, RedisCliHost, ScriptCommand, StartedProgram, commands_of,
     has_words, possible_hosts, server_commands, with_arguments,

@@ -11,12 +11,10 @@ use super::{
     mounted,
     unresolved::without_marks,
 };
-use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        products,
-    },
-    manifest::{Container, ObjectIndex, Workload, json},
+use crate::manifest::{Container, ObjectIndex, Workload, json};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    products,
 };
 use serde_json::Value;
 use std::path::Path;
@@ -293,10 +291,8 @@ fn command_may_create_file(command: &ScriptCommand) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::{
-        base::assumption::{ProposedVerdict, check_against_assumptions},
-        manifest::{ManifestSet, ObjectIndex, Roles},
-    };
+    use crate::manifest::{ManifestSet, ObjectIndex, Roles};
+    use redis_conformance_base::assumption::{ProposedVerdict, check_against_assumptions};
     use rstest::rstest;
 
     const HOST: &str = "hostPath: {path: /srv}";

@@ -14,13 +14,11 @@ use super::{
     service_links::ServiceLinks,
     unresolved::mark_unresolved,
 };
-use crate::{
-    base::products,
-    manifest::{
-        Container, Place, expand_within_budget,
-        object::{guard::Guard, image::is_server_name},
-    },
+use crate::manifest::{
+    Container, Place, expand_within_budget,
+    object::{guard::Guard, image::is_server_name},
 };
+use redis_conformance_base::products;
 use std::collections::BTreeMap;
 
 /// Names of images that run Redis, besides the names of the products themselves.

@@ -16,13 +16,11 @@ use super::{
     selectors,
     unresolved::{has_unresolved_part, mark_unresolved, without_marks},
 };
-use crate::{
-    base::redact::names::{SecretKind, mentions},
-    manifest::{
-        Container, ImageFamily, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
-        object::guard::Guard,
-    },
+use crate::manifest::{
+    Container, ImageFamily, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
+    object::guard::Guard,
 };
+use redis_conformance_base::redact::names::{SecretKind, mentions};
 
 /// The settings that, together with `dir`, decide which data a Redis keeps.
 const DATA_SETTINGS: [&str; 3] = ["appendonly", "save", "maxmemory"];

@@ -5,13 +5,11 @@
 //! to it and do not define it.
 
 use super::{object_key, secret_generators::SecretGenerator, words};
-use crate::{
-    base::redact::names::{ALL_SECRET_KINDS, mentions},
-    manifest::{
-        Container, Object, ObjectIndex, ObjectKey, Place, Workload,
-        object::json::{every_text, has, list, map, text},
-    },
+use crate::manifest::{
+    Container, Object, ObjectIndex, ObjectKey, Place, Workload,
+    object::json::{every_text, has, list, map, text},
 };
+use redis_conformance_base::redact::names::{ALL_SECRET_KINDS, mentions};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -4,12 +4,10 @@
 //! A stand-in is an object that is made for a test run, because the manifests expect it from their
 //! own cluster. An entry is one key of such a Secret or ConfigMap.
 
-use crate::{
-    base::{
-        products,
-        redact::names::{SecretKind, usual_words},
-    },
-    manifest::{ManifestSet, ObjectKey, Roles, redis::roles::ServicePort},
+use crate::manifest::{ManifestSet, ObjectKey, Roles, redis::roles::ServicePort};
+use redis_conformance_base::{
+    products,
+    redact::names::{SecretKind, usual_words},
 };
 use std::{
     hash::{BuildHasher, RandomState},

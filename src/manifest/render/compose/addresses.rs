@@ -12,14 +12,12 @@
 //! Sentinel, and `Project::model` is the merged Compose file as JSON.
 
 use super::{Project, port::ComposePort, service::replicas};
-use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
-    manifest::{
-        ManifestSet, Object, Place, Roles,
-        object::json::{every_text, list, map, text},
-        redis::roles::Server,
-    },
+use crate::manifest::{
+    ManifestSet, Object, Place, Roles,
+    object::json::{every_text, list, map, text},
+    redis::roles::Server,
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{

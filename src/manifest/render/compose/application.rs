@@ -9,14 +9,12 @@
 //! A job library, such as Sidekiq or Celery, keeps a queue of jobs in Redis.
 
 use super::Project;
-use crate::{
-    base::root::Under as _,
-    manifest::{
-        Object, Place,
-        object::json::{list, map, text},
-        redis::{job_libraries, job_libraries::JobLibrary},
-    },
+use crate::manifest::{
+    Object, Place,
+    object::json::{list, map, text},
+    redis::{job_libraries, job_libraries::JobLibrary},
 };
+use redis_conformance_base::root::Under as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::Path;

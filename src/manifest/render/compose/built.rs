@@ -5,13 +5,11 @@
 //! run does not copy the subfolders of a bind mount, so the application would lack files there.
 
 use super::Project;
-use crate::{
-    base::{products, root::Under as _},
-    manifest::{
-        ImageRef, Object,
-        object::json::{list, text},
-    },
+use crate::manifest::{
+    ImageRef, Object,
+    object::json::{list, text},
 };
+use redis_conformance_base::{products, root::Under as _};
 use serde_json::Value;
 use std::path::Path;
 

@@ -3,17 +3,15 @@
 //! The signs are the names of files, folders and profiles, and the way the services are set up. The
 //! result is recorded as extra keys in `Object::places`, because a Deployment has no field for it.
 
-use crate::{
-    base::root::BaseFolder,
-    manifest::{
-        ManifestSet, Object,
-        object::{
-            files,
-            json::{list, map, text},
-        },
-        words,
+use crate::manifest::{
+    ManifestSet, Object,
+    object::{
+        files,
+        json::{list, map, text},
     },
+    words,
 };
+use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 

@@ -5,16 +5,14 @@ use super::{
     Project,
     canonical::{as_map, scalar},
 };
-use crate::{
-    base::{root::Under as _, trust::Trust},
-    manifest::{
-        ImageRef,
-        object::{
-            files,
-            json::{list, map, text},
-        },
+use crate::manifest::{
+    ImageRef,
+    object::{
+        files,
+        json::{list, map, text},
     },
 };
+use redis_conformance_base::{root::Under as _, trust::Trust};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{

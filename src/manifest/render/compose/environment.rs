@@ -12,18 +12,16 @@ use super::{
     env_file::{self, EnvFileFormat},
     variables::{ComposeVariables, interpolate},
 };
-use crate::{
-    base::trust::Trust,
-    manifest::{
-        ManifestError, Place,
-        object::{
-            files,
-            guard::Guard,
-            json::{list, map, text, texts},
-        },
-        redis::redis_content::is_password,
+use crate::manifest::{
+    ManifestError, Place,
+    object::{
+        files,
+        guard::Guard,
+        json::{list, map, text, texts},
     },
+    redis::redis_content::is_password,
 };
+use redis_conformance_base::trust::Trust;
 use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -18,16 +18,14 @@ use super::{
     network::network_keys,
     service::{CONTAINER_POINTER, user_id},
 };
-use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
-        products::is_redis_with_suffix,
-    },
-    manifest::{
-        Object, Place,
-        object::json::{list, map, text},
-        redis::roles::{self, Server},
-    },
+use crate::manifest::{
+    Object, Place,
+    object::json::{list, map, text},
+    redis::{roles, roles::Server},
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    products::is_redis_with_suffix,
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

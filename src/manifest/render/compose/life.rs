@@ -10,16 +10,14 @@ use super::{
     addresses::{ProjectWiring, Wiring},
     storage,
 };
-use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
-        root::Under as _,
-    },
-    manifest::{
-        ManifestSet, Object, Roles,
-        object::json::{list, map, text},
-        redis::roles::Server,
-    },
+use crate::manifest::{
+    ManifestSet, Object, Roles,
+    object::json::{list, map, text},
+    redis::roles::Server,
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    root::Under as _,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -8,17 +8,15 @@ use super::{
     Project, service::POD_POINTER, source_map::ComposeFile, storage::MOUNTS_POINTER,
     unset::VariableUsage,
 };
-use crate::{
-    base::{products, root::BaseFolder},
-    manifest::{
-        Edit, Object, Place,
-        object::{
-            json::{list, map, text},
-            pointer,
-        },
-        redis::roles::{Redis, Volume},
+use crate::manifest::{
+    Edit, Object, Place,
+    object::{
+        json::{list, map, text},
+        pointer,
     },
+    redis::roles::{Redis, Volume},
 };
+use redis_conformance_base::{products, root::BaseFolder};
 use serde_json::Value;
 use std::path::Path;
 

@@ -55,26 +55,19 @@ use self::{
     unset::VariableUsage,
 };
 pub(crate) use super::secrets::STAND_IN_PASSWORD;
-use crate::{
-    base::{
-        products,
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    Edit, ManifestError, ManifestSet, Object, ObjectIndex, Place, Roles, Untested,
+    object::{
+        files,
+        image::is_server_name,
+        json::{has, list, map, text},
+        pointer,
     },
-    manifest::{
-        Edit, ManifestError, ManifestSet, Object, ObjectIndex, Place, Roles, Untested,
-        object::{
-            files,
-            image::is_server_name,
-            json::{has, list, map, text},
-            pointer,
-        },
-        redis::{
-            redis_content::{is_password, is_redis_service},
-            roles::Server,
-        },
-        roles::RedisListener,
+    redis::{
+        redis_content::{is_password, is_redis_service},
+        roles::Server,
     },
+    roles::RedisListener,
 };
 pub(crate) use addresses::{HOST_GATEWAY, HOST_NAME};
 pub(crate) use application::Restart;
@@ -97,6 +90,11 @@ pub(in crate::manifest) use paths::{
     only_changes, sources,
 };
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
+use redis_conformance_base::{
+    products,
+    root::{BaseFolder, Under as _},
+    trust::Trust,
+};
 pub(crate) use resolve::project_name;
 use serde_json::{Value, json};
 use std::{

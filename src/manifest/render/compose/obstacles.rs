@@ -6,14 +6,12 @@
 //! not be read in full, for example because an `include` is missing.
 
 use super::{Project, dns::is_loopback, fields, network::shares_network_stack, storage};
-use crate::{
-    base::root::Under as _,
-    manifest::{
-        ManifestError, Place, Roles,
-        object::json::{list, map, text},
-        redis::roles::Server,
-    },
+use crate::manifest::{
+    ManifestError, Place, Roles,
+    object::json::{list, map, text},
+    redis::roles::Server,
 };
+use redis_conformance_base::root::Under as _;
 use serde_json::Value;
 
 impl Project {

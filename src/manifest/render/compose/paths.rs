@@ -11,21 +11,19 @@ use super::{
     source_map::ComposeFile,
     variables::ComposeVariables,
 };
-use crate::{
-    base::{
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    object::{
+        files,
+        guard::Guard,
+        json::{list, map, text},
     },
-    manifest::{
-        object::{
-            files,
-            guard::Guard,
-            json::{list, map, text},
-        },
-        redis::redis_content::{is_compose, is_redis_service},
-        render::release::is_values_file,
-    },
+    redis::redis_content::{is_compose, is_redis_service},
+    render::release::is_values_file,
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::Value;
 use std::{

@@ -19,20 +19,18 @@ use super::{
     unset::VariableFiller,
     variables::{ComposeVariables, lookup},
 };
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    ManifestError, Object, Place,
+    object::{
+        files,
+        guard::{Cost, Guard},
+        json::{list, map, text},
+        pointer,
     },
-    manifest::{
-        ManifestError, Object, Place,
-        object::{
-            files,
-            guard::{Cost, Guard},
-            json::{list, map, text},
-            pointer,
-        },
-    },
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::{Value, json};
 use std::{

@@ -1,18 +1,16 @@
 //! Keeps Compose files as they were written, to find the file and line of each field in the merged
 //! model of a project.
 
-use crate::{
-    base::root::BaseFolder,
-    manifest::{
-        ManifestError, Object, Place,
-        object::{
-            files,
-            json::{every_text, map},
-            pointer, yaml,
-            yaml::Dialect,
-        },
+use crate::manifest::{
+    ManifestError, Object, Place,
+    object::{
+        files,
+        json::{every_text, map},
+        pointer, yaml,
+        yaml::Dialect,
     },
 };
+use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
 use std::{collections::HashMap, path::Path, sync::Arc};
 

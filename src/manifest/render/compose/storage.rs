@@ -12,17 +12,15 @@ use super::{
     names::to_kubernetes_name,
     service::{POD_POINTER, ServiceConverter, append},
 };
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        ManifestError, Object, Place,
-        object::{
-            files,
-            json::{list, text},
-            pointer,
-        },
+use crate::manifest::{
+    ManifestError, Object, Place,
+    object::{
+        files,
+        json::{list, text},
+        pointer,
     },
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

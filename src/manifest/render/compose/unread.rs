@@ -5,13 +5,11 @@
 //! a message for the user.
 
 use super::{Project, Remarks, command::SplitCommand, service::memory_limit, unset::VariableUsage};
-use crate::{
-    base::products::mentions_redis,
-    manifest::{
-        ImageRef, Place, Untested,
-        object::json::{list, map, text},
-    },
+use crate::manifest::{
+    ImageRef, Place, Untested,
+    object::json::{list, map, text},
 };
+use redis_conformance_base::products::mentions_redis;
 use serde_json::Value;
 
 /// A service or an included project with a reference or a value that cannot be read.

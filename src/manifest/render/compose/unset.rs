@@ -12,18 +12,16 @@ use super::{
     merge::merge,
     variables::{ComposeVariables, interpolate, lookup, strings_mut},
 };
-use crate::{
-    base::products::mentions_redis,
-    manifest::{
-        object::{
-            guard::{Cost, Guard},
-            json::{list, map, text},
-            pointer,
-        },
-        redis::redis_content::{is_password, is_redis_service},
-        render::secrets::STAND_IN_PASSWORD,
+use crate::manifest::{
+    object::{
+        guard::{Cost, Guard},
+        json::{list, map, text},
+        pointer,
     },
+    redis::redis_content::{is_password, is_redis_service},
+    render::secrets::STAND_IN_PASSWORD,
 };
+use redis_conformance_base::products::mentions_redis;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, HashSet};
 

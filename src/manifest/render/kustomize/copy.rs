@@ -6,16 +6,14 @@
 //! CD. A [`Trust`] says which files the run may read.
 
 use super::{KustomizeBuild, RENDERED_CHARTS, secrets};
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
-    },
-    manifest::{
-        ManifestSet,
-        object::{files, json::list, pointer},
-        render::{kustomization::Kustomization, origin::PARENT_FOLDER_ALIAS},
-    },
+use crate::manifest::{
+    ManifestSet,
+    object::{files, json::list, pointer},
+    render::{kustomization::Kustomization, origin::PARENT_FOLDER_ALIAS},
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::{Value, json};
 use std::{

@@ -19,15 +19,13 @@ use super::{
     program,
     program::RendererOutput,
 };
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
-    },
-    manifest::{
-        ManifestError, ManifestSet, Place,
-        object::{files, json::list},
-    },
+use crate::manifest::{
+    ManifestError, ManifestSet, Place,
+    object::{files, json::list},
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::json;
 use std::{

@@ -4,14 +4,12 @@
 //! result of `None` always means that the case is not simple, so kustomize is needed.
 
 use super::{has_only_fields, metadata};
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        Object, Place,
-        object::{files, pointer},
-        render::kustomization::Kustomization,
-    },
+use crate::manifest::{
+    Object, Place,
+    object::{files, pointer},
+    render::kustomization::Kustomization,
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use serde_json::{Value, json};
 use std::{fs, path::Path};
 

@@ -16,13 +16,11 @@ use super::{
     kustomize::KustomizeBuild,
     release::may_declare_release,
 };
-use crate::{
-    base::root::BaseFolder,
-    manifest::{
-        ManifestSet, Object, Workload, is_built_in,
-        object::{files, guard::Guard, json::list, pointer},
-    },
+use crate::manifest::{
+    ManifestSet, Object, Workload, is_built_in,
+    object::{files, guard::Guard, json::list, pointer},
 };
+use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
 use std::{collections::HashSet, path::Path};
 
@@ -355,7 +353,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
             let lists = if part.contains("Component") { "resources: [a.yaml]\ncomponents: [../part]" } else { "resources: [./a.yaml, ../part]" };
             let root = tree(&format!("{lists}\n{top}"), &format!("resources: [a.yaml]\n{part}"), &others.join("\n---\n"));
             let folder = root.path().join("top");
-            prop_assert_eq!(read(&KustomizeBuild::new(&folder, &crate::base::trust::Trust::inherited())).map(|set| set.hashes()), Some(built(&folder).hashes()));
+            prop_assert_eq!(read(&KustomizeBuild::new(&folder, &redis_conformance_base::trust::Trust::inherited())).map(|set| set.hashes()), Some(built(&folder).hashes()));
         }
     }
 
@@ -385,7 +383,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
         let root = tree("", &part, &format!("{release}\n---\n{}", OTHERS[1]));
         let folder = root.path().join("part");
         assert_eq!(
-            read(&KustomizeBuild::new(&folder, &crate::base::trust::Trust::inherited()))
+            read(&KustomizeBuild::new(&folder, &redis_conformance_base::trust::Trust::inherited()))
                 .map(|set| set.hashes()),
             is_applied.then(|| built(&folder).hashes())
         );
@@ -415,7 +413,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
         assert!(
             read(&KustomizeBuild::new(
                 &root.path().join("top"),
-                &crate::base::trust::Trust::inherited()
+                &redis_conformance_base::trust::Trust::inherited()
             ))
             .is_none()
         );

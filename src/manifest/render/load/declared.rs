@@ -8,24 +8,22 @@
 //! with a location.
 
 use super::{Loader, PlanObjects};
-use crate::{
-    base::root::Under as _,
-    manifest::{
-        ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
-        object::{
-            files,
-            guard::{Guard, GuardError},
+use crate::manifest::{
+    ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
+    object::{
+        files,
+        guard::{Guard, GuardError},
+    },
+    render::{
+        release::{
+            AppliedFolder, GitOpsTool, Installs, ReleaseDeclaration, files_with_variables,
+            may_declare_release,
         },
-        render::{
-            release::{
-                AppliedFolder, GitOpsTool, Installs, ReleaseDeclaration, files_with_variables,
-                may_declare_release,
-            },
-            sources::{find_releases, find_releases_below},
-        },
+        sources::{find_releases, find_releases_below},
     },
 };
 use futures::{StreamExt as _, future::BoxFuture, stream};
+use redis_conformance_base::root::Under as _;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -24,18 +24,15 @@ use super::{
     },
     sources::find_releases,
 };
-use crate::{
-    base::{
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-        trust::Trust,
-    },
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
-        Untested,
-        object::{files, guard::Guard},
-        redis::{redis_content::has_redis_below, untested},
-    },
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases, Roles, Untested,
+    object::{files, guard::Guard},
+    redis::{redis_content::has_redis_below, untested},
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use std::{
     collections::BTreeMap,

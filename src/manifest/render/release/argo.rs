@@ -10,20 +10,18 @@ use super::{
     values::{self, RENDER_YOURSELF_ADVICE, SetValue, ValuesSource},
     variables::Variables,
 };
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    Object,
+    object::{
+        files,
+        json::{has, list, text},
+        pointer,
     },
-    manifest::{
-        Object,
-        object::{
-            files,
-            json::{has, list, text},
-            pointer,
-        },
-        render::{kustomization::Kustomization, overlay::KustomizeOverlay},
-    },
+    render::{kustomization::Kustomization, overlay::KustomizeOverlay},
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};

@@ -11,20 +11,18 @@
 //! which its templates may have to be rewritten.
 
 use super::{ChartSource, Remote, revision::ReleaseRevision, values};
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        LoadOptions, Object, Place,
-        object::{
-            files,
-            guard::{Cost, Guard, GuardError},
-            json::{list, text},
-            pointer, yaml,
-        },
+use crate::manifest::{
+    LoadOptions, Object, Place,
+    object::{
+        files,
+        guard::{Cost, Guard, GuardError},
+        json::{list, text},
+        pointer, yaml,
     },
 };
 use flate2::read::GzDecoder;
 use futures::future::BoxFuture;
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

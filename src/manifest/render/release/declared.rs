@@ -11,18 +11,16 @@ use super::{
     repository,
     values::{RENDER_YOURSELF_ADVICE, ValuesSource},
 };
-use crate::{
-    base::{
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-        trust::Trust,
-    },
-    manifest::{
-        LoadOptions, Object, Place,
-        object::{files, json, meaning::significant_content},
-        redis::redis_content::nested_redis_values,
-        render::helm,
-    },
+use crate::manifest::{
+    LoadOptions, Object, Place,
+    object::{files, json, meaning::significant_content},
+    redis::redis_content::nested_redis_values,
+    render::helm,
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

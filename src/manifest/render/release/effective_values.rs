@@ -11,13 +11,11 @@ use super::{
     install::InstalledRelease,
     values::{self, SetValue, ValueChange, document_from_changes},
 };
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::{
-        Edit, ManifestSet, Object, ObjectKey, Place,
-        object::{files, pointer},
-    },
+use crate::manifest::{
+    Edit, ManifestSet, Object, ObjectKey, Place,
+    object::{files, pointer},
 };
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

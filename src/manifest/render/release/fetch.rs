@@ -3,14 +3,12 @@
 //! A [`Remote`] is a chart in a Helm repository or an OCI registry.
 
 use super::Remote;
-use crate::{
-    base::{redact::Redactor, trust::Trust},
-    manifest::{
-        LoadOptions,
-        object::json::text,
-        render::{hosts, hosts::RequestFailure, program},
-    },
+use crate::manifest::{
+    LoadOptions,
+    object::json::text,
+    render::{hosts, hosts::RequestFailure, program},
 };
+use redis_conformance_base::{redact::Redactor, trust::Trust};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -36,7 +34,10 @@ pub(super) fn is_known_repository(repository: &str) -> bool {
 /// Runs Helm, and returns its output or its error message.
 pub(super) async fn helm(arguments: &[OsString], trust: &Trust) -> Result<String, String> {
     let helm = which::which("helm").map_err(|_| {
-        format!("`helm` is not on the PATH: install it with {}", crate::base::remedy::HELM)
+        format!(
+            "`helm` is not on the PATH: install it with {}",
+            redis_conformance_base::remedy::HELM
+        )
     })?;
     let result = program::run(&helm, arguments, trust).await.map_err(|error| error.to_string())?;
     result.map(|output| output.text)

@@ -11,21 +11,19 @@ use super::{
     values::{self, RENDER_YOURSELF_ADVICE, SetValue, ValuesSource},
     variables::Variables,
 };
-use crate::{
-    base::{
-        products::mentions_redis,
-        redact::names::{SecretKind, names_secret_of_kind},
-        trust::Trust,
+use crate::manifest::{
+    LoadOptions, Object, Place,
+    object::{
+        files, json,
+        json::{list, text},
+        pointer,
     },
-    manifest::{
-        LoadOptions, Object, Place,
-        object::{
-            files, json,
-            json::{list, text},
-            pointer,
-        },
-        render::{overlay::KustomizeOverlay, secrets::STAND_IN_PASSWORD},
-    },
+    render::{overlay::KustomizeOverlay, secrets::STAND_IN_PASSWORD},
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    redact::names::{SecretKind, names_secret_of_kind},
+    trust::Trust,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, path::PathBuf};

@@ -5,27 +5,25 @@
 //! Its *overlay* is the kustomize fields that it adds, such as `patches` and `images`.
 
 use super::{render::set_default_namespace, source_ignore::SourceIgnore, variables::Variables};
-use crate::{
-    base::{
-        glob::Glob,
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    ManifestError, Object, Place,
+    object::{
+        files,
+        json::{list, text},
+        pointer,
     },
-    manifest::{
-        ManifestError, Object, Place,
-        object::{
-            files,
-            json::{list, text},
-            pointer,
-        },
-        redis::redis_content::is_tool_file,
-        render::{
-            kustomization::Kustomization,
-            overlay::KustomizeOverlay,
-            plan::{RenderPlan, may_lead_to_redis},
-        },
+    redis::redis_content::is_tool_file,
+    render::{
+        kustomization::Kustomization,
+        overlay::KustomizeOverlay,
+        plan::{RenderPlan, may_lead_to_redis},
     },
+};
+use redis_conformance_base::{
+    glob::Glob,
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::{Value, json};
 use std::{

@@ -4,10 +4,8 @@
 //! switch is a value that only turns something on or off; it is never a secret.
 
 use super::values::SetValue;
-use crate::{
-    base::redact::{REDACTED, Redactor, is_switch, looks_random, names},
-    manifest::Object,
-};
+use crate::manifest::Object;
+use redis_conformance_base::redact::{REDACTED, Redactor, is_switch, looks_random, names};
 use std::sync::{Arc, OnceLock};
 
 /// The secrets of all charts that were rendered with values from the command line. Clones share the

@@ -7,20 +7,18 @@ use super::{
     ChartSource, Installs, Release, ReleaseDeclaration, Remote,
     values::{self, SetValue, ValuesSource},
 };
-use crate::{
-    base::{
-        products::mentions_redis,
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    Object, Place,
+    object::{
+        files,
+        json::{has, list, text},
+        yaml,
     },
-    manifest::{
-        Object, Place,
-        object::{
-            files,
-            json::{has, list, text},
-            yaml,
-        },
-    },
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::Value;
 use std::{

@@ -15,14 +15,12 @@ use super::{
     values::{SetValue, ValueSearches},
     variables::UnresolvedVariables,
 };
-use crate::{
-    base::{redact::Redactor, root::Under as _},
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested,
-        redis::redis_content::has_redis_below, render::ignore,
-    },
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+    redis::redis_content::has_redis_below, render::ignore,
 };
 use futures::{StreamExt as _, stream};
+use redis_conformance_base::{redact::Redactor, root::Under as _};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -6,16 +6,14 @@ use super::{
     ChartSource, Installs, Release, ReleaseDeclaration, Remote,
     values::{self, RENDER_YOURSELF_ADVICE, ValuesSource},
 };
-use crate::{
-    base::trust::Trust,
-    manifest::{
-        object::{
-            files,
-            json::{list, text},
-        },
-        render::kustomization::Kustomization,
+use crate::manifest::{
+    object::{
+        files,
+        json::{list, text},
     },
+    render::kustomization::Kustomization,
 };
+use redis_conformance_base::trust::Trust;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 

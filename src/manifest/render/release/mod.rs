@@ -36,17 +36,10 @@ mod variables;
 
 use super::overlay::KustomizeOverlay;
 pub(in crate::manifest) use crate::manifest::redis::redis_content::may_declare_release;
-use crate::{
-    base::{
-        products::{is_redis, mentions_redis},
-        redact::Redactor,
-        root::{BaseFolder, Under as _},
-    },
-    manifest::{
-        Place,
-        object::{files, yaml},
-        redis::redis_content::nested_redis_values,
-    },
+use crate::manifest::{
+    Place,
+    object::{files, yaml},
+    redis::redis_content::nested_redis_values,
 };
 pub(in crate::manifest) use declared::{Installs, LeadsToRedis, ReleaseDeclaration, declarations};
 pub(crate) use declared::{ReleaseSummary, is_policy};
@@ -57,6 +50,11 @@ pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use install::Releases;
 pub(in crate::manifest) use kustomize::read as of_kustomization;
 pub(crate) use ownership::{ObjectRemoval, OwnedObjects, OwningRelease};
+use redis_conformance_base::{
+    products::{is_redis, mentions_redis},
+    redact::Redactor,
+    root::{BaseFolder, Under as _},
+};
 pub(crate) use render::SECOND_DOCUMENT;
 pub(in crate::manifest) use repository::files_with_variables;
 use serde_json::{Value, json};

@@ -8,13 +8,11 @@
 //! (pruning). Each tool has annotations that protect an object from this.
 
 use super::{ChartSource, Installs, Release, ReleaseDeclaration};
-use crate::{
-    base::root::BaseFolder,
-    manifest::{
-        Object, ObjectKey,
-        object::{files, json::list, yaml},
-    },
+use crate::manifest::{
+    Object, ObjectKey,
+    object::{files, json::list, yaml},
 };
+use redis_conformance_base::root::BaseFolder;
 use std::{collections::BTreeSet, fmt};
 
 /// The name of the [`TargetSetting`] for the name of the chart.
@@ -487,10 +485,8 @@ impl ReleaseDeclaration {
 #[cfg(test)]
 mod tests {
     use super::{super::Remote, *};
-    use crate::{
-        base::root::BaseFolder,
-        manifest::{Place, embedded},
-    };
+    use crate::manifest::{Place, embedded};
+    use redis_conformance_base::root::BaseFolder;
     use rstest::rstest;
 
     fn object(text: &str) -> Object {

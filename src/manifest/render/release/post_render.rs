@@ -2,17 +2,15 @@
 //!
 //! Each post-renderer is a part of a kustomization, so kustomize is run on Helm's output.
 
-use crate::{
-    base::trust::Trust,
-    manifest::{
-        ManifestError, ManifestSet, Object,
-        object::pointer,
-        render::{
-            error_redactor::ErrorRedactor, kustomization::Kustomization, kustomize,
-            kustomize::KustomizeBuild, overlay::KustomizeOverlay,
-        },
+use crate::manifest::{
+    ManifestError, ManifestSet, Object,
+    object::pointer,
+    render::{
+        error_redactor::ErrorRedactor, kustomization::Kustomization, kustomize,
+        kustomize::KustomizeBuild, overlay::KustomizeOverlay,
     },
 };
+use redis_conformance_base::trust::Trust;
 use serde_json::json;
 use std::{
     collections::BTreeMap,

@@ -14,16 +14,14 @@ use super::{
     stand_ins::{StandInSearch, ValueStandIns},
     values::{self, SetValue, ValueChange, ValuesSource},
 };
-use crate::{
-    base::{products::mentions_redis, root::BaseFolder, trust::Trust},
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, Place,
-        object::{files, json::text, kinds, pointer},
-        render::{
-            error_redactor::ErrorRedactor, helm::TemplateSources, ignore, overlay::KustomizeOverlay,
-        },
+use crate::manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, Place,
+    object::{files, json::text, kinds, pointer},
+    render::{
+        error_redactor::ErrorRedactor, helm::TemplateSources, ignore, overlay::KustomizeOverlay,
     },
 };
+use redis_conformance_base::{products::mentions_redis, root::BaseFolder, trust::Trust};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,

@@ -4,20 +4,18 @@
 //! Flux and Argo CD take paths from the top of the repository. A Flux release also refers to
 //! sources, ConfigMaps and Secrets by name, and these may be defined in any file.
 
-use crate::{
-    base::{
-        root::{BaseFolder, Under as _},
-        trust::Trust,
+use crate::manifest::{
+    LoadOptions, Object, Place,
+    object::{
+        files,
+        json::{list, text},
+        pointer, yaml,
     },
-    manifest::{
-        LoadOptions, Object, Place,
-        object::{
-            files,
-            json::{list, text},
-            pointer, yaml,
-        },
-        redis::redis_content::is_tool_file,
-    },
+    redis::redis_content::is_tool_file,
+};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    trust::Trust,
 };
 use serde_json::json;
 use std::{

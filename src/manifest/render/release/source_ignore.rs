@@ -2,10 +2,8 @@
 //! `.gitignore`.
 
 use super::repository::folders_above;
-use crate::{
-    base::root::{BaseFolder, Under as _},
-    manifest::render::ignore::IgnoreMatcher,
-};
+use crate::manifest::render::ignore::IgnoreMatcher;
+use redis_conformance_base::root::{BaseFolder, Under as _};
 use std::path::{Path, PathBuf};
 
 pub(in crate::manifest) const SOURCE_IGNORE: &str = ".sourceignore";

@@ -4,17 +4,15 @@
 //! single value is addressed by its JSON pointer, such as `/auth/password`.
 
 use super::budget::AdviceBudget;
-use crate::{
-    base::{
-        products::mentions_redis,
-        redact::names::{CREDENTIALS, mentions},
-        root::BaseFolder,
-        trust::Trust,
-    },
-    manifest::{
-        ManifestSet, Object, Place,
-        object::{files, json, pointer, tree::YamlError, yaml},
-    },
+use crate::manifest::{
+    ManifestSet, Object, Place,
+    object::{files, json, pointer, tree::YamlError, yaml},
+};
+use redis_conformance_base::{
+    products::mentions_redis,
+    redact::names::{CREDENTIALS, mentions},
+    root::BaseFolder,
+    trust::Trust,
 };
 use serde_json::Value;
 use std::{

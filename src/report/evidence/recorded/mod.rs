@@ -13,7 +13,6 @@
 
 use super::Evidence;
 use crate::{
-    base::redact::Redactor,
     manifest::{Object, ObjectKey},
     targets::{
         Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link,
@@ -21,6 +20,7 @@ use crate::{
     },
 };
 use async_trait::async_trait;
+use redis_conformance_base::redact::Redactor;
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -206,7 +206,7 @@ fn no_answer<V>(_: &V) -> Value {
 
 fn describe_process(process: &Process) -> Value {
     let Process { pod_uid, restarts, started } = process;
-    let started = crate::base::time::rfc3339(*started);
+    let started = redis_conformance_base::time::rfc3339(*started);
     json!({"pod_uid": pod_uid, "restarts": restarts, "started": started})
 }
 

@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::{
-    base::redact::Redactor,
     report::evidence::Clock,
     targets::fake::FakeTarget,
     verdicts::{Outcome, ScenarioResult},
 };
+use redis_conformance_base::redact::Redactor;
 
 #[tokio::test]
 async fn calls_are_written_once_and_secrets_of_applied_objects_never() {

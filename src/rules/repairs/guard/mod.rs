@@ -14,7 +14,6 @@ mod tests;
 
 use super::risk;
 use crate::{
-    base::products,
     manifest::{
         Container, Difference, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         applications::is_for_readers,
@@ -22,6 +21,7 @@ use crate::{
     },
     verdicts::finding::Correction,
 };
+use redis_conformance_base::products;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

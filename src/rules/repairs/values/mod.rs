@@ -19,10 +19,6 @@ use super::{
     wanted::{Rendering, RepairGoal, Want, settings},
 };
 use crate::{
-    base::redact::{
-        Redactor,
-        names::{SecretKind, mentions},
-    },
     manifest::{
         Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, ValueChange,
         ValueSearches, Workload, pointer, roles::Server,
@@ -33,6 +29,10 @@ use crate::{
         check,
     },
     verdicts::finding::{Finding, Severity},
+};
+use redis_conformance_base::redact::{
+    Redactor,
+    names::{SecretKind, mentions},
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

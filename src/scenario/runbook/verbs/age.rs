@@ -1,6 +1,6 @@
 //! Formats the age of an object as in the `AGE` column of `kubectl`.
 
-use crate::base::time;
+use redis_conformance_base::time;
 use std::time::SystemTime;
 
 const MINUTE: i64 = 60;

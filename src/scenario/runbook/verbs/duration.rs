@@ -1,6 +1,6 @@
 //! Parses durations in Go's syntax, which the flags of `kubectl` use: `60s`, `1h30m`, `500ms`.
 
-use crate::base::time;
+use redis_conformance_base::time;
 use std::time::Duration;
 
 /// The longest time that `kubectl` waits. It also waits this long if the duration is negative.

@@ -4,7 +4,8 @@
 //! The target is the environment in which the scenario's pods run. It takes the place of the API
 //! server.
 
-use crate::{base::wait::TimedOut, targets::TargetError};
+use crate::targets::TargetError;
+use redis_conformance_base::wait::TimedOut;
 
 /// The reason that a call failed.
 #[derive(Debug, thiserror::Error)]

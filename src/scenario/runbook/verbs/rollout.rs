@@ -8,12 +8,10 @@ use super::{
     flags::Args,
     select::{self, SelectedObject},
 };
-use crate::{
-    base::{
-        time,
-        wait::{Look, Until},
-    },
-    manifest::ObjectKey,
+use crate::manifest::ObjectKey;
+use redis_conformance_base::{
+    time,
+    wait::{Look, Until},
 };
 use serde_json::{Value, json};
 use std::time::SystemTime;

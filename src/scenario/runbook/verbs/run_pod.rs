@@ -14,10 +14,10 @@ use super::{
     select::SelectedObject,
 };
 use crate::{
-    base::wait::{Look, Until},
     manifest::{Object, ObjectKey, Place},
     targets::ContainerRef,
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 

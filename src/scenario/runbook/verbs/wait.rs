@@ -9,10 +9,8 @@ use super::{
     kinds::Resource,
     select::{self, ObjectQuery},
 };
-use crate::{
-    base::wait::{Look, Until},
-    manifest::ObjectKey,
-};
+use crate::manifest::ObjectKey;
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;

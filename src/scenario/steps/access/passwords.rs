@@ -9,10 +9,6 @@
 //! file, and a caveat is a limitation that the report shows beside a passed scenario.
 
 use crate::{
-    base::redact::{
-        names::{SecretKind, mentions},
-        placeholder::is_placeholder,
-    },
     manifest::{
         ManifestSet, Object, ObjectIndex, ObjectKey, Place, Workload, applications::RedisUsage,
         json, roles::Password,
@@ -28,6 +24,10 @@ use crate::{
     },
 };
 use cucumber::{given, then};
+use redis_conformance_base::redact::{
+    names::{SecretKind, mentions},
+    placeholder::is_placeholder,
+};
 use serde_json::{Value, json};
 
 /// A password with the punctuation of base64, and with characters that are special to a shell or a

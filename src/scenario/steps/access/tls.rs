@@ -5,7 +5,6 @@
 //! folder in which a scenario keeps its logs and files for the report.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::Place,
     plan::spec::declare,
     scenario::{
@@ -27,6 +26,7 @@ use crate::{
     survival::traffic::{Answer, Client, Endpoint, TlsVerification, was_not_sent},
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use std::collections::BTreeSet;
 use tempfile::TempPath;
 

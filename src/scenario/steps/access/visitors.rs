@@ -6,10 +6,6 @@
 
 use super::ingress::IngressAttempt;
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        wait::pause,
-    },
     manifest::{
         ObjectIndex, Place, Workload,
         network_policy::{Direction, PolicyPod, plugin_policy_message},
@@ -33,6 +29,10 @@ use crate::{
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    wait::pause,
+};
 use serde_json::{Map, Value, json};
 use std::{
     collections::{BTreeMap, btree_map::Entry},

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     manifest::{
-        ManifestSet, ObjectIndex, ObjectKey, Place, Roles, Workload, json, mentions_redis,
+        ManifestSet, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
         network_policy::{Direction, PolicyPod},
         roles::{HostCall, Redis, RedisListener, Server},
     },
@@ -19,6 +19,7 @@ use crate::{
     },
     survival::run::peers,
 };
+use redis_conformance_base::products::mentions_redis;
 use serde_json::json;
 use std::collections::BTreeSet;
 

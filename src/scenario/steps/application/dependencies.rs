@@ -5,7 +5,6 @@
 //! was skipped or could not decide.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{ManifestSet, Object, Workload, json::every_text, roles::has_words},
     plan::spec::Property,
     scenario::steps::{
@@ -21,6 +20,7 @@ use crate::{
     targets::{Obstacle, Target, status::ContainerStatus},
 };
 use cucumber::gherkin::StepType;
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use serde_json::{Value, json};
 
 /// Adds the cause to the failure of a step, if one is found.

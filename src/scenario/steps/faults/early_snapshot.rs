@@ -5,7 +5,6 @@
 //! Redis take at once the snapshot that its save rules would take within the bound.
 
 use crate::{
-    base::wait::{Look, Until},
     scenario::steps::{StepResult, World},
     survival::{
         replies,
@@ -13,6 +12,7 @@ use crate::{
         traffic::{Answer, Client, Endpoint},
     },
 };
+use redis_conformance_base::wait::{Look, Until};
 use std::time::Duration;
 
 /// The longest bound that a scenario waits for in real time. Linux writes a file back to disk

@@ -10,7 +10,6 @@
 //! failed step, in which `{1}` stands for the step's first argument.
 
 use crate::{
-    base::wait::{Look, Until, pause},
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World,
@@ -31,6 +30,7 @@ use crate::{
     },
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::wait::{Look, Until, pause};
 use std::{
     cell::OnceCell,
     collections::BTreeSet,

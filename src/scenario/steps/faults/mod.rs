@@ -26,7 +26,6 @@ pub(super) mod watch;
 mod workload;
 
 use crate::{
-    base::assumption::VerdictTopic,
     manifest::Place,
     plan::spec::declare,
     scenario::steps::{Failure, StepResult, World, survival::workers, words},
@@ -44,6 +43,7 @@ pub(crate) use record::{
     FaultTimeline, record_fault_start, record_healing_step, record_item, restart_recovery_clock,
 };
 pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
+use redis_conformance_base::assumption::VerdictTopic;
 use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {
@@ -297,7 +297,7 @@ async fn time_has_passed(world: &mut World, time: words::Duration) -> StepResult
     match &world.engine.run {
         // By polling, the run keeps the test's clients connected to the current master.
         Some(run) => run.poll_for(time.0).await?,
-        None => crate::base::wait::pause(time.0).await,
+        None => redis_conformance_base::wait::pause(time.0).await,
     }
     Ok(())
 }

@@ -8,7 +8,6 @@
 
 use super::failover::{finish_role_history, max_unreplicated_time, old_master};
 use crate::{
-    base::wait::{Look, Until},
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
@@ -24,6 +23,7 @@ use crate::{
     targets::{Link, Loss},
 };
 use cucumber::{then, when};
+use redis_conformance_base::wait::{Look, Until};
 use std::{
     num::NonZeroU16,
     time::{Duration, Instant},

@@ -9,10 +9,6 @@
 
 use super::separation::PodSeparation;
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        wait::{Look, Until},
-    },
     manifest::{
         Object, ObjectKey, Place, Quantity, json,
         selector::{spreading_terms, spreads_its_pods},
@@ -30,6 +26,10 @@ use crate::{
     targets::{Capability, Target},
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    wait::{Look, Until},
+};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

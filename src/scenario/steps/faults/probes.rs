@@ -9,7 +9,6 @@
 
 use super::node::last_victim;
 use crate::{
-    base::wait::{Look, Until},
     manifest::{json::list, roles::ServicePort},
     scenario::steps::{
         Circumstance, Failure, Premise, StepResult, World,
@@ -22,6 +21,7 @@ use crate::{
     targets::Target,
 };
 use cucumber::then;
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -10,7 +10,6 @@
 
 use super::pods::PodWatch;
 use crate::{
-    base::assumption::Assumption,
     manifest::ObjectKey,
     scenario::steps::World,
     survival::{
@@ -19,6 +18,7 @@ use crate::{
     },
     verdicts::history::{Contents, Event, EventKind, Limit},
 };
+use redis_conformance_base::assumption::Assumption;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,6 @@
 //! itself.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::{
         Object, ObjectIndex, Workload,
         compose::{DependencyCondition, Restart},
@@ -20,6 +19,7 @@ use crate::{
     survival::run::cluster_setups,
     targets::status::{ContainerStatus, RETRIED_CRASH},
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use serde_json::Value;
 
 /// What a service does, which decides the passes that can depend on it.

@@ -6,7 +6,6 @@
 //! "Fix …:" is the advice that users get if the step fails.
 
 use crate::{
-    base::assumption::VerdictTopic,
     plan::spec::declare,
     rules::logs,
     scenario::steps::{
@@ -15,6 +14,7 @@ use crate::{
     survival::{Event, run::SurvivalRun},
 };
 use cucumber::{then, when};
+use redis_conformance_base::assumption::VerdictTopic;
 
 declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.

@@ -13,7 +13,6 @@ use super::{
     record::{self, RedisImpact},
 };
 use crate::{
-    base::wait::{Poll, pause, poll, watched},
     manifest::{ObjectKey, Workload},
     plan::spec::{Property, has_step_function},
     report::evidence::Evidence,
@@ -30,6 +29,7 @@ use crate::{
     targets::Target,
 };
 use cucumber::gherkin::{self, StepType};
+use redis_conformance_base::wait::{Poll, pause, poll, watched};
 use serde_json::json;
 use std::{
     convert::Infallible,

@@ -9,7 +9,6 @@
 //! timeout.
 
 use crate::{
-    base::wait::Look,
     manifest::{Object, ObjectKey, Quantity, json},
     plan::spec::declare,
     scenario::steps::{
@@ -19,6 +18,7 @@ use crate::{
     targets::{Capability, Target, TargetError},
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::wait::Look;
 use serde_json::{Value, json};
 use std::time::Duration;
 

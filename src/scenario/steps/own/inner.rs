@@ -6,11 +6,7 @@
 
 use super::register::RustStep;
 use crate::{
-    base::root::BaseFolder,
-    plan::spec::{
-        definitions::{self, Definition},
-        expand,
-    },
+    plan::spec::{definitions, definitions::Definition, expand},
     scenario::{
         protocol::{ParsedStep, ScenarioRequestError},
         steps::{
@@ -21,6 +17,7 @@ use crate::{
     verdicts::Qualifier,
 };
 use cucumber::gherkin::{self, Feature, GherkinEnv};
+use redis_conformance_base::root::BaseFolder;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The advice for a text that is no step.

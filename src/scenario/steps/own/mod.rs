@@ -16,7 +16,6 @@ mod register;
 mod worker;
 
 use crate::{
-    base::wait::at_most,
     plan::spec::{Property, StepLine},
     scenario::{
         protocol::{
@@ -32,6 +31,7 @@ use cucumber::{gherkin, step::Context};
 use futures::future::LocalBoxFuture;
 pub(crate) use gherkin::StepType as Keyword;
 pub(crate) use inner::{STEP_SYNTAX_ADVICE, parse_steps};
+use redis_conformance_base::wait::at_most;
 pub(crate) use register::{
     RustStep, RustStepFunction, StepInvocation, register, registration_errors, rust_steps,
 };

@@ -9,7 +9,6 @@
 //! injects faults. It knows which server is the master.
 
 use crate::{
-    base::wait::{pause, watched},
     manifest::{ManifestSet, Object, Workload},
     report::evidence::Evidence,
     scenario::steps::{
@@ -26,6 +25,7 @@ use crate::{
         view::RedisTopology,
     },
 };
+use redis_conformance_base::wait::{pause, watched};
 use serde_json::json;
 use std::{
     collections::BTreeMap,

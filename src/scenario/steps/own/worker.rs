@@ -6,15 +6,13 @@
 //! thread.
 
 use super::register::{RustStep, RustStepFunction, StepInvocation};
-use crate::{
-    base::wait::at_most,
-    scenario::{
-        protocol::PendingRequest,
-        steps::{Failure, StepResult},
-    },
+use crate::scenario::{
+    protocol::PendingRequest,
+    steps::{Failure, StepResult},
 };
 use cucumber::gherkin;
 use futures::FutureExt as _;
+use redis_conformance_base::wait::at_most;
 use std::{
     cell::RefCell,
     panic::{AssertUnwindSafe, PanicHookInfo},

@@ -10,7 +10,6 @@
 //! pass.
 
 use crate::{
-    base::wait::{Look, Until},
     scenario::steps::{Failure, Premise, StepResult, World},
     survival::{
         replies,
@@ -20,6 +19,7 @@ use crate::{
     },
 };
 use cucumber::{then, when};
+use redis_conformance_base::wait::{Look, Until};
 use std::{ops::Range, time::Duration};
 
 /// The size of a value in bytes. It is large enough to fill hundreds of megabytes in a second or

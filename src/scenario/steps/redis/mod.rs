@@ -12,10 +12,6 @@ pub(super) mod sentinels;
 pub(super) mod settings;
 
 use crate::{
-    base::{
-        products,
-        wait::{Look, Until},
-    },
     manifest::{Object, ObjectKey, json, roles::Data},
     plan::spec::declare,
     scenario::steps::{
@@ -34,6 +30,10 @@ use crate::{
     verdicts::REFUTED_PREFIX,
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::{
+    products,
+    wait::{Look, Until},
+};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -8,10 +8,6 @@
 //! its design document. Some steps are stricter for such a scenario than for a user's own.
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        wait::{Look, Until},
-    },
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, later_loss, stage::obstacles::missing_image,
@@ -26,6 +22,10 @@ use crate::{
     targets::image::Programs,
 };
 use cucumber::{given, then};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    wait::{Look, Until},
+};
 use std::{rc::Rc, time::Duration};
 
 const NO_SENTINEL: &str = "no container runs Sentinel";

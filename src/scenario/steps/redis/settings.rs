@@ -9,10 +9,6 @@
 //! it runs.
 
 use crate::{
-    base::{
-        redact::names::{SecretKind, mentions},
-        wait::Look,
-    },
     manifest::{ManifestSet, Place, Quantity, Roles, roles},
     plan::spec::declare,
     scenario::steps::{
@@ -28,6 +24,10 @@ use crate::{
     targets::Target,
 };
 use cucumber::{gherkin, given, then, when};
+use redis_conformance_base::{
+    redact::names::{SecretKind, mentions},
+    wait::Look,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,6 @@
 //! step heals it, such as a frozen process.
 
 use crate::{
-    base::wait::{Poll, poll},
     manifest::{ManifestSet, ObjectKey, Place, roles},
     scenario::steps::{
         Failure, StepResult, World,
@@ -22,6 +21,7 @@ use crate::{
         view::{HealthView, Member},
     },
 };
+use redis_conformance_base::wait::{Poll, poll};
 use std::{
     rc::Rc,
     time::{Duration, Instant},

@@ -8,14 +8,14 @@ use super::{
     typed::{NIL, Shape, TypedValue},
 };
 use crate::{
-    base::redact::Redactor,
     manifest::{Object, Place},
     scenario::{
         runbook::TRUNCATION_MARKER,
         steps::words::{AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning},
     },
-    survival::traffic::{self, ReplyTree},
+    survival::{traffic, traffic::ReplyTree},
 };
+use redis_conformance_base::redact::Redactor;
 use serde_json::Value;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

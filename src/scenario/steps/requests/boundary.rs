@@ -5,7 +5,7 @@
 //! should make a check pass.
 
 use super::{answer::AnswerKind, part::SelectedValue, truth::Truth, typed::Shape};
-use crate::base::products::mentions_redis_with_suffix;
+use redis_conformance_base::products::mentions_redis_with_suffix;
 
 /// Prefixes that turn a word into its opposite.
 const NEGATIONS: [&str; 9] = ["de", "dis", "in", "no", "non", "non-", "not-", "not_", "un"];

@@ -19,7 +19,6 @@ use super::{
     timeout_for_connection,
 };
 use crate::{
-    base::wait::{Poll, poll},
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
@@ -32,6 +31,7 @@ use crate::{
     },
 };
 use cucumber::{gherkin::StepType, given, then};
+use redis_conformance_base::wait::{Poll, poll};
 use std::time::{Duration, Instant};
 
 /// The shortest time between two repetitions of a request.

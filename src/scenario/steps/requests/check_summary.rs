@@ -9,15 +9,13 @@ use super::{
     part::SelectedValue,
     typed::Shape,
 };
-use crate::{
-    base::redact::{
-        Redactor,
-        names::{ALL_SECRET_KINDS, mentions},
-    },
-    scenario::steps::{
-        World,
-        words::{AnswerPart, CheckComparison, StepCheck},
-    },
+use crate::scenario::steps::{
+    World,
+    words::{AnswerPart, CheckComparison, StepCheck},
+};
+use redis_conformance_base::redact::{
+    Redactor,
+    names::{ALL_SECRET_KINDS, mentions},
 };
 
 /// The maximum number of characters that are shown of one value.

@@ -4,10 +4,6 @@
 //! that a refused request can be traced to a cookie that was not sent. Such a cookie is "withheld".
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        time,
-    },
     plan::spec::declare,
     scenario::steps::{Failure, StepResult, World, caveat},
     survival::traffic::{HttpAnswer, HttpRequest},
@@ -15,6 +11,10 @@ use crate::{
 use cookie_rs::Cookie;
 use cucumber::given;
 use k8s_openapi::jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    time,
+};
 use std::{
     cmp::Reverse,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

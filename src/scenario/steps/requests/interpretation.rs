@@ -7,10 +7,8 @@ use super::{
     answer::{AnswerStatus, ErrorOrigin, RequestAnswer},
     part::{SelectedValue, counts_name_and_value, select},
 };
-use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
-    scenario::steps::words::{AnswerPart, CheckComparison, StepCheck},
-};
+use crate::scenario::steps::words::{AnswerPart, CheckComparison, StepCheck};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 
 /// The codes of errors that depend on what a key holds.
 const CONTENT_ERRORS: [&str; 3] = ["BUSYGROUP", "BUSYKEY", "WRONGTYPE"];

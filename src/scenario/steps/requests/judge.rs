@@ -26,13 +26,11 @@ use super::{
     truth::Truth,
     typed::{Shape, TypedValue},
 };
-use crate::{
-    base::redact::Redactor,
-    scenario::steps::{
-        Failure, StepResult,
-        words::{AnswerPart, AnswerSelection, CheckComparison, CheckSubject, StepCheck},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult,
+    words::{AnswerPart, AnswerSelection, CheckComparison, CheckSubject, StepCheck},
 };
+use redis_conformance_base::redact::Redactor;
 
 /// The maximum number of answers that one failure lists.
 const MAX_LISTED: usize = 5;

@@ -14,7 +14,6 @@ use super::{
     typed::Shape,
 };
 use crate::{
-    base::redact::Redactor,
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
@@ -22,6 +21,7 @@ use crate::{
     },
 };
 use cucumber::{given, then, when};
+use redis_conformance_base::redact::Redactor;
 
 declare!(the_answer_is_kept: KeepsAnswer);
 /// Later paths, headers, bodies, commands and checks of the scenario can use it: `${order}` for the

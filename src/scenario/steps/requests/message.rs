@@ -15,13 +15,11 @@ use super::{
     part::SelectedValue,
     title::{self, KINDS_WITHOUT_SECRETS, describe_expectation},
 };
-use crate::{
-    base::redact::Redactor,
-    scenario::steps::{
-        Failure,
-        words::{AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck},
-    },
+use crate::scenario::steps::{
+    Failure,
+    words::{AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck},
 };
+use redis_conformance_base::redact::Redactor;
 
 /// Builds the failure for an answer that had to be a success. Wrong arguments are a mistake in the
 /// step, so they make it inconclusive.

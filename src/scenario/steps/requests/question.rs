@@ -9,10 +9,10 @@
 
 use super::answer::AnswerKind;
 use crate::{
-    base::products::mentions_redis,
     manifest::roles::{ScriptCommand, commands_of, has_words},
     scenario::steps::words::{AnswerPart, CheckComparison, StepCheck},
 };
+use redis_conformance_base::products::mentions_redis;
 
 /// The limits that the kernel decides, as they are named in settings, in `INFO` and in the log.
 const KERNEL_LIMITS: [&str; 4] = ["maxclients", "overcommit_memory", "somaxconn", "tcp backlog"];

@@ -16,7 +16,8 @@ use super::{
     truth::Truth,
     typed::{Shape, TypedValue},
 };
-use crate::{base::glob::Glob, scenario::steps::words::StepCommand};
+use crate::scenario::steps::words::StepCommand;
+use redis_conformance_base::glob::Glob;
 
 /// Whether the selected value contains the wanted text.
 pub(super) fn contains(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> Truth {

@@ -17,7 +17,6 @@ use super::{
     typed::TypedValue,
 };
 use crate::{
-    base::wait::{Poll, poll},
     manifest::{ObjectKey, Place},
     plan::spec::Property,
     scenario::steps::{
@@ -33,6 +32,7 @@ use crate::{
     targets::{ContainerRef, ExecOutput, Target},
 };
 use futures::future::try_join_all;
+use redis_conformance_base::wait::{Poll, poll};
 use serde_json::Value;
 use std::{
     sync::Arc,

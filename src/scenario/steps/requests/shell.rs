@@ -5,7 +5,8 @@
 //! problem that it sees, the watcher writes a *report*: a marked line on standard error.
 //! [`hidden_error`] reads these reports after the command has run.
 
-use crate::{base::products::REDIS_AND_FORKS, scenario::steps::words::StepCommand};
+use crate::scenario::steps::words::StepCommand;
+use redis_conformance_base::products::REDIS_AND_FORKS;
 
 /// The codes with which the errors of Redis begin. `redis-cli` prints such an error, and still
 /// exits with 0.

@@ -17,7 +17,6 @@ use super::{
     typed::NIL,
 };
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::ImageRef,
     scenario::steps::{
         World,
@@ -25,6 +24,7 @@ use crate::{
         words::{StepCheck, StepCommand},
     },
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 
 /// The image of Redis that a stand-in replaces, and the known differences between the two.
 struct ReplacedImage {

@@ -9,15 +9,13 @@ use super::{
     answer::{AnswerKind, AnswerStatus, RequestAnswer, excerpt_for_message},
     part::SelectedValue,
 };
-use crate::{
-    base::redact::{
-        Redactor,
-        names::{ALL_SECRET_KINDS, mentions},
-    },
-    scenario::steps::{
-        Failure,
-        words::{AnswerPart, CheckComparison, CheckSubject, ExpectedValue, StepCheck},
-    },
+use crate::scenario::steps::{
+    Failure,
+    words::{AnswerPart, CheckComparison, CheckSubject, ExpectedValue, StepCheck},
+};
+use redis_conformance_base::redact::{
+    Redactor,
+    names::{ALL_SECRET_KINDS, mentions},
 };
 
 /// The maximum number of characters of a quoted value. A longer one would hide the rest of the

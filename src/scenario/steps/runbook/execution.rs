@@ -11,19 +11,14 @@
 
 use super::restore;
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
-        redact::Redactor,
-        root::Under as _,
-    },
     manifest::{Object, ObjectKey, Place, Roles},
     scenario::{
         runbook::{Block, KubectlCall, Runbook, RunbookOutput},
         steps::{
             Failure, StepResult, World,
             backup::SlowSnapshots,
-            blame,
-            faults::{self, watch},
+            blame, faults,
+            faults::watch,
             redis::await_info,
             stage::{ScenarioStage, obstacles::missing_image},
             survival::unless_stalled,
@@ -31,6 +26,11 @@ use crate::{
     },
     survival::run::{SurvivalRun, tracker},
     targets::{Applied, Target, WithoutProgram},
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    redact::Redactor,
+    root::Under as _,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -9,7 +9,6 @@
 //! that Redis holds.
 
 use crate::{
-    base::wait::{Look, Until},
     manifest::roles::Server,
     plan::spec::{Property, declare},
     scenario::{
@@ -30,6 +29,7 @@ use crate::{
     targets::{Capability, ContainerRef},
 };
 use cucumber::{gherkin, then, when};
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::json;
 
 /// The user ID of the separate Redis that is started to load a backup.

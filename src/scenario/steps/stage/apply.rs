@@ -9,7 +9,6 @@
 //! recorded as an [`Assumption`], which may limit the scenario's verdict.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{Object, ObjectKey, Place},
     report::NOT_STARTED,
     scenario::steps::{
@@ -18,6 +17,7 @@ use crate::{
     },
     targets::{Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted},
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

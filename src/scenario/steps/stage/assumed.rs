@@ -12,10 +12,6 @@
 //! `base::assumption` applies these rules.
 
 use crate::{
-    base::assumption::{
-        Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
-        check_against_assumptions,
-    },
     manifest::{
         Container, ManifestSet, Object, ObjectIndex, ObjectKey, Workload,
         compose::BuiltImage,
@@ -30,6 +26,10 @@ use crate::{
     survival::run::peers,
     targets::{Applied, image::Programs},
     verdicts::Qualifier,
+};
+use redis_conformance_base::assumption::{
+    Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
+    check_against_assumptions,
 };
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.

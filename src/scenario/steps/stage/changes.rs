@@ -5,12 +5,12 @@
 //! effect [`VerdictEffect::Helps`], which means that a pass may depend on the change, and that the
 //! report says so.
 
-use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
-    manifest::{
-        Difference, ManifestSet, Object, ObjectIndex, Roles, Workload, mentions_redis,
-        roles::Server,
-    },
+use crate::manifest::{
+    Difference, ManifestSet, Object, ObjectIndex, Roles, Workload, roles::Server,
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    products::mentions_redis,
 };
 use serde_json::Value;
 

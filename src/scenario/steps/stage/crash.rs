@@ -7,10 +7,6 @@
 //! does not count against the manifests.
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait::{Look, Until, watched},
-    },
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
     rules::{
         ImageStandIn, StandInGap,
@@ -28,6 +24,10 @@ use crate::{
         Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
         status::{ContainerKind, ContainerStatus},
     },
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait::{Look, Until, watched},
 };
 use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeSet, future::Future, sync::Arc, time::Duration};

@@ -8,18 +8,18 @@
 //! The *written* manifests are those that the user wrote, without stand-ins.
 
 use crate::{
-    base::{
-        assumption::{
-            Assumption, AssumptionKind, ProposedVerdict, VerdictTopic, check_against_assumptions,
-        },
-        redact::names::{CREDENTIALS, mentions},
-    },
     manifest::{
         ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         roles::{Server, Variable},
     },
     scenario::steps::{Failure, StepResult, stage::ScenarioStage},
     survival::wordings::Logged,
+};
+use redis_conformance_base::{
+    assumption::{
+        Assumption, AssumptionKind, ProposedVerdict, VerdictTopic, check_against_assumptions,
+    },
+    redact::names::{CREDENTIALS, mentions},
 };
 
 /// Words in the names of variables for which a stand-in holds the address of Redis.

@@ -6,10 +6,6 @@
 
 use super::late_policies;
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait::{Look, Until},
-    },
     manifest::{
         ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer,
     },
@@ -26,6 +22,10 @@ use crate::{
         Applied, Capability, Obstacle, RESTARTS, Target,
         status::{ContainerKind, ContainerStatus, container_spec},
     },
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait::{Look, Until},
 };
 use serde_json::{Value, json};
 use std::{

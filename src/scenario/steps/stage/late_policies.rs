@@ -6,7 +6,6 @@
 
 use super::live::{describe_pods, pods_of};
 use crate::{
-    base::wait::{Look, Until},
     manifest::{Object, ObjectKey, json::list},
     scenario::steps::{Failure, StepResult},
     survival::traffic::Endpoint,
@@ -16,6 +15,7 @@ use crate::{
         status::ContainerStatus,
     },
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::json;
 use std::time::Duration;
 

@@ -4,10 +4,6 @@
 //! machine that runs them.
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait::{Look, Until},
-    },
     manifest::{
         ObjectKey, Workload,
         json::{condition, holds, list, text},
@@ -18,6 +14,10 @@ use crate::{
         ContainerRef, Target, pod_belongs_to,
         status::{ContainerStatus, container_spec},
     },
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait::{Look, Until},
 };
 use serde_json::Value;
 use std::{cell::Cell, path::Path, time::Duration};

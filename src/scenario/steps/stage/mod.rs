@@ -37,7 +37,6 @@ mod start;
 mod tools;
 
 use crate::{
-    base::wait::{Look, Until},
     manifest::{
         ManifestSet, ObjectKey, Roles,
         applications::{ApplicationAnalysis, RedisUsage, Use},
@@ -53,6 +52,7 @@ use crate::{
     survival::events::FilledResource,
     targets::{Applied, ContainerRef, RefusedObject, Target, TargetError},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};

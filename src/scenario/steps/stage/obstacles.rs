@@ -5,7 +5,6 @@
 //! the manifests if they can.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictTopic},
     manifest::{
         Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
     },
@@ -16,6 +15,7 @@ use crate::{
     survival::run::peers,
     targets::{Capability, WithoutProgram},
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
 use std::collections::BTreeSet;
 
 /// How many objects the message about a set without Redis lists at most.

@@ -10,7 +10,6 @@
 //! sentence that the report shows beside the results.
 
 use crate::{
-    base::{root::BaseFolder, trust::Trust},
     manifest::{
         Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
         compose, folders_near, home,
@@ -25,6 +24,7 @@ use crate::{
     },
     targets::Capability,
 };
+use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use serde_json::json;
 use std::{
     collections::BTreeMap,

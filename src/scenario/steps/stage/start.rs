@@ -8,7 +8,6 @@
 //! change to the manifests that only one scenario has.
 
 use crate::{
-    base::{wait, wait::Poll},
     manifest::{ManifestSet, Workload, roles::ContainerId},
     rules,
     scenario::{
@@ -21,6 +20,7 @@ use crate::{
     targets::{RESTARTS, status::ContainerStatus},
     verdicts::{finding::Finding, step_and_message},
 };
+use redis_conformance_base::{wait, wait::Poll};
 use serde_json::Value;
 use std::{
     sync::Arc,

@@ -6,17 +6,17 @@
 //! [`Assumption`].
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        products::mentions_redis,
-    },
     manifest::{
         Container, ManifestSet, ObjectIndex,
         json::text,
         roles::{Script, ScriptCommand},
     },
     rules::push_new,
-    targets::image::shell::{self, is_installed_on_host},
+    targets::image::{shell, shell::is_installed_on_host},
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    products::mentions_redis,
 };
 
 /// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options

@@ -5,7 +5,7 @@
 //! disruption that an earlier step has injected.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectIndex, json::every_text, mentions_redis, roles::Server},
+    manifest::{ManifestSet, Object, ObjectIndex, json::every_text, roles::Server},
     rules,
     rules::ManifestFacts,
     scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words},
@@ -16,6 +16,7 @@ use crate::{
     verdicts::finding::Finding,
 };
 use cucumber::{given, then};
+use redis_conformance_base::products::mentions_redis;
 
 /// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.
 const NOT_TRIED: &str =

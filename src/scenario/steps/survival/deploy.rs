@@ -10,11 +10,6 @@
 //! to it.
 
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind},
-        wait,
-        wait::Poll,
-    },
     manifest::{
         ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis,
         json::holds,
@@ -38,6 +33,11 @@ use crate::{
     verdicts::survival::Survival,
 };
 use futures::FutureExt as _;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    wait,
+    wait::Poll,
+};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;
 

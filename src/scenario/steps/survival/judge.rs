@@ -10,7 +10,6 @@
 //! the whole run. A stand-in is a program of this machine that runs in place of an image.
 
 use crate::{
-    base::open_files,
     manifest::{ObjectIndex, Workload, compose::scaled_services},
     rules,
     rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis},
@@ -35,6 +34,7 @@ use crate::{
         survival::{Cause, Details, Survival},
     },
 };
+use redis_conformance_base::open_files;
 use std::collections::BTreeMap;
 
 impl World {

@@ -7,7 +7,6 @@
 //! with. An [`Assumption`] is a recorded difference between the test and production.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{
         ManifestSet, Roles,
         applications::ApplicationAnalysis,
@@ -22,6 +21,7 @@ use crate::{
     survival::{result::OLD_MANIFESTS_DO_NOT_RUN, run::SurvivalRun},
     targets::{Capability, apply_accepted},
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use std::{rc::Rc, sync::Arc};
 
 impl World {

@@ -11,7 +11,6 @@
 
 use super::unless_stalled;
 use crate::{
-    base::assumption::{Assumption, AssumptionKind},
     manifest::{ManifestSet, Object, ObjectIndex, ObjectKey, Workload},
     plan::spec::{Property, declare},
     rules,
@@ -32,6 +31,7 @@ use crate::{
     verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
 };
 use cucumber::{given, then};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The maximum number of pods of one Deployment. More would show nothing new.

@@ -60,7 +60,7 @@ impl ParsedAmount {
 
         let Some(size) = parse_size(text, convention) else {
             // It may be a time in several parts, such as `1m30s`.
-            let time = crate::base::time::duration(text).ok()?;
+            let time = redis_conformance_base::time::duration(text).ok()?;
             return Some(Self::Time(time.as_secs_f64()));
         };
 

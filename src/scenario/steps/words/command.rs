@@ -7,7 +7,7 @@ use super::{
     command_line::split,
     meaning::{AbsenceMarker, ValueMeaning, is_among, look_up_row},
 };
-use crate::base::products::mentions_redis_with_suffix;
+use redis_conformance_base::products::mentions_redis_with_suffix;
 use std::{fmt, str::FromStr};
 
 /// The thing that a command acts on, for commands that do not act on a key.

@@ -4,7 +4,7 @@
 //! promise that the scenario checks.
 
 use super::World;
-use crate::base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 
 /// Adds a caveat to the scenario. For a step that is only a recommendation, adds a note instead.
 ///

@@ -8,10 +8,8 @@
 //! premise of a recommendation only adds a note.
 
 use super::World;
-use crate::{
-    base::assumption::Assumption, manifest::ObjectKey, scenario::steps::StepResult,
-    survival::run::peers,
-};
+use crate::{manifest::ObjectKey, scenario::steps::StepResult, survival::run::peers};
+use redis_conformance_base::assumption::Assumption;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},

@@ -6,7 +6,6 @@
 //! member, which is a Redis or Sentinel container.
 
 use crate::{
-    base::wait::{Look, Until},
     manifest::{Object, Place, roles},
     scenario::steps::{
         Failure, StepResult, World,
@@ -22,6 +21,7 @@ use crate::{
     },
     targets::ContainerRef,
 };
+use redis_conformance_base::wait::{Look, Until};
 use std::{
     rc::Rc,
     sync::Arc,

@@ -9,8 +9,8 @@ use super::{
     connection::{ExchangeError, RedisConnection, UNRESOLVED, is_unavailable},
     wire::{Limits, MasterRoute, RedisAddress, Value},
 };
-use crate::base::wait::pause;
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use redis_conformance_base::wait::pause;
 use std::{
     hash::{BuildHasher as _, RandomState},
     time::Duration,

@@ -14,7 +14,7 @@ use super::{
         StoredValue, Value,
     },
 };
-use crate::base::wait::{Look, TimedOut, Until};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The number of keys that are read in one pipeline.

@@ -28,7 +28,7 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
         return Err("there is no readable CA certificate for TLS".into());
     }
 
-    let provider = crate::base::tls::provider();
+    let provider = redis_conformance_base::tls::provider();
     let algorithms = provider.signature_verification_algorithms;
     let key_provider = provider.key_provider;
     let builder = ClientConfig::builder_with_provider(provider)

@@ -7,13 +7,13 @@
 
 pub(super) mod signature;
 
-use crate::base::time::rfc3339;
 use anyhow::{Context as _, bail};
 use axum::{
     extract::Request,
     http::{Method, StatusCode, header::CONTENT_TYPE},
     response::{IntoResponse as _, Response},
 };
+use redis_conformance_base::time::rfc3339;
 use signature::S3Account;
 use std::{
     env, fs, io,

@@ -198,7 +198,7 @@ fn redis_client(settings: &McpServerSettings) -> anyhow::Result<Client> {
     let address = ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None };
     let certificates =
         TlsCertificates { client_tls: None, root_cert: Some(ca_certificate.clone()) };
-    crate::base::tls::ensure_default_provider();
+    redis_conformance_base::tls::ensure_default_provider();
     let connection_info = address.into_connection_info()?.set_redis_settings(redis_settings);
     Ok(Client::build_with_tls(connection_info, certificates)?)
 }

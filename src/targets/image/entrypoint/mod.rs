@@ -9,11 +9,11 @@ mod old_sentinel;
 mod since_8;
 
 use super::REDIS_UID;
-use crate::base::glob::Glob;
 use nix::{
     sys::stat::{Mode, umask},
     unistd::geteuid,
 };
+use redis_conformance_base::glob::Glob;
 use std::{
     env,
     ffi::{OsStr, OsString},

@@ -5,7 +5,6 @@
 
 use super::{ProbeVerdict, failure_message};
 use crate::{
-    base::wait::Look,
     manifest::json,
     targets::{
         TargetError,
@@ -16,6 +15,7 @@ use crate::{
         },
     },
 };
+use redis_conformance_base::wait::Look;
 use serde_json::{Value, json};
 
 impl Cluster {

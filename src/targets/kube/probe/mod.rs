@@ -19,7 +19,6 @@ use super::{
     },
 };
 use crate::{
-    base::wait::Look,
     manifest::json,
     targets::{
         TargetError,
@@ -28,6 +27,7 @@ use crate::{
     },
 };
 use anyhow::anyhow;
+use redis_conformance_base::wait::Look;
 use serde_json::{Value, json};
 use std::time::Duration;
 

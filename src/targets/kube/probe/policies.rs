@@ -6,7 +6,6 @@
 
 use super::{ProbeVerdict, failure_message};
 use crate::{
-    base::wait::{Look, Until},
     manifest::json,
     targets::{
         TargetError,
@@ -18,6 +17,7 @@ use crate::{
         },
     },
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::{
     net::{IpAddr, SocketAddr},

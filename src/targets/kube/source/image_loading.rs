@@ -8,7 +8,6 @@ use super::{
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
 use crate::{
-    base::build::version,
     manifest::{ImageRef, compose::BuiltImage},
     targets::{
         image::{
@@ -22,6 +21,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
+use redis_conformance_base::build::version;
 use std::{
     env,
     fs::File,

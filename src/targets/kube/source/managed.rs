@@ -7,27 +7,25 @@
 use super::tools::{
     ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,
 };
-use crate::{
-    base::{
-        host,
-        host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
-        wait::pause,
-    },
-    targets::{
-        SMALL_CLUSTER_WORKERS,
-        image::{CLIENT_IMAGE, Image, supply::ImageSupplier},
-        image_store::{Docker, STANDS_FOR},
-        kube::{
-            access::Access,
-            cluster::{ClusterInfo, Source},
-            journal::{Debt, Journal, RepairAction},
-            nodes::Nodes,
-            program::{HostProgram, QUICK_COMMAND_TIMEOUT},
-        },
+use crate::targets::{
+    SMALL_CLUSTER_WORKERS,
+    image::{CLIENT_IMAGE, Image, supply::ImageSupplier},
+    image_store::{Docker, STANDS_FOR},
+    kube::{
+        access::Access,
+        cluster::{ClusterInfo, Source},
+        journal::{Debt, Journal, RepairAction},
+        nodes::Nodes,
+        program::{HostProgram, QUICK_COMMAND_TIMEOUT},
     },
 };
 use anyhow::Context as _;
 use async_trait::async_trait;
+use redis_conformance_base::{
+    host,
+    host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
+    wait::pause,
+};
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
@@ -479,7 +477,8 @@ pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> any
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{base::host::recorded::RecordedHost, targets::image::archive::Archived};
+    use crate::targets::image::archive::Archived;
+    use redis_conformance_base::host::recorded::RecordedHost;
     use redis_conformance_testing::recorded_host;
     use rstest::rstest;
     use std::fs;

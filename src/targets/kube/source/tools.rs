@@ -1,6 +1,6 @@
 //! The command lines and configurations of kind and k3d, and the scripts that run on their nodes.
 
-use crate::base::host::{
+use redis_conformance_base::host::{
     HostCheck,
     docker::{BR_NETFILTER, CGROUP_V2, DAEMON, INOTIFY_LIMITS},
 };

@@ -21,15 +21,16 @@ use super::{
     users,
 };
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictTopic},
-        host::pods::POLLED_LIMITS_NOTE,
-    },
-    manifest::{ImageRef, Object, compose::BuiltImage, is_built_in, mentions_redis},
+    manifest::{ImageRef, Object, compose::BuiltImage, is_built_in},
     targets::{
         Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram, image::Programs,
         local::runtime,
     },
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictTopic},
+    host::pods::POLLED_LIMITS_NOTE,
+    products::mentions_redis,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

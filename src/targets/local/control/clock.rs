@@ -1,7 +1,7 @@
 //! Writes and reads the timestamps of Kubernetes objects, such as `2006-01-02T15:04:05Z`, for the
 //! cluster that this tool imitates on this machine.
 
-use crate::base::time;
+use redis_conformance_base::time;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 

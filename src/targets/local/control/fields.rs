@@ -7,10 +7,10 @@
 //! that is not in the tables is refused, so that nothing is ignored by accident.
 
 use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::{Object, Place},
     targets::{Capability, Unsupported},
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use serde_json::Value;
 
 /// How the local target treats a field.

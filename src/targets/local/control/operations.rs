@@ -22,7 +22,6 @@ use super::{
     users,
 };
 use crate::{
-    base::wait::{Look, Until},
     manifest::{Object, ObjectKey, Place},
     targets::{
         Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link,
@@ -32,6 +31,7 @@ use crate::{
 };
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::{
     io,

@@ -7,10 +7,8 @@
 use super::{
     cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, service_network,
 };
-use crate::{
-    base::wait::pause,
-    targets::local::runtime::{Names, ServiceRule, storage},
-};
+use crate::targets::local::runtime::{Names, ServiceRule, storage};
+use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 use tokio::task::JoinSet;

@@ -2,8 +2,8 @@
 //! this machine. Each message includes the remedy for this machine, if there is one.
 
 use super::super::status::StartupStage;
-use crate::base::host::{ThisHost, pods::namespaces_remedy};
 use nix::errno::Errno;
+use redis_conformance_base::host::{ThisHost, pods::namespaces_remedy};
 use std::io;
 
 /// The reason why the node could not be entered.

@@ -24,7 +24,6 @@ use super::{
     status::{InheritedPipe, StartupStage, StartupStatus},
     this_node::{NODE, NODE_ARGUMENT, NodeArguments, ThisNode},
 };
-use crate::base::{open_files, process::read_start_time};
 pub use error::EnterError;
 use error::startup_error;
 use nix::{
@@ -37,6 +36,7 @@ use nix::{
     },
     unistd::{Pid, setsid},
 };
+use redis_conformance_base::{open_files, process::read_start_time};
 use std::{
     env,
     ffi::OsString,

@@ -6,7 +6,7 @@
 //! reads.
 
 use super::{super::runtime::facts, EnterError, KeeperTask, run_through_keeper};
-use crate::base::host::pods::NamespaceTrial;
+use redis_conformance_base::host::pods::NamespaceTrial;
 use std::{
     io,
     process::{Command, ExitCode, Stdio},

@@ -4,7 +4,7 @@
 //! The features are tried inside the node, the isolated process in which the pods are started.
 
 use super::{super::this_node, cgroup};
-use crate::base::host::{find_program, pods};
+use redis_conformance_base::host::{find_program, pods};
 use std::{
     fs,
     os::unix::fs::chown,

@@ -68,7 +68,7 @@ async fn read_page_throttled(
         // Once the container has ended, a pause would only delay the rest of its log.
         let is_closed = pipe.ready(Interest::READABLE).await?.is_read_closed();
         if !is_closed {
-            crate::base::wait::pause(THROTTLE_PAUSE).await;
+            redis_conformance_base::wait::pause(THROTTLE_PAUSE).await;
         }
     }
     Ok(Some((io::Cursor::new(page), pipe)))

@@ -4,11 +4,11 @@
 //! A container is identified by its PID namespace. The process states are those of `proc(5)`: `T`
 //! is stopped, `t` stopped by a tracer, `D` in uninterruptible sleep, `Z` a zombie and `X` dead.
 
-use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,

@@ -4,7 +4,7 @@
 //! template fills in later, such as `${HOST}`.
 
 use super::settings::is_placeholder;
-use crate::base::{products, redact::percent_decoded};
+use redis_conformance_base::{products, redact::percent_decoded};
 
 /// The parts of an address, as a client is given it.
 #[derive(Clone, Default, PartialEq)]

@@ -4,13 +4,11 @@
 //! executed.
 
 use super::{address::ParsedAddress, leads_to};
-use crate::{
-    base::products,
-    manifest::{
-        Container, ObjectIndex, ObjectKey, Place,
-        redis::roles::{Script, ScriptCommand, ServicePort},
-    },
+use crate::manifest::{
+    Container, ObjectIndex, ObjectKey, Place,
+    redis::roles::{Script, ScriptCommand, ServicePort},
 };
+use redis_conformance_base::products;
 
 /// Programs that take a bare host name as an operand.
 const NETWORK_TOOLS: [&str; 11] = [

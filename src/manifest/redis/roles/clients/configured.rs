@@ -10,15 +10,13 @@ use super::{
     address::ParsedAddress,
     settings::{ContainerSetting, is_placeholder},
 };
-use crate::{
-    base::{
-        products,
-        redact::names::{SecretKind, usual_words},
-    },
-    manifest::{
-        FactSource,
-        redis::roles::{REDIS_PORT, SENTINEL_PORT},
-    },
+use crate::manifest::{
+    FactSource,
+    redis::roles::{REDIS_PORT, SENTINEL_PORT},
+};
+use redis_conformance_base::{
+    products,
+    redact::names::{SecretKind, usual_words},
 };
 
 /// Words that end the name of a setting whose value is an address.

@@ -1,17 +1,15 @@
 //! Reads the settings of one container as names and values. They come from its environment
 //! variables, its command line and its mounted config files.
 
-use crate::{
-    base::products,
-    manifest::{
-        Container, FactSource, ObjectIndex, ObjectKey, Place, embedded,
-        redis::{
-            job_libraries::DEPENDENCY_FILES,
-            roles::{environment::Variable, mounted::MountedFile},
-        },
-        words,
+use crate::manifest::{
+    Container, FactSource, ObjectIndex, ObjectKey, Place, embedded,
+    redis::{
+        job_libraries::DEPENDENCY_FILES,
+        roles::{environment::Variable, mounted::MountedFile},
     },
+    words,
 };
+use redis_conformance_base::products;
 use serde_json::Value;
 use std::collections::HashMap;
 

@@ -9,9 +9,10 @@ use super::{
     look_up_program, runs_any_of,
 };
 use crate::manifest::{
-    Container, ObjectIndex, Workload, mentions_redis,
+    Container, ObjectIndex, Workload,
     roles::{ContainerId, Server, selectors},
 };
+use redis_conformance_base::products::mentions_redis;
 
 /// Programs that forward plain TCP, with the keywords of the lines that hold their addresses. The
 /// `l` is that of socat's short form `TCP-L:6379`.

@@ -11,10 +11,8 @@ use super::{
     TextParts, has_unresolved_part, is_name, mark_unresolved, output, split_assignment,
     without_marks,
 };
-use crate::{
-    base::products,
-    manifest::{Container, Place},
-};
+use crate::manifest::{Container, Place};
+use redis_conformance_base::products;
 
 /// Programs that run another program, each with the number of operands before that program, such as
 /// a user or a duration. Options do not count.

@@ -1,7 +1,7 @@
 //! Finds the commands of a script that may run `redis-cli`, and the hosts that they connect to.
 
 use super::ScriptCommand;
-use crate::base::products;
+use redis_conformance_base::products;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,

@@ -57,9 +57,9 @@ fn theirs(compose: &str, folder: &Path) -> Result<Value, String> {
 /// Our model, with commands, sizes and ports as a Deployment gets them.
 fn ours(folder: &Path) -> Result<Value, String> {
     let mut model = resolve(
-        &files_of(folder, crate::base::root::BaseFolder::CURRENT),
+        &files_of(folder, redis_conformance_base::root::BaseFolder::CURRENT),
         folder,
-        &crate::base::trust::Trust::inherited(),
+        &redis_conformance_base::trust::Trust::inherited(),
     )
     .map_err(|error| error.to_string())?
     .project

@@ -12,13 +12,11 @@ use super::{
     actions::{self, TemplateAction},
     in_top_chart, last_key, texts_by_pointer,
 };
-use crate::{
-    base::products::mentions_redis,
-    manifest::{
-        Container, ManifestSet, Object, ObjectIndex, Roles, Workload, object::pointer,
-        render::release::chart::Chart,
-    },
+use crate::manifest::{
+    Container, ManifestSet, Object, ObjectIndex, Roles, Workload, object::pointer,
+    render::release::chart::Chart,
 };
+use redis_conformance_base::products::mentions_redis;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Template functions whose result depends on a value but does not show it.

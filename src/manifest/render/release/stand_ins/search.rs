@@ -8,16 +8,14 @@
 use super::{
     STAND_IN_PREFIX, ValueStandIn, actions, actions::TemplateAction, in_top_chart, is_password_at,
 };
-use crate::{
-    base::trust::Trust,
-    manifest::{
-        object::{files, json::list, pointer},
-        render::{
-            release::{chart::Chart, values, values::key_to_pointer},
-            secrets::STAND_IN_PASSWORD,
-        },
+use crate::manifest::{
+    object::{files, json::list, pointer},
+    render::{
+        release::{chart::Chart, values, values::key_to_pointer},
+        secrets::STAND_IN_PASSWORD,
     },
 };
+use redis_conformance_base::trust::Trust;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

@@ -7,19 +7,17 @@
 mod expression;
 mod unresolved;
 
-use crate::{
-    base::products::mentions_redis,
-    manifest::{
-        Object,
-        object::{
-            guard::{Guard, GuardError},
-            json,
-            json::{map, text},
-            pointer, yaml,
-        },
-        redis::redis_content::is_password,
+use crate::manifest::{
+    Object,
+    object::{
+        guard::{Guard, GuardError},
+        json,
+        json::{map, text},
+        pointer, yaml,
     },
+    redis::redis_content::is_password,
 };
+use redis_conformance_base::products::mentions_redis;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 pub(in crate::manifest) use unresolved::UnresolvedVariables;

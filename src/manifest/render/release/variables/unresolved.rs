@@ -5,13 +5,11 @@
 //! Sentinel) that depends on one gets an "obstacle": a recorded reason why it cannot run.
 
 use super::{Unknown, expression::split_name};
-use crate::{
-    base::products::mentions_redis,
-    manifest::{
-        ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles,
-        object::{json, pointer},
-    },
+use crate::manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles,
+    object::{json, pointer},
 };
+use redis_conformance_base::products::mentions_redis;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 

@@ -15,10 +15,6 @@ use super::{
     variables,
 };
 use crate::{
-    base::{
-        assumption::{Assumption, VerdictEffect},
-        wait::{Look, Until},
-    },
     manifest::{Object, Roles, compose::DependencyCondition},
     survival::fault::{
         FaultError, await_container, grace_period, start_container, stop_container,
@@ -27,6 +23,10 @@ use crate::{
     targets::{Order, TargetError, status::ContainerStatus},
 };
 use futures::future::try_join_all;
+use redis_conformance_base::{
+    assumption::{Assumption, VerdictEffect},
+    wait::{Look, Until},
+};
 use serde_json::json;
 use std::time::Duration;
 

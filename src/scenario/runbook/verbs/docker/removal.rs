@@ -16,12 +16,12 @@ use super::{
     },
 };
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictEffect},
-        wait::{Look, Until},
-    },
     manifest::{ManifestSet, Object, ObjectKey},
     survival::fault::{FaultError, await_pod_gone},
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    wait::{Look, Until},
 };
 use serde_json::json;
 

@@ -18,12 +18,12 @@ use super::{
     lifecycle::{await_dependencies, bring_up},
 };
 use crate::{
-    base::{
-        assumption::{Assumption, AssumptionKind, VerdictTopic},
-        products,
-    },
     manifest::{ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer},
     targets::{ExecOutput, image::shell::is_shell},
+};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictTopic},
+    products,
 };
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, sync::Arc};

@@ -5,10 +5,8 @@
 //! violation. The scenario keeps that doubt as an [`Assumption`], and withdraws it on confirmation.
 
 use super::{APPENDFSYNC_ALWAYS, NO_PERSISTENCE, NO_REPLICAS_REQUIRED, VARIANTS_TO_CONFIRM};
-use crate::{
-    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
-    scenario::steps::{Failure, StepResult, World, stage::ScenarioStage},
-};
+use crate::scenario::steps::{Failure, StepResult, World, stage::ScenarioStage};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 
 impl ScenarioStage {
     /// Records that the scenario runs a derived variant, and notes what the variant changes. Does

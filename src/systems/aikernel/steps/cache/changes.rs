@@ -6,12 +6,12 @@
 
 use super::{CacheClientPod, ClientActivity, cache_client_containers, cache_clients};
 use crate::{
-    base::wait::{Look, Until, pause},
     scenario::steps::{Failure, StepResult, World},
     survival::traffic::Limits,
 };
 use cucumber::{given, then};
 use futures::future::try_join_all;
+use redis_conformance_base::wait::{Look, Until, pause};
 use serde::Deserialize;
 use std::time::Duration;
 

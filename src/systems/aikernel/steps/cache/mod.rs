@@ -14,7 +14,6 @@ mod statistics;
 mod timeouts;
 
 use crate::{
-    base::wait::{Look, Until},
     manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
         Failure, StepResult, World,
@@ -27,6 +26,7 @@ use crate::{
     targets::status::ContainerStatus,
 };
 use cucumber::{given, then};
+use redis_conformance_base::wait::{Look, Until};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};

@@ -2,12 +2,13 @@
 //! object store, and the server's tool lists the buckets of that account.
 
 use super::{Backend, exposed};
-use crate::{base::time::written, systems::mcp::object_store::signature::S3Account};
+use crate::systems::mcp::object_store::signature::S3Account;
 use anyhow::{Context as _, bail};
 use axum::body::Body;
 use http::{Request, StatusCode, Uri, header::HOST};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use redis_conformance_base::time::written;
 use rmcp::schemars::{self, JsonSchema};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::{Deserialize, Serialize};

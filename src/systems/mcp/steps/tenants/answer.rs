@@ -6,11 +6,8 @@
 //! format for answers, logs or stored JSON, so the functions here are heuristics. `words` splits a
 //! text into lower-case words.
 
-use crate::{
-    base::redact::names::{ALL_SECRET_KINDS, mentions},
-    manifest::words,
-    survival::traffic::ToolCallResult,
-};
+use crate::{manifest::words, survival::traffic::ToolCallResult};
+use redis_conformance_base::redact::names::{ALL_SECRET_KINDS, mentions};
 use serde_json::Value;
 
 /// How to recognise a call that works for a tenant.

@@ -20,12 +20,12 @@ use super::{
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
-    base::wait::{Look, Until},
     scenario::steps::{Failure, StepResult, World, faults},
     survival::traffic::{Client, HttpRequest, ToolCallResult},
     targets::{ContainerRef, Target},
 };
 use cucumber::{gherkin, then, when};
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::{slice, time::Duration};
 

@@ -17,7 +17,6 @@ use super::{
     tools::ToolPurpose,
 };
 use crate::{
-    base::wait::Look,
     manifest::{Object, ObjectKey, words},
     plan::spec::declare,
     scenario::steps::{
@@ -29,6 +28,7 @@ use crate::{
     targets::{Kill, Target},
 };
 use cucumber::when;
+use redis_conformance_base::wait::Look;
 use serde_json::{Map, Value, json};
 
 /// A server to restart, and the environment variables to add to it.

@@ -17,7 +17,6 @@ use super::{
     tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover_invocation},
 };
 use crate::{
-    base::wait::{Look, Until},
     config_file::{
         FILE,
         mcp::{ServerConfig, ServerKind},
@@ -37,6 +36,7 @@ use crate::{
     },
     targets::{Applied, Capability, ContainerRef},
 };
+use redis_conformance_base::wait::{Look, Until};
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
 

@@ -13,10 +13,8 @@ use super::{
     answers::{self, ComparedServer, MALFORMED, ONLY_SERVER_SIDE},
     cases::{ApplyRequest, DifferentialCases},
 };
-use crate::{
-    base::wait::{Look, TimedOut, Until},
-    manifest::pointer,
-};
+use crate::manifest::pointer;
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

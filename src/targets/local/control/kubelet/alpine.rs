@@ -10,10 +10,10 @@ use super::super::{
     store::ClusterStore,
 };
 use crate::{
-    base::products,
     manifest::{ImageRef, ManifestSet, Object, ObjectIndex, Place, Workload},
     targets::image::shell,
 };
+use redis_conformance_base::products;
 use serde_json::Value;
 use std::{io, path::Path};
 

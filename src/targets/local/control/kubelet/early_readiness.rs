@@ -11,7 +11,7 @@ use super::{
     probe::{ProbeOutcome, ProbeTiming},
     probe_loops::{FIRST_STATUS_DELAY, age_at_first_run, configured_probe},
 };
-use crate::base::wait::pause;
+use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::{sync::PoisonError, time::Duration};
 use tokio::time::Instant;

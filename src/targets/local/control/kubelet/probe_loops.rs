@@ -14,7 +14,7 @@ use super::{
     pod::PodWorker,
     probe::{self, ProbeOutcome, ProbeStreak, ProbeTiming},
 };
-use crate::base::wait::pause;
+use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::{future::pending, time::Duration};
 use tokio::time::Instant;

@@ -13,13 +13,13 @@ use super::super::{
     pod::PodWorker,
 };
 use crate::{
-    base::wait::{Look, TimedOut, Until},
     manifest::{
         ObjectKey,
         compose::{CONTAINER_LAYER, SERVICE_LABEL},
     },
     targets::status::ContainerStatus,
 };
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use serde_json::Value;
 use std::{
     fs::{self, Permissions},

@@ -9,7 +9,7 @@ use super::super::{
     },
     pod::PodWorker,
 };
-use crate::base::wait::pause;
+use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;

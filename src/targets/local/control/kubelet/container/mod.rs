@@ -25,14 +25,12 @@ use super::{
     start,
     status::{ReportedContainer, ReportedState, ReportedTermination},
 };
-use crate::{
-    base::wait::pause,
-    targets::{
-        ContainerRef, Order, Unsupported,
-        status::{LEFT_STOPPED, RETRIED_CRASH},
-    },
+use crate::targets::{
+    ContainerRef, Order, Unsupported,
+    status::{LEFT_STOPPED, RETRIED_CRASH},
 };
 use nix::sys::signal::Signal;
+use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::{
     future::pending,

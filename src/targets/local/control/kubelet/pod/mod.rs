@@ -24,11 +24,7 @@ use super::{
     volumes::PreparedVolume,
 };
 use crate::{
-    base::wait::pause,
-    manifest::{
-        ObjectKey,
-        compose::{self, ContainerLifecycle},
-    },
+    manifest::{ObjectKey, compose, compose::ContainerLifecycle},
     targets::{TargetError, Unsupported, image::Image},
 };
 use futures::{
@@ -36,6 +32,7 @@ use futures::{
     future::{BoxFuture, join_all, pending},
     stream::FuturesUnordered,
 };
+use redis_conformance_base::wait::pause;
 pub(in super::super) use runtime::{ContainerInstance, PodRuntime};
 use serde_json::Value;
 use std::{

@@ -3,7 +3,8 @@
 //! size limit.
 
 use super::{super::volumes::VolumePlan, EventType, PodWorker, StopSender, list, text, volumes};
-use crate::{base::wait::pause, manifest::Quantity};
+use crate::manifest::Quantity;
+use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::{fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, time::Duration};
 

@@ -1,0 +1,33 @@
+//! Utilities for every stage: waiting, time, secrets, trust, globs, product names and the checks of
+//! the host. It reads no manifest.
+//!
+//! Every other layer may use it, and it imports none. Its files are mostly independent, so start
+//! with the one for your topic.
+//!
+//! Several files are the only place for a decision. Only `wait/` sleeps, and its timeouts report
+//! the last state that was seen. Only `redact/names.rs` says which names hold a secret; a
+//! `Redactor` takes secrets out of text. Only `products.rs` lists what counts as Redis, and only
+//! `host/` lists what a machine must have.
+//!
+//! `Trust` limits what an untrusted change may use outside its repository. `BaseFolder` is where
+//! relative paths begin, because no command changes the current folder. An `Assumption` records how
+//! a run differs from production, and `check_against_assumptions` says what that does to a verdict.
+
+pub mod assumption;
+pub mod build;
+pub mod glob;
+#[cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "only targets on Linux need all of it")
+)]
+pub mod host;
+pub mod open_files;
+pub mod process;
+pub mod products;
+pub mod redact;
+pub mod remedy;
+pub mod root;
+pub mod time;
+pub mod tls;
+pub mod trust;
+pub mod wait;
