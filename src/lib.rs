@@ -68,6 +68,8 @@ pub use cli::{
         Answer, Deployment, DeploymentBuilder, DeploymentWorld, Error, Scenario, StepFn, Steps,
     },
 };
+#[doc(inline)]
+pub use compat::manifest;
 use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, when};
 pub use redis;
 use scenario::steps::codegen;
@@ -76,7 +78,6 @@ pub mod cli;
 mod compare;
 mod compat;
 mod config_file;
-pub mod manifest;
 mod plan;
 #[doc(hidden)]
 pub mod report;

@@ -1,8 +1,9 @@
 //! The flags for Helm charts.
 
 use super::headings;
-use crate::{manifest::GivenSecrets, scenario::selection::ChartSettings};
+use crate::scenario::selection::ChartSettings;
 use clap::Args;
+use redis_conformance_manifest::GivenSecrets;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ChartFlags {

@@ -14,16 +14,6 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{
-        ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles, Untested,
-        applications::{ApplicationAnalysis, RedisUsage},
-        compose::{ComposeNames, Development, is_for_development},
-        describe_partly_unknown,
-        inventory::{CandidateKind, DiscoveredDeployment, Inventory, OnBuildError, installers},
-        normalize_path,
-        roles::Redis,
-        unanalyzable_servers,
-    },
     report::{ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line},
     rules,
     scenario::selection::{manifest_problem, similar_names},
@@ -36,6 +26,16 @@ use crate::{
 };
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
+use redis_conformance_manifest::{
+    ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles, Untested,
+    applications::{ApplicationAnalysis, RedisUsage},
+    compose::{ComposeNames, Development, is_for_development},
+    describe_partly_unknown,
+    inventory::{CandidateKind, DiscoveredDeployment, Inventory, OnBuildError, installers},
+    normalize_path,
+    roles::Redis,
+    unanalyzable_servers,
+};
 use std::{
     collections::BTreeSet,
     io,

@@ -11,8 +11,6 @@ use super::{
 use crate::{
     config_file,
     config_file::Config,
-    manifest,
-    manifest::compose::BuiltImage,
     report::{ColorWhen, Event, Style},
     scenario::{
         named_files::named_files,
@@ -30,6 +28,8 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::compose::BuiltImage;
 use std::{
     env, fs, io,
     path::{Path, PathBuf},

@@ -3,10 +3,6 @@
 use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
 use crate::{
     config_file::Config,
-    manifest::{
-        LoadOptions, STANDARD_INPUT,
-        inventory::{Inventory, OnBuildError},
-    },
     report::{DeploymentList, LIST_FORMATS, Style},
     scenario::selection::manifest_problem,
     verdicts::Exit,
@@ -14,6 +10,10 @@ use crate::{
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::trust::Trust;
+use redis_conformance_manifest::{
+    LoadOptions, STANDARD_INPUT,
+    inventory::{Inventory, OnBuildError},
+};
 use std::{io, path::PathBuf};
 
 /// List the deployments that have a Redis, each with the command that tests it.

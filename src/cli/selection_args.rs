@@ -7,7 +7,6 @@
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use crate::{
     config_file::Config,
-    manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
     report::evidence::{Clock, EvidenceContents, Store, replacement_for, reserve_run},
     scenario::{
@@ -20,6 +19,7 @@ use crate::{
 };
 use clap::Args;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_manifest::{STANDARD_INPUT, inventory::OnBuildError};
 use std::{
     collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,
 };

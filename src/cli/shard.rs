@@ -6,11 +6,11 @@
 
 use super::CommandError;
 use crate::{
-    manifest::Roles,
     scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time},
     targets::Manner,
     verdicts::ShardScope,
 };
+use redis_conformance_manifest::Roles;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -7,10 +7,10 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::inventory::{Inventory, OnBuildError},
     report::{Style, predictions},
     scenario::selection::{Selection, manifest_problem},
 };
+use redis_conformance_manifest::inventory::{Inventory, OnBuildError};
 use std::path::PathBuf;
 
 /// Points to `check` if a command failed because this machine cannot run pods. It prints to

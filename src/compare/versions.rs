@@ -2,7 +2,7 @@
 //!
 //! No file, index or branch of the repository is changed.
 
-use crate::manifest::normalize_path;
+use redis_conformance_manifest::normalize_path;
 use std::{
     ffi::OsStr,
     fmt, fs, io,

@@ -12,6 +12,7 @@
 
 mod built_in;
 pub mod config;
+pub mod manifest;
 pub mod target;
 
 pub mod case {

@@ -2,7 +2,7 @@
 //! decided not to test, each with a reason.
 
 use super::ConfigError;
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 use std::{fmt, path::Path};

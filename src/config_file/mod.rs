@@ -20,19 +20,19 @@ pub mod mcp;
 mod schema;
 mod systems;
 
-pub use crate::manifest::applications::Use;
 use crate::{
-    manifest::{
-        ObjectKey,
-        applications::{ApplicationAnalysis, RedisUsage},
-        roles::Redis,
-    },
     plan::built_in::{BuiltIn, BuiltIns},
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
 pub(crate) use exemptions::Exemption;
 use redis_conformance_base::root::{BaseFolder, Under as _};
+pub use redis_conformance_manifest::applications::Use;
+use redis_conformance_manifest::{
+    ObjectKey,
+    applications::{ApplicationAnalysis, RedisUsage},
+    roles::Redis,
+};
 pub(crate) use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -305,7 +305,8 @@ impl Config {
     /// Returns the entry of `accept` that covers the finding with this id in this manifest file.
     pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
         let contains_file = |path: &PathBuf| {
-            crate::manifest::normalize_path(file).starts_with(crate::manifest::normalize_path(path))
+            redis_conformance_manifest::normalize_path(file)
+                .starts_with(redis_conformance_manifest::normalize_path(path))
         };
         self.accept
             .iter()

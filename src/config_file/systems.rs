@@ -6,11 +6,11 @@
 //! the guarantees.
 
 use super::{ConfigError, Exemption, SystemPaths, existing_path};
-use crate::{
-    manifest::{Place, compose::is_compose_file, is_chart_reference, normalize_path, plain_files},
-    plan::built_in::BuiltIns,
-};
+use crate::plan::built_in::BuiltIns;
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest::{
+    Place, compose::is_compose_file, is_chart_reference, normalize_path, plain_files,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;

@@ -5,13 +5,11 @@
 //! guarantee must notice. The "generic features" are those that apply to any Redis. The
 //! descriptions are in `src/systems/`, and the command line passes their list down.
 
-use crate::{
-    manifest::{ManifestSet, ObjectKey, Roles},
-    plan::{
-        example_server::ExampleServer,
-        mutants::{Mutant, generic},
-    },
+use crate::plan::{
+    example_server::ExampleServer,
+    mutants::{Mutant, generic},
 };
+use redis_conformance_manifest::{ManifestSet, ObjectKey, Roles};
 use std::fmt;
 
 /// A heading in the list of steps, and the steps, files or folders below it.

@@ -184,7 +184,7 @@ pub(super) fn word(standing: Standing) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Place;
+    use redis_conformance_manifest::Place;
 
     fn failed(id: &str, message: &str, line: u64) -> ScenarioResult {
         let outcome = Outcome::Failed { step: format!("Then {id}"), message: message.into() };

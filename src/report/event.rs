@@ -4,8 +4,9 @@
 //! promise about a system, or a "survival event", such as a deleted pod. A mutant is a copy of the
 //! manifests with a deliberate mistake, which the scenarios should notice.
 
-use crate::{manifest::Place, targets::image_store, verdicts::ScenarioResult};
+use crate::{targets::image_store, verdicts::ScenarioResult};
 use redis_conformance_base::wait::Waiting;
+use redis_conformance_manifest::Place;
 
 /// A scenario that was selected for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

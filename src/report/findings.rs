@@ -14,15 +14,13 @@ use super::{
     style::strip_control_chars,
     terminal::nearby,
 };
-use crate::{
-    manifest::{Place, normalize_path},
-    verdicts::{
-        Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
-        change::{Change, Turn},
-        finding::Severity,
-    },
+use crate::verdicts::{
+    Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
+    change::{Change, Turn},
+    finding::Severity,
 };
 use redis_conformance_base::build;
+use redis_conformance_manifest::{Place, normalize_path};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};

@@ -5,17 +5,14 @@
 //! Kubernetes kind of that name.
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
-use crate::{
-    config_file::Config,
-    manifest::{
-        ObjectIndex, Roles,
-        applications::ApplicationAnalysis,
-        compose::Development,
-        inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
-    },
-    verdicts::outlook::Outlook,
-};
+use crate::{config_file::Config, verdicts::outlook::Outlook};
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{
+    ObjectIndex, Roles,
+    applications::ApplicationAnalysis,
+    compose::Development,
+    inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
+};
 use serde::Serialize;
 use std::fmt::Write as _;
 

@@ -15,13 +15,11 @@ use super::{
     style::strip_control_chars,
     survival::has_event_table,
 };
-use crate::{
-    manifest::Place,
-    verdicts::{
-        Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
-        finding::{Finding, Severity},
-    },
+use crate::verdicts::{
+    Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
+    finding::{Finding, Severity},
 };
+use redis_conformance_manifest::Place;
 use std::cmp::Reverse;
 
 /// The number of problems that are shown in full, unless the user asks for all.

@@ -5,8 +5,8 @@
 //! modules, so this file recognizes them by their wording.
 
 use super::style::plural;
-use crate::manifest::SECOND_DOCUMENT;
 use redis_conformance_base::host::pods::POLLED_LIMITS_NOTE;
+use redis_conformance_manifest::SECOND_DOCUMENT;
 use std::collections::BTreeSet;
 
 const RUN_APPLICATIONS: &str =

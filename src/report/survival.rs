@@ -15,13 +15,11 @@ use super::{
     shared::FindingNumbers,
     style::{Paint, plural, seconds, strip_control_chars, wrap_to_width},
 };
-use crate::{
-    manifest::compose::in_compose_words,
-    verdicts::{
-        Guarantee, Reported, Standing,
-        survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
-    },
+use crate::verdicts::{
+    Guarantee, Reported, Standing,
+    survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
 };
+use redis_conformance_manifest::compose::in_compose_words;
 use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
 /// The width of the table if the terminal's is unknown.

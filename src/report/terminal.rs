@@ -728,10 +728,8 @@ pub fn nearby(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        manifest::Place,
-        verdicts::{Qualifier, Verdict, finding::Finding},
-    };
+    use crate::verdicts::{Qualifier, Verdict, finding::Finding};
+    use redis_conformance_manifest::Place;
 
     fn report(width: Option<usize>) -> String {
         let long = "the Service leads to a replica, which refuses writes; ".repeat(3);

@@ -4,15 +4,13 @@
 //! The rules use this to name such a claim in a finding, or to mount it in a fix. [`ManifestFacts`]
 //! is their view of the manifests, and a `Server` is a Redis or Sentinel container in them.
 
-use crate::{
-    manifest::{
-        Object, Place, Workload, is_built_in,
-        json::{every_text, labels, list, text},
-        roles::{Server, Volume},
-    },
-    rules::ManifestFacts,
-};
+use crate::rules::ManifestFacts;
 use redis_conformance_base::products;
+use redis_conformance_manifest::{
+    Object, Place, Workload, is_built_in,
+    json::{every_text, labels, list, text},
+    roles::{Server, Volume},
+};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -245,9 +243,11 @@ impl ManifestFacts<'_> {
 #[cfg(test)]
 mod tests {
     use crate::{
-        manifest::{Edit, ManifestSet, Roles, applications::RedisUsage, roles::Volume},
         rules::{failed_start, repairs},
         verdicts::finding::Finding,
+    };
+    use redis_conformance_manifest::{
+        Edit, ManifestSet, Roles, applications::RedisUsage, roles::Volume,
     };
     use rstest::rstest;
 

@@ -9,20 +9,20 @@
 //! makes the application's connection. A [`FactSource`] says how certain a fact is.
 
 use crate::{
-    manifest::{
-        FactSource, Place,
-        applications::{
-            AppConnection, ClientLogin, ConnectionFault, ConnectionFaultKind, Dial,
-            NEEDLESS_PASSWORD, Via,
-        },
-        compose::is_loopback,
-        is_kustomization_file, network_policy,
-    },
     rules::{
         Category, CauseRule, ManifestFacts, causes::clients_cannot_connect, draft::FindingDraft,
         explanation::Explanation,
     },
     survival::observation::{ConnectionAttempt, ConnectionOutcome, EventObservation},
+};
+use redis_conformance_manifest::{
+    FactSource, Place,
+    applications::{
+        AppConnection, ClientLogin, ConnectionFault, ConnectionFaultKind, Dial, NEEDLESS_PASSWORD,
+        Via,
+    },
+    compose::is_loopback,
+    is_kustomization_file, network_policy,
 };
 
 const SWITCHED_OFF: CauseRule = CauseRule {

@@ -8,10 +8,6 @@
 //! container in a view. A *server* is that container as the manifests describe it.
 
 use crate::{
-    manifest::{
-        Place,
-        roles::{Redis, Server},
-    },
     rules::{ManifestFacts, explanation::Explanation},
     survival::{
         Capacity,
@@ -22,6 +18,10 @@ use crate::{
         result::{CapacityLimit, Symptom, SymptomKind},
         view::{HealthProblem, HealthView, Member, MonitoredMaster, ProblemKind, RedisTopology},
     },
+};
+use redis_conformance_manifest::{
+    Place,
+    roles::{Redis, Server},
 };
 
 /// A symptom that the rules try to explain.

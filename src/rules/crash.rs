@@ -8,18 +8,17 @@ use super::{
     stand_ins::{ImageStandIn, StandInGap},
 };
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload,
-        WorkloadReference,
-        compose::prepares_volume,
-        json::{every_text, list, text},
-        roles::{Config, Server, Setting},
-    },
     survival::wordings::{Logged, refused_lines},
     targets::{Applied, Obstacle},
     verdicts::Cause,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload, WorkloadReference,
+    compose::prepares_volume,
+    json::{every_text, list, text},
+    roles::{Config, Server, Setting},
+};
 
 /// How many lines of a log are reported.
 const LOG_LINES: usize = 6;

@@ -3,14 +3,12 @@
 //! Rules use this to find a start script or a hook that removes or moves those files. A command
 //! that is not understood has an unknown effect, and is never taken to be harmless.
 
-use crate::{
-    manifest::{
-        normalize_path,
-        roles::{Script, ScriptCommand, Server, commands_of},
-    },
-    rules::ManifestFacts,
-};
+use crate::rules::ManifestFacts;
 use redis_conformance_base::{glob::Glob, products};
+use redis_conformance_manifest::{
+    normalize_path,
+    roles::{Script, ScriptCommand, Server, commands_of},
+};
 use std::path::{Path, PathBuf};
 
 /// Programs and words of the shell that change the content of no file, except by a redirection.

@@ -6,7 +6,6 @@
 //! certain one fact is. The severity follows from both.
 
 use crate::{
-    manifest::FactSource,
     rules::{
         Category, CauseRule,
         explanation::Explanation,
@@ -15,6 +14,7 @@ use crate::{
     },
     verdicts::finding::{ASSUMPTION_PREFIX, Basis, Finding, Fix},
 };
+use redis_conformance_manifest::FactSource;
 
 /// The first words that get a capital letter. Any other may be the name of a pod or a setting,
 /// which keeps its case.

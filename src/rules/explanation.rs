@@ -5,11 +5,11 @@
 //! deleted pod.
 
 use crate::{
-    manifest::{FactSource, Object, Place, roles::Server},
     rules::{logs, severity::FindingImpact},
     survival::{Event, view::HealthView},
     verdicts::{finding::FixKind, survival::Cause},
 };
+use redis_conformance_manifest::{FactSource, Object, Place, roles::Server};
 
 /// A rule's account of one cause in one deployment.
 #[derive(Debug, Default)]

@@ -4,9 +4,9 @@
 //! It reads only the manifests, through [`ManifestFacts`]. The [`Explanation`] that it returns
 //! becomes a finding.
 
-use crate::{
-    manifest::{Container, FactSource, Workload, compose::STAND_IN_PASSWORD, roles::ContainerId},
-    rules::{ManifestFacts, explanation::Explanation},
+use crate::rules::{ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::{
+    Container, FactSource, Workload, compose::STAND_IN_PASSWORD, roles::ContainerId,
 };
 
 /// The first major and minor version that is known to need the map. Early versions ignore the file,

@@ -5,19 +5,19 @@
 //! *observation* is the record of a run.
 
 use crate::{
-    manifest::{
-        Container, Object, ObjectIndex, Place, Roles, Workload,
-        applications::RedisUsage,
-        compose::{ComposeNames, in_compose_words},
-        roles,
-        roles::{Script, ScriptCommand, Server, Setting},
-    },
     rules::logs,
     survival::{
         observation::{EventObservation, ShardRecord},
         view::Member,
     },
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Container, Object, ObjectIndex, Place, Roles, Workload,
+    applications::RedisUsage,
+    compose::{ComposeNames, in_compose_words},
+    roles,
+    roles::{Script, ScriptCommand, Server, Setting},
 };
 use std::sync::{Arc, OnceLock};
 

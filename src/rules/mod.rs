@@ -44,7 +44,6 @@ mod uses;
 mod workers;
 
 use crate::{
-    manifest::{Edit, FactSource, LooseEnd, Place, roles::Redis},
     rules::{
         context::SymptomContext,
         draft::FindingDraft,
@@ -60,6 +59,7 @@ pub(crate) use causes::{Exposure, container_does_not_start::crash_advice, loopba
 pub(crate) use checks::{check, check_without_redis, predict};
 pub(crate) use facts::ManifestFacts;
 pub(crate) use manual::{explain, ids};
+use redis_conformance_manifest::{Edit, FactSource, LooseEnd, Place, roles::Redis};
 pub(crate) use repairs::{
     LineShift, TrialDeployment, advise_corrections, advise_values, apply_repair_to_copy,
     concerned_redis, guard, is_sentinel_option, new_findings, repair, try_advice,

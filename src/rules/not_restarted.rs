@@ -6,10 +6,6 @@
 //! defaults for its other fields.
 
 use crate::{
-    manifest::{
-        FactSource,
-        applications::{AppConnection, ConnectionFaultKind, Outdated},
-    },
     rules::{
         CauseRule, ManifestFacts, connections::attempt_source, draft::FindingDraft,
         explanation::Explanation,
@@ -19,6 +15,10 @@ use crate::{
         observation::{ConnectionAttempt, ConnectionOutcome, EventObservation, Upgrade},
     },
     verdicts::rule_ids::WORKLOAD_NOT_RESTARTED,
+};
+use redis_conformance_manifest::{
+    FactSource,
+    applications::{AppConnection, ConnectionFaultKind, Outdated},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -9,7 +9,6 @@
 //! the worst finding, and a text on the line that this finding points at.
 
 use crate::{
-    manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage},
     rules::{
         ManifestFacts, diagnose, signs,
         signs::{SignKind, SignOrigin},
@@ -27,6 +26,7 @@ use crate::{
         outlook::KeptWrites,
     },
 };
+use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 fn fixture(name: &str) -> PathBuf {

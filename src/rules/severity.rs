@@ -3,7 +3,8 @@
 //! The rule that makes a finding only says how serious the cause is and how each fact is known. It
 //! never chooses a severity itself.
 
-use crate::{manifest::FactSource, survival::Severity};
+use crate::survival::Severity;
+use redis_conformance_manifest::FactSource;
 
 /// How serious a cause is for the deployment if all its facts are true. The mildest comes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,6 @@
 //! the deployment at one moment, and a member is one Redis or Sentinel container in it.
 
 use crate::{
-    manifest::{Container, Place},
     rules::{ManifestFacts, explanation::Explanation},
     survival::{
         events::Destroys,
@@ -18,6 +17,7 @@ use crate::{
         wordings::Logged,
     },
 };
+use redis_conformance_manifest::{Container, Place};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reasons of Kubernetes events about a pod that starts, stops or loses its node. If their

@@ -6,7 +6,6 @@
 //! `base::assumption` decides whether the failure then counts as "not tested".
 
 use crate::{
-    manifest::{FactSource, FileCompatibility, ImageRef, Place},
     rules::{causes::meant_setting, context::SymptomContext},
     survival::{
         observation::EventObservation,
@@ -16,6 +15,7 @@ use crate::{
     targets::{Applied, image::Programs},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{FactSource, FileCompatibility, ImageRef, Place};
 
 /// The exit codes of a process that was stopped: by a graceful exit, by SIGKILL and by SIGTERM.
 const STOP_EXIT_CODES: [i32; 3] = [0, 137, 143];

@@ -5,15 +5,15 @@
 //! reason. `facts` describes the manifests from the view of one Redis.
 
 use crate::{
-    manifest::{
-        BuildRepair, Container, Edit, FactSource, Object, ObjectIndex, ObjectKey, Refusal,
-        Workload, json::every_text, service_selects,
-    },
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::{
         finding::{Finding, Fix},
         rule_ids,
     },
+};
+use redis_conformance_manifest::{
+    BuildRepair, Container, Edit, FactSource, Object, ObjectIndex, ObjectKey, Refusal, Workload,
+    json::every_text, service_selects,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -15,11 +15,8 @@
 //! * `successors`: not empty if the Sentinels know a replica that they could promote.
 //! * `role`: the result, as options for `redis-server`.
 
-use crate::{
-    manifest::{Edit, roles::Sentinel},
-    rules::ManifestFacts,
-    verdicts::finding::Finding,
-};
+use crate::{rules::ManifestFacts, verdicts::finding::Finding};
+use redis_conformance_manifest::{Edit, roles::Sentinel};
 
 /// The advice that describes the script to the user. Asking once is not enough: until a failover
 /// ends, the Sentinels name the master that is gone.

@@ -1,13 +1,13 @@
 //! Tests the rules that no recorded incident covers, and keeps `docs/reference/rules.md` current.
 
 use super::*;
-use crate::{
-    manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage, pointer},
-    survival::{
-        Severity,
-        result::SymptomKind,
-        view::{HealthProblem, ProblemKind as Kind},
-    },
+use crate::survival::{
+    Severity,
+    result::SymptomKind,
+    view::{HealthProblem, ProblemKind as Kind},
+};
+use redis_conformance_manifest::{
+    ManifestSet, ObjectIndex, Roles, applications::RedisUsage, pointer,
 };
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -671,7 +671,7 @@ spec:
         &RedisUsage::default(),
         &Finding { id: "second-master".into(), ..finding },
     );
-    let fixed = crate::manifest::Edit::apply(text, &edits.unwrap()).unwrap();
+    let fixed = redis_conformance_manifest::Edit::apply(text, &edits.unwrap()).unwrap();
     assert_eq!(
         (fixed.matches("get-master-addr-by-name m").count(), fixed.matches(" ${role:-}\n").count()),
         (2, 2),

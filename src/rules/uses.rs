@@ -9,12 +9,6 @@
 //! is a fault that a run injects, such as a kill, and a *symptom* is what then went wrong.
 
 use crate::{
-    manifest::{
-        FactSource,
-        applications::{RedisPurpose, RedisUsage, Use, UseOrigin},
-        compose::Development,
-        roles::Redis,
-    },
     rules::{
         Category, ManifestFacts, category,
         causes::{
@@ -34,6 +28,12 @@ use crate::{
         Verdict,
         finding::{Basis, Finding},
     },
+};
+use redis_conformance_manifest::{
+    FactSource,
+    applications::{RedisPurpose, RedisUsage, Use, UseOrigin},
+    compose::Development,
+    roles::Redis,
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 

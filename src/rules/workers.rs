@@ -5,7 +5,6 @@
 //! samples in its observation. This file turns them into a finding for the report.
 
 use crate::{
-    manifest::{FactSource, ObjectKey, Place, Workload},
     rules::{
         CauseRule, ManifestFacts, draft::FindingDraft, explanation::Explanation,
         severity::FindingImpact,
@@ -18,6 +17,7 @@ use crate::{
     },
     verdicts::{finding::Finding, rule_ids},
 };
+use redis_conformance_manifest::{FactSource, ObjectKey, Place, Workload};
 
 const NEVER_LISTENS_AGAIN: CauseRule = CauseRule {
     id: "worker-never-listens-again",

@@ -13,7 +13,6 @@ use super::{
     view::{HealthProblem, HealthView, Member, MemberState, Restarted, SentinelStatus},
 };
 use crate::{
-    manifest::{ObjectKey, roles},
     survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Reply},
     targets::{
         ContainerRef, Obstacle, Target, pod_belongs_to,
@@ -22,6 +21,7 @@ use crate::{
 };
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use redis_conformance_manifest::{ObjectKey, roles};
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::{

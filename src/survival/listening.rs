@@ -5,7 +5,7 @@
 //! stream. The samples come from `CLIENT LIST`. They are plain data, and are saved as part of the
 //! observation, which is the record of a whole run.
 
-use crate::manifest::{ObjectKey, compose::Restart};
+use redis_conformance_manifest::{ObjectKey, compose::Restart};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

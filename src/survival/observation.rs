@@ -13,7 +13,8 @@ use super::{
     result::Rollback,
     view::{HealthProblem, HealthView, RedisTopology},
 };
-use crate::{manifest::Place, survival::events::FilledResource};
+use crate::survival::events::FilledResource;
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

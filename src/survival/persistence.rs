@@ -6,8 +6,8 @@
 //! pods, so the same code describes them.
 
 use super::{Event, events::Destroys};
-use crate::manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
 use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
+use redis_conformance_manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 

@@ -2,7 +2,7 @@
 //! continues when the API server refuses one.
 
 use super::{Applied, Target, TargetError};
-use crate::manifest::{Object, ObjectKey, Place};
+use redis_conformance_manifest::{Object, ObjectKey, Place};
 use serde_json::{Value, json};
 
 /// An object that the API server refused.

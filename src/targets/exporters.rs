@@ -3,7 +3,7 @@
 //! The container would keep the pod from becoming ready, and Redis does not need it.
 
 use super::Applied;
-use crate::manifest::{ManifestSet, Object, Roles, Workload, json::list};
+use redis_conformance_manifest::{ManifestSet, Object, Roles, Workload, json::list};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 

@@ -4,8 +4,8 @@
 use super::{
     Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
 };
-use crate::manifest::{Object, ObjectKey};
 use async_trait::async_trait;
+use redis_conformance_manifest::{Object, ObjectKey};
 use serde_json::{Value, json};
 use std::{
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},

@@ -4,7 +4,7 @@
 //! packet loss. To *cut* a link is to make it lose packets, and to *heal* it is to stop that.
 
 use super::{Capability, Target, TargetError, Unsupported};
-use crate::manifest::{ObjectKey, json};
+use redis_conformance_manifest::{ObjectKey, json};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

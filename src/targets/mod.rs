@@ -45,7 +45,6 @@ mod owner;
 mod schedulable;
 pub(crate) mod status;
 
-use crate::manifest::{Object, ObjectKey, Place};
 pub(crate) use accepted::{RefusedObject, apply_accepted, strategy_patch};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
@@ -61,6 +60,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::TimedOut,
 };
+use redis_conformance_manifest::{Object, ObjectKey, Place};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

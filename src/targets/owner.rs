@@ -1,6 +1,6 @@
 //! Decides whether a live pod belongs to a workload.
 
-use crate::manifest::{ObjectKey, json};
+use redis_conformance_manifest::{ObjectKey, json};
 use serde_json::Value;
 
 /// Whether the live pod was created for the workload.

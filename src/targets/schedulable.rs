@@ -1,7 +1,7 @@
 //! Decides from their Node objects which nodes can run ordinary pods. All targets (the environments
 //! that manifests run in) use this code.
 
-use crate::manifest::json;
+use redis_conformance_manifest::json;
 use serde_json::Value;
 
 /// Whether a pod without tolerations can be scheduled on the node.

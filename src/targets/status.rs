@@ -5,7 +5,7 @@
 //! Docker Compose services also run as pods, under this crate's own kubelet. The two constants
 //! below mark where that kubelet has to account for Docker's restart policies.
 
-use crate::manifest::json::{list, text};
+use redis_conformance_manifest::json::{list, text};
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;

@@ -9,10 +9,8 @@ use super::{
     Reported, ScenarioResult, Verdict,
     finding::{Finding, Fix, Severity},
 };
-use crate::{
-    manifest::Place,
-    plan::spec::{Citation, CitationMismatch, Coverage},
-};
+use crate::plan::spec::{Citation, CitationMismatch, Coverage};
+use redis_conformance_manifest::Place;
 
 impl Fix {
     /// Creates a fix that no run has verified.

@@ -10,7 +10,7 @@ use super::{
     finding::{Finding, GuaranteeGap, Severity},
     step_and_message,
 };
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 
 impl ScenarioResult {
     /// Marks a failed scenario as blocked.

@@ -4,7 +4,7 @@
 //! A report compares their causes, so that it shows such a fault only once.
 
 use super::{Outcome, ScenarioResult, Standing};
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 
 /// Begins the message of a blocked scenario, for readers of JSON and JUnit. A scenario is blocked

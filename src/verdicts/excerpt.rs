@@ -1,8 +1,8 @@
 //! Reads the line of a manifest that a reported problem points to, and removes its secrets so that
 //! reports can quote it.
 
-use crate::manifest::Place;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::Place;
 use std::{
     collections::HashMap,
     fs,

@@ -5,12 +5,10 @@
 //! the failed step of a *guarantee*: a promise about the deployment, which Cucumber scenarios test.
 //! An *event* is a fault that a run injects.
 
+use crate::survival::Event;
 pub use crate::survival::Severity;
-use crate::{
-    manifest::{ObjectKey, Place},
-    survival::Event,
-};
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_manifest::{ObjectKey, Place};
 use serde::{Deserialize, Serialize};
 
 /// Begins the last sentence of a finding that rests on a guess.

@@ -12,7 +12,7 @@ use super::{
     step_and_message,
     survival::{Fate, Survival},
 };
-use crate::manifest::{
+use redis_conformance_manifest::{
     Place,
     compose::{ComposeNames, in_compose_words},
 };

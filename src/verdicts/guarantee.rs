@@ -212,7 +212,7 @@ impl ScenarioResult {
             guarantee: guarantee.into(),
             promise: "A promise".into(),
             scenario: "a scenario".into(),
-            place: crate::manifest::Place::default(),
+            place: redis_conformance_manifest::Place::default(),
             repetition: 1,
             outcome,
             cause: None,

@@ -4,7 +4,7 @@
 //! can carry it. It holds only observations, and does not say whether the scenario passed.
 
 use super::milliseconds;
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 

@@ -41,7 +41,7 @@ pub(crate) mod title;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{config_file::Exemption, manifest::Place, plan::spec::StepLine, targets::Capability};
+use crate::{config_file::Exemption, plan::spec::StepLine, targets::Capability};
 use cause::BLOCKED_PREFIX;
 pub use cause::Cause;
 pub(crate) use cause::{CauseKey, mask_numbered_words, step_and_message};
@@ -57,6 +57,7 @@ pub(crate) use limits::SurvivalLimits;
 pub use mutation::{Fate, MutantResult, Mutation};
 pub(crate) use qualifier::Qualifier;
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};

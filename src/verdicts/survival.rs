@@ -15,13 +15,11 @@ use super::{
 };
 pub(crate) use crate::survival::Event;
 pub use crate::survival::{Capacity, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
-use crate::{
-    manifest::{
-        Place,
-        applications::{RedisPurpose, Use, UseOrigin},
-        compose::ComposeNames,
-    },
-    survival::{check::listening::ListeningResult, observation::ConnectionAttempt},
+use crate::survival::{check::listening::ListeningResult, observation::ConnectionAttempt};
+use redis_conformance_manifest::{
+    Place,
+    applications::{RedisPurpose, Use, UseOrigin},
+    compose::ComposeNames,
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};

@@ -7,7 +7,8 @@ use super::{
     Outcome, ScenarioResult, Verdict,
     survival::{Details, Fate, Survival},
 };
-use crate::{manifest::Untested, survival::events::EventNeeds};
+use crate::survival::events::EventNeeds;
+use redis_conformance_manifest::Untested;
 use std::collections::BTreeMap;
 
 impl Verdict {

@@ -6,11 +6,6 @@
 
 use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
 use crate::{
-    manifest::{
-        guard::canonical_path,
-        inventory::{CandidateKind, markdown_files},
-        kustomization_in, kustomize_root_under, normalize_path, relative,
-    },
     plan::{
         built_in::{BuiltIn, BuiltIns},
         spec::{Document, Markdown},
@@ -19,6 +14,11 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::{
+    guard::canonical_path,
+    inventory::{CandidateKind, markdown_files},
+    kustomization_in, kustomize_root_under, normalize_path, relative,
+};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

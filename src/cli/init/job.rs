@@ -1,11 +1,9 @@
 //! Builds the CI job that `init` prints. The job is taken from the manual, and pinned to the commit
 //! that this program was built from.
 
-use crate::{
-    cli::this_build::{COMMIT, ORIGIN},
-    manifest::guard::canonical_path,
-};
+use crate::cli::this_build::{COMMIT, ORIGIN};
 use anyhow::Context as _;
+use redis_conformance_manifest::guard::canonical_path;
 use std::{fmt::Write as _, path::Path};
 
 const MANUAL: &str = include_str!("../../../docs/changes/ci.md");

@@ -1,11 +1,9 @@
 //! Finds the manifests that a Markdown document links or names. `init` uses them to tell which
 //! deployment the document describes.
 
-use crate::{
-    manifest::{guard::canonical_path, is_manifest_name},
-    plan::spec::Markdown,
-};
+use crate::plan::spec::Markdown;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::{guard::canonical_path, is_manifest_name};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

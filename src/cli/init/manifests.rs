@@ -6,7 +6,7 @@
 //! alternatives.
 
 use super::{DiscoveredRedis, links::ManifestLinks};
-use crate::manifest::{
+use redis_conformance_manifest::{
     ManifestSet, Object, Roles,
     guard::canonical_path,
     inventory::{CandidateKind, is_example},

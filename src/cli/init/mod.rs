@@ -27,14 +27,6 @@ use super::{
 };
 use crate::{
     config_file::{Config, FILE},
-    manifest::{
-        LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
-        applications::{ApplicationAnalysis, RedisUsage},
-        compose::{Development, in_compose_words},
-        guard::canonical_path,
-        inventory::{DeploymentCandidate, DiscoveredDeployment, OnBuildError},
-        normalize_path, relative,
-    },
     plan::spec::Markdown,
     report::{command_line, escape_ci_commands},
     survival::run::peers,
@@ -48,6 +40,14 @@ use links::ManifestLinks;
 use manifests::SystemManifests;
 use recognize::ExampleTopology;
 use redis_conformance_base::{redact::Redactor, root::BaseFolder, trust::Trust};
+use redis_conformance_manifest::{
+    LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
+    applications::{ApplicationAnalysis, RedisUsage},
+    compose::{Development, in_compose_words},
+    guard::canonical_path,
+    inventory::{DeploymentCandidate, DiscoveredDeployment, OnBuildError},
+    normalize_path, relative,
+};
 use serde_json::Value;
 use std::{
     cmp::Reverse,

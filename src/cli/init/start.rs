@@ -2,7 +2,7 @@
 //!
 //! The key lists the workloads that run beside Redis. `init` lists only those that set Redis up.
 
-use crate::manifest::{ManifestSet, Object, Roles};
+use redis_conformance_manifest::{ManifestSet, Object, Roles};
 use serde_json::Value;
 
 /// The maximum number of other workloads that the comment suggests.

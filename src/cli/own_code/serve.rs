@@ -14,7 +14,6 @@ use crate::{
         session::RunSession,
     },
     config_file::Config,
-    manifest::{Place, inventory::OnBuildError},
     plan::{
         spec,
         spec::{definitions, expand},
@@ -30,6 +29,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::{Place, inventory::OnBuildError};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{
     Mutex,

@@ -7,7 +7,6 @@
 use super::TargetArgs;
 use crate::{
     config_file::Config,
-    manifest::Object,
     scenario::case::Provider,
     targets::{
         Target, TargetError,
@@ -20,6 +19,7 @@ use crate::{
 };
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
+use redis_conformance_manifest::Object;
 use std::{
     env,
     path::{Path, PathBuf},

@@ -28,7 +28,6 @@ use super::{
 };
 use crate::{
     config_file::{Config, Exemption},
-    manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
     report::{FORMATS, RunReport, escape_ci_commands, plural},
     scenario::{
@@ -43,6 +42,7 @@ use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::{compose, inventory::OnBuildError};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.

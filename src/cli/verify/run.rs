@@ -21,9 +21,9 @@ use crate::{
         whole_report,
     },
     config_file::Config,
-    manifest::applications::likely_workers,
     plan::spec::Coverage,
-    report::{self, Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby},
+    report,
+    report::{Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby},
     rules,
     scenario::{
         case::{Case, Subject},
@@ -34,6 +34,7 @@ use crate::{
     verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event},
 };
 use anyhow::Context as _;
+use redis_conformance_manifest::applications::likely_workers;
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 

@@ -16,12 +16,8 @@ mod tree;
 mod trial;
 
 use crate::{
-    config_file::{self, Config},
-    manifest::{
-        LoadOptions,
-        inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
-        relative,
-    },
+    config_file,
+    config_file::Config,
     report::FixReport,
     scenario::{
         problem::CommandError,
@@ -32,6 +28,11 @@ use crate::{
 };
 use anyhow::Context as _;
 use outside::OutsideDeployments;
+use redis_conformance_manifest::{
+    LoadOptions,
+    inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
+    relative,
+};
 pub(crate) use request::FixRequest;
 use search::{FixSearch, FixTarget};
 use std::{

@@ -10,16 +10,17 @@
 use super::tree::FileTree;
 use crate::{
     config_file::Config,
-    manifest::{
-        ChartOptions, Edit, LoadOptions, ManifestSet,
-        applications::ApplicationAnalysis,
-        inventory::{DeploymentCandidate, DiscoveredDeployment, in_repository},
-        normalize_path, relative,
-        roles::Redis,
-    },
-    rules::{self, guard, guard::AcceptedRepair},
+    rules,
+    rules::{guard, guard::AcceptedRepair},
     scenario::problem::CommandError,
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    ChartOptions, Edit, LoadOptions, ManifestSet,
+    applications::ApplicationAnalysis,
+    inventory::{DeploymentCandidate, DiscoveredDeployment, in_repository},
+    normalize_path, relative,
+    roles::Redis,
 };
 use std::{
     collections::BTreeSet,

@@ -15,12 +15,6 @@ use super::{
     trial::FixTrial,
 };
 use crate::{
-    manifest::{
-        BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
-        compose::STAND_IN_PASSWORD,
-        inventory::{DeploymentCandidate, DiscoveredDeployment},
-        normalize_path,
-    },
     report::{FixReport, NotFixed, VerifiedFix},
     rules,
     rules::{guard, guard::AcceptedRepair, push_new},
@@ -33,6 +27,12 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
+use redis_conformance_manifest::{
+    BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
+    compose::STAND_IN_PASSWORD,
+    inventory::{DeploymentCandidate, DiscoveredDeployment},
+    normalize_path,
+};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

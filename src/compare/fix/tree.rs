@@ -1,9 +1,9 @@
 //! Holds the user's files in memory, so that `fix` can edit and test copies of them. At the end it
 //! writes the edited files over the originals.
 
-use crate::manifest::{Edit, normalize_path, relative};
 use anyhow::{Context as _, bail};
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{Edit, normalize_path, relative};
 use similar::TextDiff;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -225,7 +225,7 @@ fn list_folder(folder: &Path) -> io::Result<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Place;
+    use redis_conformance_manifest::Place;
     use redis_conformance_testing::made_up;
 
     proptest::proptest! {

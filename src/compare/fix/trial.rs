@@ -6,7 +6,6 @@
 //! a warning by default.
 
 use crate::{
-    manifest::applications::UseOrigin,
     rules,
     rules::{Category, push_new},
     scenario::{
@@ -21,6 +20,7 @@ use crate::{
     },
 };
 use redis_conformance_base::trust::Trust;
+use redis_conformance_manifest::applications::UseOrigin;
 use std::{cmp::Reverse, collections::BTreeSet, path::Path};
 
 /// The order in which exit codes outweigh each other when results are merged. A code that is not in

@@ -11,11 +11,11 @@ use super::{
     side::{ComparedSide, RenderedDeployment},
     version::VersionCheckout,
 };
-use crate::manifest::{
+use redis_conformance_base::root::Under as _;
+use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, ObjectRemoval, OwnedObjects, OwningRelease, ReleaseSummary,
     Releases, is_manifest_name,
 };
-use redis_conformance_base::root::Under as _;
 use std::{
     collections::{BTreeSet, HashMap},
     fs,

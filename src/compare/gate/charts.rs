@@ -11,19 +11,17 @@
 use super::{
     diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side,
 };
-use crate::{
-    manifest::{
-        embedded, has_redis_below,
-        inventory::Survey,
-        is_manifest_name,
-        json::{list, text},
-        relative,
-    },
-    scenario::{problem::CommandError, selection::Selection},
-};
+use crate::scenario::{problem::CommandError, selection::Selection};
 use redis_conformance_base::{
     products::mentions_redis,
     root::{BaseFolder, Under as _},
+};
+use redis_conformance_manifest::{
+    embedded, has_redis_below,
+    inventory::Survey,
+    is_manifest_name,
+    json::{list, text},
+    relative,
 };
 use serde_json::Value;
 use std::{

@@ -17,11 +17,13 @@ use super::{
 };
 use crate::{
     config_file::{Acceptance, Config, FILE},
-    manifest::{RedisContent, embedded, inventory::is_example, is_manifest_name, relative},
     scenario::problem::CommandError,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
+use redis_conformance_manifest::{
+    RedisContent, embedded, inventory::is_example, is_manifest_name, relative,
+};
 use serde_json::{Map, Value, json};
 use std::{
     collections::BTreeSet,

@@ -4,7 +4,7 @@
 //! then the change. Paths are relative to the top of the repository.
 
 use super::version::VersionCheckout;
-use crate::manifest::{
+use redis_conformance_manifest::{
     LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, relative,
     significant_content,
 };

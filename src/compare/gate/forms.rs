@@ -16,10 +16,8 @@ use super::{
     systems::{SystemNames, label},
     version::Side,
 };
-use crate::{
-    manifest::inventory::DeploymentCandidate,
-    scenario::{problem::CommandError, selection::Selection},
-};
+use crate::scenario::{problem::CommandError, selection::Selection};
+use redis_conformance_manifest::inventory::DeploymentCandidate;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// A system, or one of its variants.

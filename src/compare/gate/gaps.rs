@@ -13,16 +13,16 @@ use super::{
 };
 use crate::{
     config_file::{Acceptance, Config},
-    manifest::{
-        ManifestSet, Object, Place, ReleaseSummary, Untested, is_kustomization_file,
-        normalize_path, operator::referenced_objects, significant_content,
-    },
     scenario::problem::CommandError,
     verdicts::{
         Reported,
         change::Changes,
         finding::{Finding, Severity},
     },
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, Place, ReleaseSummary, Untested, is_kustomization_file, normalize_path,
+    operator::referenced_objects, significant_content,
 };
 use sha2::{Digest as _, Sha256};
 use std::{

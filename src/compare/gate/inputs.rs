@@ -7,18 +7,18 @@
 
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
 use crate::{
-    manifest::{
-        LoadOptions, compose, folders_near,
-        inputs::{InputGraph, files_below},
-        inventory::DeploymentCandidate,
-        is_manifest_name, kustomize_root_under, normalize_path, significant_content,
-    },
     plan::spec::Property,
     scenario::{
         case::{Subject, Variant},
         monitoring::Dashboard,
         named_files::{named_files, named_folders},
     },
+};
+use redis_conformance_manifest::{
+    LoadOptions, compose, folders_near,
+    inputs::{InputGraph, files_below},
+    inventory::DeploymentCandidate,
+    is_manifest_name, kustomize_root_under, normalize_path, significant_content,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{Object, Roles, normalize_path, roles::Redis},
     rules::{Category, category},
     scenario::{
         case::Case,
@@ -38,6 +37,7 @@ use crate::{
         survival::Survival,
     },
 };
+use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
 use std::path::{Path, PathBuf};
 
 /// Turns results into [`Changes`]. It runs nothing.

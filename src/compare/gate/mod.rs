@@ -53,14 +53,15 @@ mod version;
 
 use crate::{
     compare::versions::{Repository, VersionError},
-    config_file::{self, Config},
-    manifest::normalize_path,
+    config_file,
+    config_file::Config,
     report::Compared,
     scenario::problem::CommandError,
     targets::local::node::Scratch,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
+use redis_conformance_manifest::normalize_path;
 pub(crate) use request::GateRequest;
 use set::ComparedSet;
 use std::{

@@ -8,7 +8,7 @@
 //! not as a removal and a new installation.
 
 use super::{set::ComparedSet, side::ComparedSide, version::Side};
-use crate::manifest::inventory::CandidateKind;
+use redis_conformance_manifest::inventory::CandidateKind;
 use std::{cmp::Reverse, path::Path};
 
 /// How alike a removed and an added set are. An earlier field outweighs the later ones.

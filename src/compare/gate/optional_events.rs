@@ -5,10 +5,8 @@
 //! decides its outcome, for example the memory limit.
 
 use super::set::ComparedSet;
-use crate::{
-    manifest::{ManifestSet, Roles, roles::Redis},
-    verdicts::survival::Event,
-};
+use crate::verdicts::survival::Event;
+use redis_conformance_manifest::{ManifestSet, Roles, roles::Redis};
 
 impl ComparedSet {
     /// Returns the optional events for which the change alters a deciding setting.

@@ -12,13 +12,13 @@ use super::{
     side::ComparedSide,
     version::Side,
 };
-use crate::manifest::{
-    ManifestSet, Object, ObjectKey, ReleaseSummary, Roles, has_redis_below, inputs::RenderInputs,
-    is_built_in, is_policy,
-};
 use redis_conformance_base::{
     products::mentions_redis,
     root::{BaseFolder, Under as _},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, ReleaseSummary, Roles, has_redis_below, inputs::RenderInputs,
+    is_built_in, is_policy,
 };
 use std::{collections::BTreeSet, fs};
 

@@ -13,10 +13,8 @@ use super::{
     systems::is_feature,
     version::{Side, VersionCheckout},
 };
-use crate::{
-    manifest::{inventory::DeploymentCandidate, is_kustomization_file},
-    verdicts::change::Changes,
-};
+use crate::verdicts::change::Changes;
+use redis_conformance_manifest::{inventory::DeploymentCandidate, is_kustomization_file};
 use std::{
     collections::BTreeSet,
     fs,

@@ -10,12 +10,6 @@ use super::{
     version::VersionCheckout,
 };
 use crate::{
-    manifest::{
-        LoadOptions, folders_near,
-        inputs::{InputGraph, files_below},
-        inventory::DeploymentCandidate,
-        normalize_path,
-    },
     plan::spec::{GherkinStep, Property, System},
     scenario::{
         case::Subject,
@@ -24,6 +18,12 @@ use crate::{
     },
 };
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest::{
+    LoadOptions, folders_near,
+    inputs::{InputGraph, files_below},
+    inventory::DeploymentCandidate,
+    normalize_path,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -19,16 +19,17 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::normalize_path,
     scenario::{
         case::{EVENT_PODS_PER_JOB, order},
         problem::CommandError,
-        protocol::{self, CompareOptions, RunMessage, RunResults, VerifyCommand},
+        protocol,
+        protocol::{CompareOptions, RunMessage, RunResults, VerifyCommand},
         selection::{EventChoice, Selection},
     },
     verdicts::{Exit, ScenarioResult, is_generic, survival::Event},
 };
 use anyhow::Context as _;
+use redis_conformance_manifest::normalize_path;
 use serde_json::Value;
 use std::{fs, hash::Hash};
 use tempfile::TempPath;

@@ -12,7 +12,8 @@ use super::{
     state::{DeploymentState, claims},
     version::Side,
 };
-use crate::{manifest::ObjectKey, scenario::case::Case};
+use crate::scenario::case::Case;
+use redis_conformance_manifest::ObjectKey;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

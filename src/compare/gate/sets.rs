@@ -24,16 +24,13 @@ use super::{
     unread,
     version::{Side, VersionCheckout},
 };
-use crate::{
-    manifest::{
-        ChartOptions, LoadOptions, Object, Releases, compose,
-        inventory::{CandidateKind, DeploymentCandidate, is_example},
-        normalize_path,
-    },
-    scenario::problem::CommandError,
-    verdicts::change::Changes,
-};
+use crate::{scenario::problem::CommandError, verdicts::change::Changes};
 use redis_conformance_base::root::Under as _;
+use redis_conformance_manifest::{
+    ChartOptions, LoadOptions, Object, Releases, compose,
+    inventory::{CandidateKind, DeploymentCandidate, is_example},
+    normalize_path,
+};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -18,10 +18,12 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, pointer},
     verdicts::{ScenarioResult, change::Changes},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use redis_conformance_manifest::{
+    ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, pointer,
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -20,12 +20,6 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{
-        LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
-        inputs::{InputGraph, RenderInputs},
-        inventory::{CandidateKind, DeploymentCandidate, Survey},
-        normalize_path,
-    },
     plan::spec::{Property, System},
     scenario::{
         case::{Subject, Variant},
@@ -35,6 +29,12 @@ use crate::{
     },
 };
 use redis_conformance_base::{products::mentions_redis, root::Under as _, trust::Trust};
+use redis_conformance_manifest::{
+    LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
+    inputs::{InputGraph, RenderInputs},
+    inventory::{CandidateKind, DeploymentCandidate, Survey},
+    normalize_path,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

@@ -16,13 +16,6 @@ use super::{
     version::VersionCheckout,
 };
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
-        applications::ApplicationAnalysis,
-        compose,
-        inventory::{CandidateKind, DeploymentCandidate},
-        operator, pointer,
-    },
     plan::spec::{Document, Guarantee, Scenario},
     scenario::{
         case::{Case, Subject},
@@ -32,6 +25,13 @@ use crate::{
         Event,
         run::{peers, why_event_cannot_happen},
     },
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
+    applications::ApplicationAnalysis,
+    compose,
+    inventory::{CandidateKind, DeploymentCandidate},
+    operator, pointer,
 };
 use serde_json::Value;
 use std::{

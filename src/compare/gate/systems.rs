@@ -19,12 +19,12 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::is_manifest_name,
     plan::spec::{Document, Markdown},
     scenario::{problem::CommandError, run::shadowing_definition_errors, selection::Selection},
     verdicts::{change::Changes, is_generic},
 };
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::is_manifest_name;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -12,9 +12,6 @@ use super::{
     state::{DeploymentState, without_tag},
 };
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
-    },
     plan::spec::Property,
     scenario::{
         case::Case,
@@ -23,6 +20,9 @@ use crate::{
     },
     targets::Capability,
     verdicts::{Outcome, ScenarioResult},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
 use std::path::Path;
 

@@ -17,14 +17,14 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use crate::{
-    manifest::{
-        Object, RedisContent, compose,
-        inventory::{CandidateKind, is_in_excluded_folder},
-        is_manifest_name, relative,
-    },
     scenario::{case::Case, steps::needs_applications},
     targets::image::Programs,
     verdicts::change::Changes,
+};
+use redis_conformance_manifest::{
+    Object, RedisContent, compose,
+    inventory::{CandidateKind, is_in_excluded_folder},
+    is_manifest_name, relative,
 };
 use std::{
     collections::BTreeSet,

@@ -8,9 +8,9 @@ use super::{
     set::ComparedSet,
     version::{Side, VersionCheckout},
 };
-use crate::{
-    manifest::{Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative},
-    verdicts::change::Changes,
+use crate::verdicts::change::Changes;
+use redis_conformance_manifest::{
+    Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative,
 };
 use std::{
     fs,

@@ -7,7 +7,6 @@
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use crate::{
     config_file::Config,
-    manifest::{ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path},
     scenario::protocol::{RemarkKind, RunResults},
     targets::{
         image::{NODE_PROGRAMS, cache, is_without_registries},
@@ -16,6 +15,9 @@ use crate::{
     verdicts::{Outcome, ScenarioResult, survival::Fate},
 };
 use redis_conformance_base::root::Under as _;
+use redis_conformance_manifest::{
+    ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path,
+};
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},

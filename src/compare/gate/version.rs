@@ -8,13 +8,13 @@ use super::request::GateRequest;
 use crate::{
     compare::versions::{LeftOut, Repository, VersionError},
     config_file::Config,
-    manifest::{compose, normalize_path},
     scenario::{
         problem::CommandError,
         selection::{Selection, home::locate_built_ins},
     },
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_manifest::{compose, normalize_path};
 use std::{
     collections::BTreeSet,
     ops::{Index, IndexMut},

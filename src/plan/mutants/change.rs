@@ -4,7 +4,7 @@
 //! An edit that returns a `bool` returns `false` if it found nothing to change. Edits take an
 //! `Option` of the object, so that the result of a lookup can be passed straight in.
 
-use crate::manifest::{
+use redis_conformance_manifest::{
     ManifestSet, Roles, Workload, json, pointer,
     roles::{ContainerId, Redis, StartedProgram, Volume},
 };

@@ -13,11 +13,11 @@ use super::{
     },
     sentinels::raise_quorum,
 };
-use crate::manifest::{
+use redis_conformance_base::redact::names::{SecretKind, names_secret_of_kind};
+use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, json,
     roles::{ContainerId, Password, Redis, Volume},
 };
-use redis_conformance_base::redact::names::{SecretKind, names_secret_of_kind};
 use serde_json::json;
 
 /// The first three nodes of a Redis Cluster are masters.

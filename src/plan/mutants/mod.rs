@@ -15,7 +15,7 @@ pub(crate) mod sentinels;
 #[cfg(test)]
 mod tests;
 
-use crate::manifest::ManifestSet;
+use redis_conformance_manifest::ManifestSet;
 use std::fmt;
 
 /// One change under which a guarantee must fail.

@@ -5,7 +5,7 @@
 //! a variable.
 
 use super::change::set_variable;
-use crate::manifest::{
+use redis_conformance_manifest::{
     ImageFamily, ManifestSet, Roles, Workload,
     roles::{Sentinel, StartedProgram},
 };

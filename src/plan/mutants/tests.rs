@@ -1,7 +1,7 @@
 //! Each general mistake on several shapes of manifests.
 
 use super::mistakes::MISTAKES;
-use crate::manifest::{
+use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles,
     roles::{Redis, Volume},
 };

@@ -5,7 +5,7 @@
 //! tool, the text may also say where our steps or our example manifests differ from the document.
 
 use super::Guarantee;
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -6,8 +6,8 @@
 //! the tool. `runbook:ID` is true if the tree's README marks a block of commands with that id.
 
 use super::{Document, SpecError};
-use crate::manifest::kustomize_root_under;
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest::kustomize_root_under;
 use std::{collections::BTreeSet, fs, path::Path};
 
 const REFERENCE: &str = "reference";

@@ -4,7 +4,7 @@
 //! result shows which sections no guarantee covers, and which citations lead nowhere.
 
 use super::{Citation, Markdown, System};
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A message lists at most this many locations of a repeated heading.

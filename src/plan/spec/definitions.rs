@@ -5,9 +5,9 @@
 //! each use of one by its steps.
 
 use super::{Document, FeatureFile, STEP_TAG, SpecError, files, parse, place_in};
-use crate::manifest::Place;
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::Place;
 use regex::{Captures, Regex};
 use std::{
     iter,

@@ -11,8 +11,8 @@ use super::{
     intent::normalize_steps,
     place_in,
 };
-use crate::manifest::Place;
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,

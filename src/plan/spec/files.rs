@@ -5,8 +5,8 @@
 //! id is its prefix, `SHOP`.
 
 use super::{STEP_TAG, SpecError, is_guarantee_id, parse};
-use crate::manifest::{Place, decode, guard::Guard};
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest::{Place, decode, guard::Guard};
 use std::{
     collections::BTreeSet,
     fs, io,

@@ -4,9 +4,9 @@
 //! source of its promise. A section is "covered" if a guarantee cites it or a section that contains
 //! it.
 
-use crate::manifest::Place;
 use anyhow::{Context as _, ensure};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag};
+use redis_conformance_manifest::Place;
 use std::{
     collections::HashMap,
     fs,

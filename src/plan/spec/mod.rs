@@ -20,7 +20,6 @@ mod syntax;
 mod system;
 mod tags;
 
-use crate::manifest::Place;
 pub(crate) use citation::Citation;
 pub(crate) use coverage::{CitationMismatch, Coverage};
 pub(crate) use cucumber::gherkin::Step as GherkinStep;
@@ -32,6 +31,7 @@ pub(crate) use intent::normalize_steps;
 pub(crate) use markdown::{Markdown, Section};
 pub(crate) use properties::{Declaration, Property, StepWording, declare, has_step_function};
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest::Place;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

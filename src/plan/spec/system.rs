@@ -5,11 +5,9 @@
 //! path gets the generic features, which apply to any Redis.
 
 use super::{Document, SpecError, conditions::Conditions};
-use crate::{
-    manifest::kustomization_in,
-    plan::built_in::{BuiltIn, BuiltIns},
-};
+use crate::plan::built_in::{BuiltIn, BuiltIns};
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest::kustomization_in;
 use std::path::{Path, PathBuf};
 
 /// A system under test: its manifests, and the features that state its guarantees.

@@ -5,7 +5,7 @@ use super::{
     Clock, EvidenceError,
     writer::{self, WriterMessage},
 };
-use crate::{manifest::ManifestSet, verdicts::ScenarioResult};
+use crate::verdicts::ScenarioResult;
 use redis_conformance_base::{
     redact::{
         Redactor,
@@ -13,6 +13,7 @@ use redis_conformance_base::{
     },
     time::rfc3339,
 };
+use redis_conformance_manifest::ManifestSet;
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},

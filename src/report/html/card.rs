@@ -12,7 +12,6 @@ use super::{
     text::{facts, place, prose, sentence},
 };
 use crate::{
-    manifest::Place,
     report::{
         Style, capitalize,
         causes::{Reason, reasons},
@@ -23,6 +22,7 @@ use crate::{
     verdicts::{Guarantee, Outcome, ScenarioResult, finding::Finding, id_order},
 };
 use maud::{Markup, html};
+use redis_conformance_manifest::Place;
 
 /// The maximum width of a card's lead, in columns. The lead is the first line of the card's text,
 /// and is shown right below the heading.

@@ -7,7 +7,6 @@ use super::{
     text::{prose, sentence},
 };
 use crate::{
-    manifest::{GitRevision, LoadOptions, sources},
     plan::spec::System,
     report::{
         Extras, capitalize,
@@ -18,6 +17,7 @@ use crate::{
     verdicts::{Ending, Exit},
 };
 use maud::{Markup, html};
+use redis_conformance_manifest::{GitRevision, LoadOptions, sources};
 use std::path::PathBuf;
 
 /// The most names that are listed. If there are more, only their number is shown.

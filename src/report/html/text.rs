@@ -1,11 +1,11 @@
 //! Turns the sentences of a report, which are written for a terminal, into text for a page.
 
 use crate::{
-    manifest::Place,
     report::{capitalize, nearby},
     verdicts::title::capitalized,
 };
 use maud::{Markup, html};
+use redis_conformance_manifest::Place;
 
 /// The words that the table of events has in capitals, because a terminal may lack colour.
 const STRESSED: [&str; 9] = [

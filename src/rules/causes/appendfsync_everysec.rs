@@ -3,13 +3,13 @@
 //! The rule for `appendfsync no` shares the detection in this file.
 
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::result::SymptomKind,
     verdicts::{finding::Finding, rule_ids},
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_EVERYSEC,

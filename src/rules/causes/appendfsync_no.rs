@@ -1,13 +1,13 @@
 //! Rule: Redis does not sync its append-only file, and leaves that to the kernel.
 
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::Event,
     verdicts::{finding::Finding, rule_ids},
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_NO,

@@ -1,15 +1,15 @@
 //! Rule: Redis listens only inside its own pod.
 
 use crate::{
-    manifest::{
-        Container, FactSource,
-        compose::is_loopback,
-        roles::{Server, Setting},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::view::MemberState,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{
+    Container, FactSource,
+    compose::is_loopback,
+    roles::{Server, Setting},
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "bound-to-loopback",

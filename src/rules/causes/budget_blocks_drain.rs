@@ -1,9 +1,7 @@
 //! Rule: a PodDisruptionBudget allows no eviction.
 
-use crate::{
-    manifest::{Object, Workload, selector},
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::{Object, Workload, selector};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "budget-blocks-drain",

@@ -1,10 +1,10 @@
 //! Rule: a config file begins with a byte-order mark.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "byte-order-mark",

@@ -2,12 +2,12 @@
 //! full.
 
 use crate::{
-    manifest::{
-        Edit,
-        applications::{Use, UseOrigin},
-    },
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit,
+    applications::{Use, UseOrigin},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -1,12 +1,12 @@
 //! Rule: the official image starts as root, and the container drops a capability that root needs.
 
 use crate::{
-    manifest::{
-        Container, FactSource, ImageFamily, ImageRef, compose::data_directory_has_image_owner,
-        json::text,
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, wordings::Logged},
+};
+use redis_conformance_manifest::{
+    Container, FactSource, ImageFamily, ImageRef, compose::data_directory_has_image_owner,
+    json::text,
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

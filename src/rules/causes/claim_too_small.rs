@@ -1,11 +1,11 @@
 //! Rule: the PersistentVolumeClaim cannot hold a full data set and its rewrite.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, capacity::format_size, result::CapacityLimit, wordings::Logged},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "claim-too-small",

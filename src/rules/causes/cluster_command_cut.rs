@@ -6,10 +6,10 @@ use super::cluster_not_formed::{
     explain_formed_by_run, point_at_setup, setup_candidates, setup_name,
 };
 use crate::{
-    manifest::{FactSource, Workload, roles::ScriptCommand},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
 };
+use redis_conformance_manifest::{FactSource, Workload, roles::ScriptCommand};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-command-cut",

@@ -4,12 +4,12 @@
 //! is none, or if it fails, the test run forms the cluster itself and reports this finding.
 
 use crate::{
-    manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{observation::ContainerLog, result::SymptomKind, view::HealthView},
     verdicts::finding::Finding,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-not-formed",

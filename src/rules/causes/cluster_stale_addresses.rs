@@ -4,11 +4,11 @@
 //! servers at one moment of the run, and a *member* is one server in a view.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::view::{ClusterNode, HealthView, Member},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

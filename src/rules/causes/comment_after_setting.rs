@@ -1,10 +1,10 @@
 //! Rule: a config file has a comment on the same line as a setting.
 
 use crate::{
-    manifest::{Edit, Place},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, Place};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "comment-after-setting",

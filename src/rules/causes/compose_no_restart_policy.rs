@@ -1,11 +1,11 @@
 //! Rule: Docker does not start the Compose service of Redis again after a reboot.
 
 use crate::{
-    manifest::{Edit, Object},
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     survival::Event,
     verdicts::{finding::Finding, rule_ids},
 };
+use redis_conformance_manifest::{Edit, Object};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::COMPOSE_NO_RESTART_POLICY,

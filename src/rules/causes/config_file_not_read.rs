@@ -7,13 +7,13 @@
 //! it is asked to read, but that the manifests do not contain.
 
 use crate::{
-    manifest::{
-        Container, Edit, FactSource, LooseEnd, Workload, json, pointer,
-        roles::{ScriptCommand, Server, Setting},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::observation::EventObservation,
     verdicts::{finding::Finding, survival::Cause},
+};
+use redis_conformance_manifest::{
+    Container, Edit, FactSource, LooseEnd, Workload, json, pointer,
+    roles::{ScriptCommand, Server, Setting},
 };
 use std::path::Path;
 

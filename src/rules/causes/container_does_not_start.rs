@@ -4,7 +4,6 @@
 //! use the functions here to read the log.
 
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -14,6 +13,7 @@ use crate::{
     },
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "container-does-not-start",

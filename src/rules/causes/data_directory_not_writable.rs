@@ -5,13 +5,13 @@
 //! [`explain_lost_and_found`] describes the last one.
 
 use crate::{
-    manifest::{
-        Edit, provisions_disks,
-        roles::{Data, ScriptCommand, Volume},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, observation::ContainerLog, view::ProblemKind, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
+};
+use redis_conformance_manifest::{
+    Edit, provisions_disks,
+    roles::{Data, ScriptCommand, Volume},
 };
 use std::path::Path;
 

@@ -1,19 +1,20 @@
 //! Rule: Redis wrote a snapshot or an append-only file, and the file is gone at the next start.
 
 use crate::{
-    manifest::{
-        Edit,
-        roles::{Script, ScriptCommand},
-    },
     rules::{
         CauseRule, ManifestFacts,
         context::SymptomContext,
-        data_files::{self, DataFileEffect, DataFiles},
+        data_files,
+        data_files::{DataFileEffect, DataFiles},
         explanation::Explanation,
         logs,
     },
     survival::{Event, observation::ShardRecord, wordings::Logged},
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit,
+    roles::{Script, ScriptCommand},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

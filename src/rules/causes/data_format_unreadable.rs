@@ -1,10 +1,10 @@
 //! Rule: after a change of the image, the new Redis cannot read the files of the old one.
 
 use crate::{
-    manifest::{FactSource, FileCompatibility, roles::Redis},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, wordings::Logged},
 };
+use redis_conformance_manifest::{FactSource, FileCompatibility, roles::Redis};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "data-format-unreadable",

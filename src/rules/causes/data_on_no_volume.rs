@@ -4,13 +4,13 @@
 //! template*.
 
 use crate::{
-    manifest::{Edit, FactSource, Workload, roles::Volume},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::persistence::StorageKind,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, FactSource, Workload, roles::Volume};
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

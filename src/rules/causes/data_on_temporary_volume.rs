@@ -6,7 +6,6 @@
 //! master with its data.
 
 use crate::{
-    manifest::{Edit, FactSource, roles::Volume},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -18,6 +17,7 @@ use crate::{
     },
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, FactSource, roles::Volume};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "data-on-temporary-volume",

@@ -5,11 +5,6 @@
 //! identifies its process, and the `uid` its pod.
 
 use crate::{
-    manifest::{
-        Edit,
-        applications::Use,
-        roles::{ScriptCommand, Server, Volume},
-    },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -19,6 +14,11 @@ use crate::{
         wordings::Logged,
     },
     verdicts::{finding::Finding, rule_ids},
+};
+use redis_conformance_manifest::{
+    Edit,
+    applications::Use,
+    roles::{ScriptCommand, Server, Volume},
 };
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

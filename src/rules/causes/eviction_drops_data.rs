@@ -1,13 +1,13 @@
 //! Rule: a full Redis evicts keys that are meant to be kept.
 
 use crate::{
-    manifest::{Edit, applications::Use},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::{Event, WhenFull, capacity::format_size},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, applications::Use};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "eviction-drops-data",

@@ -1,9 +1,7 @@
 //! Rule: Redis requires a password, and the metrics exporter in its pod has none.
 
-use crate::{
-    manifest::roles::{Script, ScriptCommand, Variable},
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::roles::{Script, ScriptCommand, Variable};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "exporter-cannot-log-in",

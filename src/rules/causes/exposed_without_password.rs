@@ -1,9 +1,7 @@
 //! Rule: a Redis without a password is reachable from other machines.
 
-use crate::{
-    manifest::{ManifestSet, Object, Workload, json},
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::{ManifestSet, Object, Workload, json};
 use serde_json::Value;
 
 pub(super) const RULE: CauseRule = CauseRule {
@@ -197,7 +195,7 @@ mod tests {
     fn a_route_in_another_namespace_names_that_of_the_service(#[case] spec: Value) {
         let route = Object::made(
             json!({ "kind": "TCPRoute", "metadata": { "namespace": "a" }, "spec": spec }),
-            crate::manifest::Place::default(),
+            redis_conformance_manifest::Place::default(),
         );
         assert!(
             leads_to(&route, "b", "redis")

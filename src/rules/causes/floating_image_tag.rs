@@ -1,9 +1,7 @@
 //! Rule: the image's tag names no version, so a restart may pull another one.
 
-use crate::{
-    manifest::ImageRef,
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::ImageRef;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "floating-image-tag",

@@ -1,13 +1,13 @@
 //! Rule: the termination grace period ends before Redis has saved.
 
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
     },
     survival::{Event, capacity::format_size, result::CapacityLimit, wordings::Logged},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 use serde_json::Value;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

@@ -4,7 +4,6 @@
 //! pod. A *shard* is one master with its data.
 
 use crate::{
-    manifest::{Place, roles::Server},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -15,6 +14,7 @@ use crate::{
         wordings::Logged,
     },
 };
+use redis_conformance_manifest::{Place, roles::Server};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "handover-without-pause",

@@ -5,18 +5,19 @@
 //! an image.
 
 use crate::{
-    manifest::{
-        Container,
-        json::{list, text},
-        roles::{ScriptCommand, Server, commands_of},
-    },
     rules::{
         CauseRule, ImageStandIn, ManifestFacts,
         context::SymptomContext,
         explanation::Explanation,
-        signs::{self, Sign, SignKind},
+        signs,
+        signs::{Sign, SignKind},
     },
     survival::{events::EventNeeds, view::ProblemKind},
+};
+use redis_conformance_manifest::{
+    Container,
+    json::{list, text},
+    roles::{ScriptCommand, Server, commands_of},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

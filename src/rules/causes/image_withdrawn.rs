@@ -1,9 +1,7 @@
 //! Rule: the publisher has removed the image's tag.
 
-use crate::{
-    manifest::roles::Server,
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::roles::Server;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "image-withdrawn",

@@ -4,7 +4,6 @@
 //! master's settings and storage.
 
 use crate::{
-    manifest::{Object, roles::Volume},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{
         observation::EventObservation,
@@ -12,6 +11,7 @@ use crate::{
         view::{ProblemKind, RedisTopology},
     },
 };
+use redis_conformance_manifest::{Object, roles::Volume};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "independent-masters",

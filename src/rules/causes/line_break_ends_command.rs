@@ -1,13 +1,11 @@
 //! Rule: a line break in a script cuts the options off a command of Redis.
 
-use crate::{
-    manifest::{
-        Container, FactSource,
-        roles::{Script, ScriptCommand},
-    },
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_base::products;
+use redis_conformance_manifest::{
+    Container, FactSource,
+    roles::{Script, ScriptCommand},
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "line-break-ends-command",

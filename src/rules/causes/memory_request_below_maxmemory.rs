@@ -1,10 +1,10 @@
 //! Rule: Redis requests less memory than it is meant to use.
 
 use crate::{
-    manifest::Quantity,
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     survival::capacity::format_size,
 };
+use redis_conformance_manifest::Quantity;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "memory-request-below-maxmemory",

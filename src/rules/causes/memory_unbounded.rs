@@ -1,11 +1,11 @@
 //! Rule: nothing limits the memory of Redis.
 
 use crate::{
-    manifest::{Edit, applications::Use},
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     survival::{Event, events::FilledResource, observation::EventObservation},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, applications::Use};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "memory-unbounded",

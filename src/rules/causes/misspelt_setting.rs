@@ -1,10 +1,10 @@
 //! Rule: the name of a Redis setting has a typing error.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "misspelt-setting",

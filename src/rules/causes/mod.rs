@@ -120,13 +120,11 @@ mod volume_replaced;
 mod warning_event;
 mod way_closed;
 
-use crate::{
-    manifest::roles::Redis,
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 pub(crate) use bound_to_loopback::loopback_bind;
 pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
+use redis_conformance_manifest::roles::Redis;
 pub(super) use replica_cannot_connect::last_replication_error;
 
 pub(super) const CONTAINER_DOES_NOT_START: CauseRule = container_does_not_start::RULE;

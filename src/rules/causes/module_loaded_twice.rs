@@ -1,10 +1,10 @@
 //! Rule: the configuration loads a module that the image's entry point loads too.
 
 use crate::{
-    manifest::{Container, json::text},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
 };
+use redis_conformance_manifest::{Container, json::text};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "module-loaded-twice",

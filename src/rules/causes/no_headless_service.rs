@@ -1,9 +1,7 @@
 //! Rule: the Service that a StatefulSet names in `serviceName` does not exist.
 
-use crate::{
-    manifest::FactSource,
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::FactSource;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "no-headless-service",

@@ -1,11 +1,11 @@
 //! Rule: every Redis is a replica, so none accepts writes.
 
 use crate::{
-    manifest::{Edit, Place},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, Place};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "no-master",

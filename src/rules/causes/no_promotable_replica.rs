@@ -4,11 +4,11 @@
 //! of each Sentinel on each master that it watches.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "no-promotable-replica",

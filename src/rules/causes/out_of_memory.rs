@@ -7,7 +7,6 @@
 //! alone, and `repair` returns the edits that remove the cause.
 
 use crate::{
-    manifest::{Edit, FactSource, applications::Use},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{
         Capacity, Event,
@@ -18,6 +17,7 @@ use crate::{
     },
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, FactSource, applications::Use};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "out-of-memory",

@@ -6,12 +6,12 @@
 //! A [`FactSource`] says how certain a finding is.
 
 use crate::{
-    manifest::{
-        FactSource, Place,
-        roles::{Config, Server, Setting},
-    },
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     survival::observation::{EventObservation, OpenLogin},
+};
+use redis_conformance_manifest::{
+    FactSource, Place,
+    roles::{Config, Server, Setting},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

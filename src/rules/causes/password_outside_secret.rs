@@ -3,10 +3,8 @@
 //! This is one of the rules that name the cause of a failure. `check` finds the risk in the
 //! manifests alone.
 
-use crate::{
-    manifest::{Object, json::every_text, roles::Password},
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::{Object, json::every_text, roles::Password};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "password-outside-secret",

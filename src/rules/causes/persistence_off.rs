@@ -7,12 +7,12 @@
 //! share them.
 
 use crate::{
-    manifest::{Edit, Object, roles::ScriptCommand},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, Object, roles::ScriptCommand};
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

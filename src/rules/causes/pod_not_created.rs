@@ -6,10 +6,10 @@
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
 use crate::{
-    manifest::Object,
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::{result::SymptomKind, view::ProblemKind},
 };
+use redis_conformance_manifest::Object;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "pod-not-created",

@@ -9,7 +9,6 @@
 
 use super::rollout_waits_for_volume;
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
     },
@@ -22,6 +21,7 @@ use crate::{
     },
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
+use redis_conformance_manifest::Edit;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::PODS_OVERLAP,

@@ -6,16 +6,16 @@
 //! A [`FactSource`] says how certain a finding is.
 
 use crate::{
-    manifest::{
-        FactSource, Object,
-        network_policy::{Direction, PolicyDecision, PolicyPod, decide},
-        roles::{ContainerId, Server},
-    },
     rules::{
         CauseRule, ManifestFacts, context::SymptomContext, draft::FindingDraft,
         explanation::Explanation,
     },
     survival::view::ProblemKind,
+};
+use redis_conformance_manifest::{
+    FactSource, Object,
+    network_policy::{Direction, PolicyDecision, PolicyPod, decide},
+    roles::{ContainerId, Server},
 };
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

@@ -3,10 +3,8 @@
 //! This is one of the rules that name the cause of a failure. `predict` finds the risk in the
 //! manifests alone.
 
-use crate::{
-    manifest::roles::ScriptCommand,
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::roles::ScriptCommand;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "probe-cannot-log-in",

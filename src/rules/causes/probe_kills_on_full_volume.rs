@@ -5,11 +5,11 @@
 //! that remove the cause.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::CapacityLimit,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

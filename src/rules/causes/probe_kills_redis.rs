@@ -5,13 +5,13 @@
 //! that remove the cause.
 
 use crate::{
-    manifest::Edit,
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{
         Event, capacity::format_size, result::CapacityLimit, view::ProblemKind, wordings::Logged,
     },
     verdicts::finding::{Finding, FixKind},
 };
+use redis_conformance_manifest::Edit;
 use serde_json::{Value, json};
 
 pub(super) const RULE: CauseRule = CauseRule {

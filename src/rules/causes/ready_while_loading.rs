@@ -7,13 +7,13 @@
 //! A hint is a finding of low severity.
 
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::result::CapacityLimit,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -6,9 +6,9 @@
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes. A
 //! hint is a finding of low severity.
 
-use crate::{
-    manifest::{FactSource, LooseEnd, Object, applications::ConnectionFaultKind, service_selects},
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::{
+    FactSource, LooseEnd, Object, applications::ConnectionFaultKind, service_selects,
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

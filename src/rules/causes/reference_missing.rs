@@ -6,10 +6,10 @@
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{FactSource, LooseEnd},
     rules::{CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::rule_ids,
 };
+use redis_conformance_manifest::{FactSource, LooseEnd};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: rule_ids::REFERENCE_MISSING,

@@ -7,13 +7,13 @@
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{
-        Edit, FactSource, Place,
-        roles::{Script, ScriptCommand},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{view::ProblemKind, wordings::Logged},
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, FactSource, Place,
+    roles::{Script, ScriptCommand},
 };
 use std::collections::BTreeSet;
 

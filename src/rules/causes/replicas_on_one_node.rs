@@ -3,10 +3,8 @@
 //! This is one of the rules that name the cause of a failure. `check` finds the risk in the
 //! manifests alone.
 
-use crate::{
-    manifest::selector,
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::selector;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "replicas-on-one-node",

@@ -7,10 +7,10 @@
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{FactSource, applications::Use, json::list, roles::Volume},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, result::SymptomKind, view::ProblemKind},
 };
+use redis_conformance_manifest::{FactSource, applications::Use, json::list, roles::Volume};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "rollout-waits-for-volume",

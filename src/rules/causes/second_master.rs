@@ -9,7 +9,6 @@
 //! about its master.
 
 use crate::{
-    manifest::roles::ScriptCommand,
     rules::{
         CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, start_script,
     },
@@ -19,6 +18,7 @@ use crate::{
         view::{HealthView, Member, ProblemKind, RedisTopology},
     },
 };
+use redis_conformance_manifest::roles::ScriptCommand;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "second-master",

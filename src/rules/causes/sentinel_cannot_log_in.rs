@@ -8,13 +8,13 @@
 //! manifests describe it. A `monitor` is what one running Sentinel reports about its master.
 
 use crate::{
-    manifest::{Edit, FactSource, Place, roles::Server},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::view::{Member, MonitoredMaster, ProblemKind},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, FactSource, Place, roles::Server};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-log-in",

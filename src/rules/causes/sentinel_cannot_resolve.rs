@@ -8,10 +8,6 @@
 //! finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{
-        Edit, FactSource,
-        roles::{Monitor, ScriptCommand, Server},
-    },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -19,6 +15,10 @@ use crate::{
     verdicts::finding::Finding,
 };
 use redis_conformance_base::products;
+use redis_conformance_manifest::{
+    Edit, FactSource,
+    roles::{Monitor, ScriptCommand, Server},
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-resolve",

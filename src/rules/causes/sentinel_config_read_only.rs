@@ -5,13 +5,13 @@
 //! that remove the cause.
 
 use crate::{
-    manifest::{Edit, roles::Server},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, roles::Server};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-config-read-only",

@@ -9,10 +9,6 @@
 //! about its master.
 
 use crate::{
-    manifest::{
-        Edit, Place,
-        roles::{Server, has_words},
-    },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -23,6 +19,10 @@ use crate::{
         wordings::Logged,
     },
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, Place,
+    roles::{Server, has_words},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

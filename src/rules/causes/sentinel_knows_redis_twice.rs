@@ -9,10 +9,6 @@
 //! line.
 
 use crate::{
-    manifest::{
-        Edit,
-        roles::{Monitor, Server},
-    },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -21,6 +17,10 @@ use crate::{
         view::{HealthView, Member, ProblemKind},
     },
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit,
+    roles::{Monitor, Server},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

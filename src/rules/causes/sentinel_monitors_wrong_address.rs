@@ -10,7 +10,6 @@
 
 use super::replica_cannot_connect::is_address_of_removed_pod;
 use crate::{
-    manifest::{FactSource, Object, ObjectIndex, compose::is_loopback, roles::Sentinel},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
@@ -18,6 +17,9 @@ use crate::{
         observation::ClientRoute,
         view::{Member, MonitoredMaster, ProblemKind},
     },
+};
+use redis_conformance_manifest::{
+    FactSource, Object, ObjectIndex, compose::is_loopback, roles::Sentinel,
 };
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

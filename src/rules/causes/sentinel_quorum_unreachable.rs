@@ -10,13 +10,13 @@
 //! about its master. A monitor in the manifests is a `sentinel monitor` line.
 
 use crate::{
-    manifest::{Edit, roles::Sentinel},
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, roles::Sentinel};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-quorum-unreachable",

@@ -10,14 +10,14 @@
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{
-        Edit, FactSource, Place,
-        roles::{Server, Setting},
-    },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, FactSource, Place,
+    roles::{Server, Setting},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

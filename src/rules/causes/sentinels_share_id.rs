@@ -8,10 +8,6 @@
 //! monitor in a view is what one Sentinel reports about its master.
 
 use crate::{
-    manifest::{
-        Edit, Place,
-        roles::{ScriptCommand, Server, has_words},
-    },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
     },
@@ -20,6 +16,10 @@ use crate::{
         wordings::Logged,
     },
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, Place,
+    roles::{ScriptCommand, Server, has_words},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

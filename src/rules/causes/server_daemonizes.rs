@@ -5,13 +5,11 @@
 //!
 //! A member is a Redis or Sentinel container in a run.
 
-use crate::{
-    manifest::roles::Server,
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_base::products;
+use redis_conformance_manifest::roles::Server;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "server-daemonizes",

@@ -9,13 +9,13 @@
 //! [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{
-        Edit, FactSource,
-        roles::{ScriptCommand, ServicePort},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, FactSource,
+    roles::{ScriptCommand, ServicePort},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -8,13 +8,13 @@
 //! A [`FactSource`] says how certain a finding is.
 
 use crate::{
-    manifest::{
-        Container, Edit, FactSource,
-        roles::{ScriptCommand, ServicePort},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Container, Edit, FactSource,
+    roles::{ScriptCommand, ServicePort},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

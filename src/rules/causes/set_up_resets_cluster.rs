@@ -4,10 +4,8 @@
 //! again at each `docker compose up`.
 
 use super::cluster_not_formed::{point_at_setup, setup_candidates, setup_name};
-use crate::{
-    manifest::{Workload, roles::ScriptCommand},
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_manifest::{Workload, roles::ScriptCommand};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "set-up-resets-cluster",

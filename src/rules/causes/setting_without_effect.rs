@@ -4,9 +4,12 @@
 //! shows without any symptom.
 
 use crate::{
-    manifest::roles::{self, Server, Setting},
     rules::{CauseRule, ManifestFacts, explanation::Explanation},
     survival::observation::EventObservation,
+};
+use redis_conformance_manifest::{
+    roles,
+    roles::{Server, Setting},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

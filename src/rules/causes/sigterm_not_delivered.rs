@@ -8,10 +8,6 @@
 //! The event is the disruption that a run tests. A hint is a finding of low severity.
 
 use crate::{
-    manifest::{
-        Edit, Place,
-        roles::{ParentProcess, Server, server_commands},
-    },
     rules::{
         Category, CauseRule, ManifestFacts,
         context::SymptomContext,
@@ -20,6 +16,10 @@ use crate::{
     },
     survival::{Event, observation::ContainerLog, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
+};
+use redis_conformance_manifest::{
+    Edit, Place,
+    roles::{ParentProcess, Server, server_commands},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -8,13 +8,13 @@
 //! Sentinel containers, at one poll of a run. A shard is the run's record of one master.
 
 use crate::{
-    manifest::Edit,
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
     survival::{observation::EventObservation, result::SymptomKind, view::RedisTopology},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::Edit;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "split-brain-writes",

@@ -8,13 +8,13 @@
 
 use super::{cluster_not_formed, container_does_not_start};
 use crate::{
-    manifest::{
-        Edit, FactSource, Place,
-        roles::{Script, ScriptCommand, Sentinel},
-    },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, FactSource, Place,
+    roles::{Script, ScriptCommand, Sentinel},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -7,10 +7,10 @@
 //! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{Edit, FactSource},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{Edit, FactSource};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "too-few-replicas-to-write",

@@ -8,12 +8,12 @@
 //! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use crate::{
-    manifest::{
-        Edit, FactSource, Workload,
-        roles::{Config, Script, Setting, Variable},
-    },
     rules::{CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::finding::Finding,
+};
+use redis_conformance_manifest::{
+    Edit, FactSource, Workload,
+    roles::{Config, Script, Setting, Variable},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

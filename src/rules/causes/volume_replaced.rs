@@ -7,11 +7,11 @@
 //! names the storage that outlives the pod, such as `claim data-redis-0`.
 
 use crate::{
-    manifest::{Workload, roles::Server},
     rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
     survival::{observation::ShardRecord, persistence::StorageKind},
     verdicts::rule_ids,
 };
+use redis_conformance_manifest::{Workload, roles::Server};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::VOLUME_REPLACED,

@@ -4,12 +4,10 @@
 //! [`ManifestFacts`] describes the manifests from the view of the Redis under test, which the docs
 //! call "this Redis".
 
-use crate::{
-    manifest::{
-        Container,
-        roles::{Script, ScriptCommand},
-    },
-    rules::ManifestFacts,
+use crate::rules::ManifestFacts;
+use redis_conformance_manifest::{
+    Container,
+    roles::{Script, ScriptCommand},
 };
 
 /// `redis-cli --cluster create` needs three masters, so a cluster with fewer nodes than this gets

@@ -5,10 +5,8 @@
 //! change any answer. A [`Redis`] or a [`Sentinel`] is one container of a workload, so it stands
 //! for all pods of that workload.
 
-use crate::{
-    manifest::roles::{Redis, Sentinel, Server},
-    rules::ManifestFacts,
-};
+use crate::rules::ManifestFacts;
+use redis_conformance_manifest::roles::{Redis, Sentinel, Server};
 use std::cell::LazyCell;
 
 /// A Sentinel, with each Redis that the manifests show it to watch.

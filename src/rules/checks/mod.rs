@@ -14,17 +14,17 @@ mod outlook;
 mod tests;
 
 use crate::{
-    manifest::{
-        FactSource, LooseEnd, LooseEndFinder, Object, ObjectIndex, Roles, Workload,
-        applications::{AppConnection, ApplicationAnalysis, ConnectionFaultKind, RedisUsage},
-        json, parallel_map,
-        roles::{Redis, ScriptCommand, Server, commands_of},
-    },
     rules::{
         CauseRule, ManifestFacts, causes::sentinel_monitors_wrong_address, connections,
         draft::FindingDraft, explanation::Explanation, finish_with_connection_findings,
     },
     verdicts::{finding::Finding, outlook::Outlook},
+};
+use redis_conformance_manifest::{
+    FactSource, LooseEnd, LooseEndFinder, Object, ObjectIndex, Roles, Workload,
+    applications::{AppConnection, ApplicationAnalysis, ConnectionFaultKind, RedisUsage},
+    json, parallel_map,
+    roles::{Redis, ScriptCommand, Server, commands_of},
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

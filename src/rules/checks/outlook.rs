@@ -6,11 +6,6 @@
 //! describes the manifests from the view of the one Redis.
 
 use crate::{
-    manifest::{
-        FactSource, Object,
-        applications::{AppConnection, ConnectionFaultKind},
-        roles::{ParentProcess, Script, ServicePort, Volume},
-    },
     rules::{
         Category, CauseRule, ManifestFacts,
         data_files::{DataFileEffect, DataFiles},
@@ -22,6 +17,11 @@ use crate::{
 };
 use redis_conformance_base::assumption::{
     ProposedVerdict, VerdictTopic, check_against_assumptions,
+};
+use redis_conformance_manifest::{
+    FactSource, Object,
+    applications::{AppConnection, ConnectionFaultKind},
+    roles::{ParentProcess, Script, ServicePort, Volume},
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

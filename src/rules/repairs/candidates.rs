@@ -9,8 +9,10 @@
 //! is the content of that value before the change.
 
 use super::wanted::Want;
-use crate::manifest::{Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer};
 use redis_conformance_base::redact::names::{CREDENTIALS, mentions};
+use redis_conformance_manifest::{
+    Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer,
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -16,11 +16,11 @@ use super::{
     values::advise_values,
 };
 use crate::{
-    manifest::{Place, Releases, pointer},
     rules::{ManifestFacts, causes, check, push_new},
     verdicts::finding::{Correction, Finding, Fix},
 };
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{Place, Releases, pointer};
 use serde_json::Value;
 
 /// Returns the advice for the corrections of a step that failed at `place`, and the line to edit.
@@ -180,7 +180,9 @@ fn describe_quorum(facts: &ManifestFacts<'_>, value: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{ManifestSet, ObjectIndex, ObjectKey, Roles, applications::RedisUsage};
+    use redis_conformance_manifest::{
+        ManifestSet, ObjectIndex, ObjectKey, Roles, applications::RedisUsage,
+    };
     use rstest::rstest;
     use serde_json::json;
 

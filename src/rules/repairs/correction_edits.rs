@@ -7,12 +7,11 @@
 
 use super::concerned_redis;
 use crate::{
-    manifest::{
-        Edit, ManifestSet, ObjectIndex, Roles, pointer,
-        roles::{self, Server},
-    },
     rules::ManifestFacts,
     verdicts::finding::{Correction, Finding},
+};
+use redis_conformance_manifest::{
+    Edit, ManifestSet, ObjectIndex, Roles, pointer, roles, roles::Server,
 };
 
 /// The options of Sentinel whose line names a master.
@@ -35,7 +34,7 @@ pub(super) fn server_with_setting<'a>(facts: &ManifestFacts<'a>, name: &str) -> 
 }
 
 /// Applies all corrections of the finding to a set. The set must come from
-/// [`with_field_addresses`](crate::manifest::with_field_addresses), which prepares it for edits in
+/// [`with_field_addresses`](redis_conformance_manifest::with_field_addresses), which prepares it for edits in
 /// memory.
 ///
 /// Returns the edits of the settings, and the corrected set. `None` if the corrected set still

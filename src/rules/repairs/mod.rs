@@ -19,11 +19,6 @@ mod values;
 mod wanted;
 
 use crate::{
-    manifest::{
-        Container, Edit, ImageFamily, ManifestSet, ObjectIndex, Place, Releases, Roles,
-        applications::{ApplicationAnalysis, RedisUsage},
-        roles::{Monitor, Redis, Server, Setting, StartedProgram, server_commands, with_arguments},
-    },
     rules::{CauseRule, ManifestFacts, RepairFn},
     verdicts::finding::Finding,
 };
@@ -32,6 +27,11 @@ pub(crate) use correction::advise_corrections;
 pub(crate) use correction_edits::is_sentinel_option;
 pub(super) use proposal::add_cautions;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::{
+    Container, Edit, ImageFamily, ManifestSet, ObjectIndex, Place, Releases, Roles,
+    applications::{ApplicationAnalysis, RedisUsage},
+    roles::{Monitor, Redis, Server, Setting, StartedProgram, server_commands, with_arguments},
+};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 pub(crate) use trial::{TrialDeployment, new_findings, try_advice};

@@ -11,9 +11,11 @@
 
 use super::{correction_edits, guard, run_repair};
 use crate::{
-    manifest::{Edit, ManifestSet, Object, ObjectIndex, json::every_text, with_field_addresses},
     rules::{CauseRule, ManifestFacts, push_new},
     verdicts::finding::{Basis, Finding, Fix, Severity},
+};
+use redis_conformance_manifest::{
+    Edit, ManifestSet, Object, ObjectIndex, json::every_text, with_field_addresses,
 };
 use std::collections::BTreeMap;
 

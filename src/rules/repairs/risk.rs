@@ -5,7 +5,7 @@
 //! a workload or a field before the repair (`old`) and after it (`new`). It returns the step that
 //! the user should take before the rollout, or `None` if there is no such risk.
 
-use crate::manifest::{
+use redis_conformance_manifest::{
     Difference, Object, ObjectIndex, Quantity,
     json::every_text,
     roles::{Redis, Volume},

@@ -16,16 +16,16 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{
-        Difference, Edit, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
-        applications::{ApplicationAnalysis, RedisUsage, Use},
-        normalize_path, parallel_map, pointer,
-        roles::Redis,
-    },
     rules::{Category, ManifestFacts, category, check, priority},
     verdicts::finding::{Finding, Fix, Severity},
 };
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{
+    Difference, Edit, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
+    applications::{ApplicationAnalysis, RedisUsage, Use},
+    normalize_path, parallel_map, pointer,
+    roles::Redis,
+};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

@@ -9,7 +9,7 @@
 //! A *server* is a container that runs Redis or Sentinel. A *setting* is a line of its
 //! configuration, and a *field* is a part of a Kubernetes object.
 
-use crate::manifest::{
+use redis_conformance_manifest::{
     Difference, ManifestSet, ObjectIndex, ObjectKey, Roles,
     json::every_text,
     pointer,

@@ -20,7 +20,6 @@ mod subject;
 mod workloads;
 
 use crate::{
-    manifest::{Object, ObjectIndex, Roles, roles::ContainerId},
     plan::{
         built_in::BuiltIn,
         mutants::Mutant,
@@ -34,6 +33,7 @@ use crate::{
 use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
+use redis_conformance_manifest::{Object, ObjectIndex, Roles, roles::ContainerId};
 pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
 pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS_TAG, order_for_cluster};
 pub(crate) use starts::{FailedStart, StartKey};

@@ -7,16 +7,14 @@
 //! that are [`Untested`] because nothing runs them.
 
 use super::{Provider, Subject};
-use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
-        inventory::operators::load_for_api_group,
-        json,
-        operator::{export, installation, referenced_objects},
-    },
-    targets::{Target, TargetError},
-};
+use crate::targets::{Target, TargetError};
 use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
+    inventory::operators::load_for_api_group,
+    json,
+    operator::{export, installation, referenced_objects},
+};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

@@ -9,13 +9,13 @@
 //! looks up the objects of the manifests.
 
 use crate::{
-    manifest::{
-        Object, ObjectIndex, Roles,
-        applications::{AppConnection, RedisUsage},
-        roles::{ContainerId, Redis, Volume},
-    },
     report::NOT_RESTARTED,
     survival::{Event, events::EventNeeds},
+};
+use redis_conformance_manifest::{
+    Object, ObjectIndex, Roles,
+    applications::{AppConnection, RedisUsage},
+    roles::{ContainerId, Redis, Volume},
 };
 
 /// The representatives of all Redis servers of one system under test.

@@ -8,11 +8,11 @@
 
 use super::{Case, Provider, expected_time};
 use crate::{
-    manifest::Object,
     plan::spec::Property,
     survival::run::SharedInterventions,
     targets::{Applied, Manner, Target, TargetError},
 };
+use redis_conformance_manifest::Object;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -365,10 +365,10 @@ impl Case {
     /// A case for tests, of a scenario without steps.
     pub(crate) fn sample(scenario: &str, tags: &[&str]) -> Self {
         use crate::{
-            manifest::Place,
             plan::spec::{Scenario, System},
             scenario::case::Subject,
         };
+        use redis_conformance_manifest::Place;
         let system = System {
             name: "shop".into(),
             documents: Vec::new(),

@@ -5,12 +5,12 @@
 //! fault. The scenarios then run again, in a further *round*, on a repaired copy of the manifests.
 
 use crate::{
-    manifest::{ManifestSet, Place},
     rules,
     rules::LineShift,
     targets::WithoutProgram,
     verdicts::{Cause, finding::Finding},
 };
+use redis_conformance_manifest::{ManifestSet, Place};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -273,8 +273,8 @@ fn with_repairs(mut set: Arc<ManifestSet>, repairs: &[ProposedRepair]) -> Arc<Ma
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{ObjectIndex, Roles, applications::ApplicationAnalysis};
     use futures::FutureExt as _;
+    use redis_conformance_manifest::{ObjectIndex, Roles, applications::ApplicationAnalysis};
     use rstest::rstest;
 
     fn crash(text: &str) -> FailedStart {

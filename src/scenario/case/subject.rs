@@ -10,20 +10,20 @@
 use super::{sets::SetRepresentatives, starts::StartHistory};
 use crate::{
     config_file::Config,
-    manifest::{
-        BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
-        Roles, Untested,
-        applications::{ApplicationAnalysis, RunApplications, Workers},
-        compose, folders_near,
-        inventory::{CandidateKind, DeploymentCandidate, OnBuildError},
-        roles::ContainerId,
-    },
     plan::spec::System,
     rules,
     targets::WithoutProgram,
     verdicts::{Cause, finding::Finding, survival::Survival},
 };
 use redis_conformance_base::{redact::Redactor, root::Under as _};
+use redis_conformance_manifest::{
+    BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
+    Roles, Untested,
+    applications::{ApplicationAnalysis, RunApplications, Workers},
+    compose, folders_near,
+    inventory::{CandidateKind, DeploymentCandidate, OnBuildError},
+    roles::ContainerId,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

@@ -4,7 +4,7 @@
 //! Redis.
 
 use super::Case;
-use crate::manifest::{ManifestSet, Object, ObjectKey, Roles};
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Roles};
 use std::collections::BTreeSet;
 
 impl Case {

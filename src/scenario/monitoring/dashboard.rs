@@ -6,7 +6,7 @@
 //! this program.
 
 use super::{Selector, promql::LabelCondition};
-use crate::manifest::{ManifestSet, Place, json::list, pointer};
+use redis_conformance_manifest::{ManifestSet, Place, json::list, pointer};
 use serde_json::Value;
 use std::{
     cmp::Reverse,

@@ -8,7 +8,7 @@
 //! the recording rules that it reads.
 
 use super::{AlertSimulation, Rule, Sample, Selector};
-use crate::manifest::Place;
+use redis_conformance_manifest::Place;
 use std::{collections::BTreeSet, time::Duration};
 
 /// One mistake in the alert rules, and how to correct it.
@@ -307,10 +307,8 @@ pub(crate) fn fix_for_early_alert(alert: &Rule, shortest_for: Duration) -> Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        manifest::ManifestSet,
-        scenario::monitoring::{Labels, SimulatedFailure},
-    };
+    use crate::scenario::monitoring::{Labels, SimulatedFailure};
+    use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
     use serde_json::json;
 

@@ -6,7 +6,7 @@
 //! manifests. All of this is read from the manifests; no Prometheus runs.
 
 use super::Labels;
-use crate::manifest::{
+use redis_conformance_manifest::{
     ManifestSet, Object, Place, Workload,
     json::{labels, list, text},
     roles::{Exporter, ServicePort},
@@ -291,7 +291,7 @@ fn service_label<'set>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Roles;
+    use redis_conformance_manifest::Roles;
 
     const SET: &str = "apiVersion: v1
 kind: Pod

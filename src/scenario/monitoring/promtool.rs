@@ -187,10 +187,8 @@ fn unit_test(simulation: &AlertSimulation, expected: AlertExpectation) -> Value 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        manifest::ManifestSet,
-        scenario::monitoring::{Labels, SimulatedFailure},
-    };
+    use crate::scenario::monitoring::{Labels, SimulatedFailure};
+    use redis_conformance_manifest::ManifestSet;
 
     async fn tested(alert: &str, expected: AlertExpectation) -> Result<(), AlertMismatch> {
         let object = json!({

@@ -3,11 +3,9 @@
 //! Rules are in PrometheusRule objects, or in rule files for Prometheus that ConfigMaps hold.
 
 use super::{AlertSimulation, Sample, Selector};
-use crate::{
-    manifest,
-    manifest::{ManifestSet, Object, Place, json::list, pointer},
-    plan::built_in::BuiltIns,
-};
+use crate::plan::built_in::BuiltIns;
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::{ManifestSet, Object, Place, json::list, pointer};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -84,7 +84,7 @@ fn only_lacks_labels(selector: &Selector, simulation: &AlertSimulation) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
     use serde_json::json;
 
     #[rstest::rstest]

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::LoadOptions,
     plan::{built_in::BuiltIns, mutants::Mutant, spec::System},
     verdicts::{
         MutantResult, SurvivalLimits,
@@ -18,6 +17,7 @@ use crate::{
         survival::Survival,
     },
 };
+use redis_conformance_manifest::LoadOptions;
 use std::{path::PathBuf, sync::Arc};
 
 impl Subject {

@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     config_file::not_started_message,
-    manifest::{ManifestSet, Place, Workload},
     plan::spec::{
         Coverage, Property, SpecError, StepLine, definitions, definitions::Definition,
         normalize_steps,
@@ -28,6 +27,7 @@ use crate::{
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
+use redis_conformance_manifest::{ManifestSet, Place, Workload};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},
     sync::Arc,

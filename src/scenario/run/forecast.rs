@@ -6,7 +6,6 @@
 //! in place of a container image.
 
 use crate::{
-    manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server},
     rules,
     rules::Category,
     scenario::{
@@ -19,6 +18,9 @@ use crate::{
 use redis_conformance_base::{
     assumption::{VerdictEffect, VerdictTopic},
     redact::Redactor,
+};
+use redis_conformance_manifest::{
+    ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server,
 };
 
 /// Returns one line for each fault that `check` predicts, with the errors first.

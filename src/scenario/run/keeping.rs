@@ -153,10 +153,10 @@ impl KeptScenario {
 mod tests {
     use super::*;
     use crate::{
-        manifest::Place,
         plan::spec::{Scenario, System},
         scenario::case::Subject,
     };
+    use redis_conformance_manifest::Place;
 
     fn case(guarantee: &str, repetition: usize) -> Case {
         let system = System {

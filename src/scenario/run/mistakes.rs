@@ -18,7 +18,6 @@ use super::{
     targeted::{self, TargetedMutant},
 };
 use crate::{
-    manifest::{ManifestSet, Roles},
     plan::{
         mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
         spec::Scenario,
@@ -35,6 +34,7 @@ use crate::{
     },
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_manifest::{ManifestSet, Roles};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The reason why a general mistake is not made on a cluster that others use.

@@ -4,7 +4,6 @@
 //! them, and the crashes at startup that another fault has hidden.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames},
     rules,
     scenario::case::Subject,
     verdicts::{
@@ -15,6 +14,7 @@ use crate::{
     },
 };
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames};
 
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
 ///
@@ -171,7 +171,7 @@ fn not_yet_reported(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Place;
+    use redis_conformance_manifest::Place;
 
     #[test]
     fn a_cause_that_the_run_has_is_not_predicted_again() {

@@ -8,7 +8,6 @@
 //! such as those that lose data, the scenario should notice.
 
 use crate::{
-    manifest::{ManifestSet, Roles},
     plan::{
         mutants::{Change, Killer, Mutant},
         spec::{Property, Scenario},
@@ -20,6 +19,7 @@ use crate::{
     },
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_manifest::{ManifestSet, Roles};
 use std::sync::Arc;
 
 /// The prefix of the name of a mutant that changes a Redis setting.

@@ -4,8 +4,8 @@
 //! A block can be edited in memory, to fill in a placeholder or to make a mutant: a deliberately
 //! broken copy that a test must notice. No other part of the runbook code parses Markdown.
 
-use crate::manifest::Place;
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+use redis_conformance_manifest::Place;
 use std::{
     fs, io,
     ops::Range,

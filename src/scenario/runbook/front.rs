@@ -5,7 +5,8 @@
 //! in which a scenario's pods run. Otherwise only the shell blocks of runbooks use it.
 
 use super::{RunbookError, scope::ToolScope, server::ToolServer};
-use crate::{manifest::LoadOptions, targets::Target};
+use crate::targets::Target;
+use redis_conformance_manifest::LoadOptions;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,

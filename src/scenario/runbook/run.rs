@@ -13,13 +13,14 @@ use super::{
     server::{KubectlCall, ToolServer, Trouble},
     wire::{SOCKET_FILE, SOCKET_VARIABLE},
 };
-use crate::{manifest::LoadOptions, targets::Target};
+use crate::targets::Target;
 use nix::{
     errno::Errno,
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
 use redis_conformance_base::wait::at_most;
+use redis_conformance_manifest::LoadOptions;
 use std::{
     collections::BTreeMap,
     ffi::OsString,

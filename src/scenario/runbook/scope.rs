@@ -3,7 +3,7 @@
 //! Those commands call built-in tools: replacements for `kubectl` and `docker` that act on the
 //! target, the environment in which the scenario's pods run.
 
-use crate::manifest::{LoadOptions, ManifestSet, ObjectKey};
+use redis_conformance_manifest::{LoadOptions, ManifestSet, ObjectKey};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -1,10 +1,7 @@
 //! The Helm settings that apply to every chart of a run, such as `--set` and `--release-name`.
 
-use crate::{
-    config_file::Config,
-    manifest::{ChartOptions, GivenSecrets},
-    targets::image::cache,
-};
+use crate::{config_file::Config, targets::image::cache};
+use redis_conformance_manifest::{ChartOptions, GivenSecrets};
 use std::path::PathBuf;
 
 /// The Helm settings that the user gave, as flags or in the config file.

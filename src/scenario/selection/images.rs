@@ -7,7 +7,6 @@
 use super::{ChartSettings, Selection};
 use crate::{
     config_file::Config,
-    manifest::{ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError},
     plan::spec::Property,
     scenario::{
         case::{Case, Subject, Variant},
@@ -18,6 +17,9 @@ use crate::{
 use anyhow::Context as _;
 use futures::future::join_all;
 use redis_conformance_base::trust::Trust;
+use redis_conformance_manifest::{
+    ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -5,13 +5,10 @@
 //! they build on.
 
 use super::Selection;
-use crate::{
-    config_file::Config,
-    manifest,
-    manifest::{LoadOptions, STANDARD_INPUT, inventory},
-    scenario::monitoring::Dashboard,
-};
+use crate::{config_file::Config, scenario::monitoring::Dashboard};
 use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::{LoadOptions, STANDARD_INPUT, inventory};
 use std::{
     fs,
     path::{Path, PathBuf},

@@ -19,10 +19,6 @@ mod systems;
 
 use crate::{
     config_file::{Config, mixed_manifests_problem},
-    manifest,
-    manifest::{
-        LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
-    },
     scenario::{case::OldManifests, problem::CommandError},
 };
 pub(crate) use charts::ChartSettings;
@@ -31,6 +27,10 @@ pub(crate) use home::similar_names;
 use redis_conformance_base::{
     root::{BaseFolder, Under as _},
     trust::Trust,
+};
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::{
+    LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
 };
 use std::path::{Path, PathBuf};
 pub(crate) use subjects::{Subjects, manifest_problem};

@@ -18,10 +18,6 @@ use super::{
 };
 use crate::{
     config_file::{Config, Exemption, SystemPaths},
-    manifest::{
-        LoadOptions, ManifestError,
-        inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory, OnBuildError},
-    },
     plan::spec::{Document, SpecError, System, SystemError},
     scenario::{
         case::{Subject, SubjectParts},
@@ -29,6 +25,10 @@ use crate::{
     },
 };
 use redis_conformance_base::root::Under as _;
+use redis_conformance_manifest::{
+    LoadOptions, ManifestError,
+    inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory, OnBuildError},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

@@ -14,11 +14,8 @@
 //! `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier fix does.
 
 use crate::{
-    manifest::{
-        ManifestSet, ObjectIndex, Place, Roles, compose::in_compose_words, normalize_path,
-        roles::Redis,
-    },
-    rules::{self, ManifestFacts},
+    rules,
+    rules::ManifestFacts,
     scenario::{
         case::Case,
         steps::{
@@ -29,6 +26,9 @@ use crate::{
     },
     survival::run::peers,
     verdicts::finding::{Correction, Finding, Fix},
+};
+use redis_conformance_manifest::{
+    ManifestSet, ObjectIndex, Place, Roles, compose::in_compose_words, normalize_path, roles::Redis,
 };
 use std::collections::BTreeSet;
 

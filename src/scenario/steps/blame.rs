@@ -4,8 +4,9 @@
 //! A procedure is a list of commands from the user's runbook, such as those of a restore, that a
 //! Gherkin step runs against the test deployment.
 
-use crate::{manifest::Place, plan::spec::Property, scenario::steps::World};
+use crate::{plan::spec::Property, scenario::steps::World};
 use cucumber::gherkin::StepType;
+use redis_conformance_manifest::Place;
 
 /// A runbook procedure that has succeeded.
 pub(super) struct CompletedProcedure {

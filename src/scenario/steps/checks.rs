@@ -5,7 +5,6 @@
 //! deployment is wrong, and `broken` that the step could not decide.
 
 use crate::{
-    manifest::ObjectIndex,
     plan::spec::declare,
     rules,
     scenario::steps::{
@@ -20,6 +19,7 @@ use cucumber::{
     gherkin::{self, StepType},
     given, then,
 };
+use redis_conformance_manifest::ObjectIndex;
 
 declare!(redis_answers: MayWrite);
 /// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an

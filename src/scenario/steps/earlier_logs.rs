@@ -5,7 +5,6 @@
 //! cluster or machine on which the pods run.
 
 use crate::{
-    manifest::{ObjectKey, json::text},
     plan::spec::Property,
     scenario::steps::{
         StepResult, World,
@@ -15,6 +14,7 @@ use crate::{
     targets::{ContainerRef, Target, TargetError, pod_belongs_to, status::ContainerStatus},
 };
 use cucumber::gherkin;
+use redis_conformance_manifest::{ObjectKey, json::text};
 use serde_json::Value;
 use std::{
     pin::Pin,

@@ -9,7 +9,6 @@
 //! run and production.
 
 use crate::{
-    manifest::{ManifestError, Place},
     survival::traffic::TrafficError,
     targets::{Capability, TargetError, Unsupported},
     verdicts::{
@@ -19,6 +18,7 @@ use crate::{
     },
 };
 use redis_conformance_base::{assumption::Assumption, wait::TimedOut};
+use redis_conformance_manifest::{ManifestError, Place};
 use std::fmt;
 
 /// The result of a step, and of the helpers that steps call.

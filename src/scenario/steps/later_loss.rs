@@ -7,12 +7,12 @@
 //! text claims. [`Roles`] says which containers are Redis servers, Sentinels or clients.
 
 use crate::{
-    manifest::{
-        Container, ObjectIndex, Roles,
-        roles::{HostCall, Script, ScriptCommand, Server, has_words},
-    },
     scenario::steps::{StepResult, World, caveat},
     survival::run::peers,
+};
+use redis_conformance_manifest::{
+    Container, ObjectIndex, Roles,
+    roles::{HostCall, Script, ScriptCommand, Server, has_words},
 };
 
 // The names of Redis commands and of the methods of client libraries, in lower case.

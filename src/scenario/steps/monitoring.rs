@@ -13,10 +13,6 @@
 //! application in such a deployment that publishes metrics of its own, such as its hit rate.
 
 use crate::{
-    manifest::{
-        ManifestSet, Place, Roles,
-        roles::{Exporter, Server},
-    },
     plan::{built_in::BuiltIns, spec::declare},
     scenario::{
         monitoring::{
@@ -42,6 +38,10 @@ use cucumber::then;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Place, Roles,
+    roles::{Exporter, Server},
 };
 use serde_json::Value;
 use std::time::Duration;

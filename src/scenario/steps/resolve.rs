@@ -4,16 +4,14 @@
 //! The helpers from `stage::names` return the object of a name, and fail if there is none or there
 //! are several. Only the failure matters here.
 
-use crate::{
-    manifest::{ManifestSet, Roles},
-    scenario::steps::{
-        StepResult,
-        stage::{
-            jobs,
-            names::{claim_template, find_unique, redis, service, workload},
-        },
+use crate::scenario::steps::{
+    StepResult,
+    stage::{
+        jobs,
+        names::{claim_template, find_unique, redis, service, workload},
     },
 };
+use redis_conformance_manifest::{ManifestSet, Roles};
 
 /// Fails unless the manifests have something of this `kind` with this `name`, such as the `Service`
 /// or the `claim` that a step names.

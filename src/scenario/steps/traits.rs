@@ -14,7 +14,6 @@
 //! * A field of the Redis container or of its pod in backticks, such as `/livenessProbe`.
 
 use crate::{
-    manifest::{ManifestSet, Roles, roles::Sentinel},
     scenario::steps::{stage::workload::RedisUnderTest, words},
     survival::{
         observation::{EventObservation, InjectedFault},
@@ -22,6 +21,7 @@ use crate::{
         view::HealthView,
     },
 };
+use redis_conformance_manifest::{ManifestSet, Roles, roles::Sentinel};
 use serde_json::Value;
 
 /// The deployment that conditions are evaluated against.

@@ -20,7 +20,7 @@
 use super::{
     Destroys, EventNeeds, EventSpec, EventTraits, FilledResource, MasterFault, PodReplacement,
 };
-use crate::manifest::{ManifestSet, ObjectIndex, Workload, roles::Redis};
+use redis_conformance_manifest::{ManifestSet, ObjectIndex, Workload, roles::Redis};
 use serde_json::{Value, json};
 
 pub(super) const CONTAINER_KILLED: EventSpec = EventSpec {

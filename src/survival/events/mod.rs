@@ -6,7 +6,7 @@
 
 mod catalogue;
 
-use crate::manifest::{ManifestSet, roles::Redis};
+use redis_conformance_manifest::{ManifestSet, roles::Redis};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{fmt, str::FromStr};

@@ -15,7 +15,6 @@ mod links;
 mod replacement;
 
 use crate::{
-    manifest::{ObjectKey, json},
     survival::traffic::TrafficError,
     targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
 };
@@ -27,6 +26,7 @@ use redis_conformance_base::{
     time::rfc3339,
     wait::{Look, TimedOut, Until},
 };
+use redis_conformance_manifest::{ObjectKey, json};
 pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
 };

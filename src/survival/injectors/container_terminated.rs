@@ -2,13 +2,11 @@
 //!
 //! The victims are the servers that the event hits, usually the master of the workload under test.
 
-use crate::{
-    manifest::Object,
-    survival::{
-        Result, fault,
-        run::{RedisFaultKind, SurvivalRun},
-    },
+use crate::survival::{
+    Result, fault,
+    run::{RedisFaultKind, SurvivalRun},
 };
+use redis_conformance_manifest::Object;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // Compose has two commands for this event, `restart` and `up --force-recreate`. If the data is

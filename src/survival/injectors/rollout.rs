@@ -5,10 +5,8 @@
 //! manifests declare it.
 
 use super::NO_STEADY_PERIOD_MS;
-use crate::{
-    manifest::ObjectKey,
-    survival::{Result, fault, fault::Deletion, run::SurvivalRun, view::Member},
-};
+use crate::survival::{Result, fault, fault::Deletion, run::SurvivalRun, view::Member};
+use redis_conformance_manifest::ObjectKey;
 use std::collections::BTreeSet;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {

@@ -11,15 +11,15 @@ use super::{
 };
 use crate::{
     config_file::login::ClientConfig,
-    manifest::{
-        Container, ManifestSet, ObjectKey, Roles, Workload,
-        roles::{Config, ContainerId, Server},
-    },
     survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification},
     targets::{ContainerRef, Target, TargetError},
 };
 use k8s_openapi::api::core::v1;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{
+    Container, ManifestSet, ObjectKey, Roles, Workload,
+    roles::{Config, ContainerId, Server},
+};
 use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, env, fs, path::Path};
 

@@ -17,7 +17,6 @@ mod probe;
 
 use crate::{
     config_file::Config,
-    manifest::{ManifestSet, Roles, roles::Server},
     survival::traffic::{Client, Endpoint, Limits, TrafficError},
     targets::{ContainerRef, Target},
 };
@@ -27,6 +26,7 @@ use k8s_openapi::api::core::v1::Pod;
 use material::LoginMaterial;
 use probe::{GrantedLogin, LoginFailure};
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{ManifestSet, Roles, roles::Server};
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,

@@ -6,15 +6,15 @@
 
 use super::{SurvivalPlan, SurvivalRun, peers};
 use crate::{
-    manifest::{
-        Object, ObjectKey, Workload,
-        applications::{AppConnection, Outdated, changed_configuration, is_reloaded},
-        json, pointer,
-    },
     survival::{Result, SurvivalError, fault, observation::RefusedUpdate},
     targets::{RefusedObject, Target, apply_accepted, strategy_patch},
 };
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{
+    Object, ObjectKey, Workload,
+    applications::{AppConnection, Outdated, changed_configuration, is_reloaded},
+    json, pointer,
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,10 +10,6 @@
 
 use super::SurvivalRun;
 use crate::{
-    manifest::{
-        ObjectKey,
-        applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
-    },
     survival::{
         Result,
         observation::{ConnectionAttempt, ConnectionOutcome},
@@ -24,6 +20,10 @@ use crate::{
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_manifest::{
+    ObjectKey,
+    applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in

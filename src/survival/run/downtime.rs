@@ -6,7 +6,6 @@
 
 use super::{NO_STEADY_TIME, RedisFaultKind, SurvivalRun};
 use crate::{
-    manifest::ObjectKey,
     survival::{
         Result, SurvivalError, fault,
         fault::{Deletion, FaultError},
@@ -15,6 +14,7 @@ use crate::{
     targets::{Capability, Target, TargetError, Unsupported},
 };
 use futures::future::try_join_all;
+use redis_conformance_manifest::ObjectKey;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

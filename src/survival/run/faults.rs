@@ -7,7 +7,6 @@
 
 use super::SurvivalRun;
 use crate::{
-    manifest::Object,
     survival::{
         Result,
         deadline::Timeouts,
@@ -20,6 +19,7 @@ use crate::{
 };
 use futures::future::try_join_all;
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::Object;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.

@@ -10,17 +10,15 @@
 //! deployment is the Redis under test.
 
 use super::{SurvivalPlan, SurvivalRun, probes::field_or};
-use crate::{
-    manifest::{Object, Roles, Workload, roles},
-    survival::{
-        Event, Result, SurvivalError,
-        deadline::Timeouts,
-        deployment::DeployedServer,
-        login::ServerAccess,
-        view::{HealthView, Member, RedisStatus, RedisTopology},
-    },
+use crate::survival::{
+    Event, Result, SurvivalError,
+    deadline::Timeouts,
+    deployment::DeployedServer,
+    login::ServerAccess,
+    view::{HealthView, Member, RedisStatus, RedisTopology},
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
+use redis_conformance_manifest::{Object, Roles, Workload, roles};
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 
@@ -491,7 +489,7 @@ fn is_host_of(host: &str, server: &DeployedServer, view: &HealthView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::peers;
-    use crate::manifest::{ManifestSet, Roles};
+    use redis_conformance_manifest::{ManifestSet, Roles};
     use rstest::rstest;
 
     #[rstest]

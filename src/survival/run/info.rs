@@ -6,7 +6,6 @@
 
 use super::SurvivalRun;
 use crate::{
-    manifest::{ObjectIndex, Quantity},
     survival::{
         Capacity, Result, SurvivalError, replies,
         traffic::{Answer, Limits},
@@ -15,6 +14,7 @@ use crate::{
     targets::status::container_spec,
 };
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{ObjectIndex, Quantity};
 use std::time::Duration;
 
 /// The timeouts for `INFO`. Redis answers late while it forks or grows its hash table.

@@ -9,7 +9,6 @@
 
 use super::{SurvivalRun, logs};
 use crate::{
-    manifest::{Workload, json},
     survival::{
         Event, Result,
         check::listening::STEADY_MS,
@@ -24,6 +23,7 @@ use crate::{
     targets::{ContainerRef, pod_belongs_to, status::ContainerStatus},
 };
 use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_manifest::{Workload, json};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

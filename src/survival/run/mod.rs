@@ -59,7 +59,6 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles},
     survival::{
         traffic,
         traffic::{Client, Comparison, Observing},
@@ -72,6 +71,9 @@ use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, why_event_cannot_happen};
 pub(crate) use inject::{RedisFaultKind, Victim, ping_from};
 use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles,
+};
 pub(crate) use scenario::WaitGoal;
 pub(crate) use setup::cluster_setups;
 pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};

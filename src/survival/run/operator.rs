@@ -5,20 +5,18 @@
 //! resource. A `HealthView` is the state of all running servers at one poll.
 
 use super::{SurvivalPlan, SurvivalRun};
-use crate::{
-    manifest::{
-        ObjectKey,
-        applications::is_for_readers,
-        json,
-        roles::{Server, ServicePort},
-        selector,
-    },
-    survival::{
-        Result,
-        view::{HealthProblem, HealthView, ProblemKind},
-    },
+use crate::survival::{
+    Result,
+    view::{HealthProblem, HealthView, ProblemKind},
 };
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{
+    ObjectKey,
+    applications::is_for_readers,
+    json,
+    roles::{Server, ServicePort},
+    selector,
+};
 
 /// How long an operator is assumed to need to notice a failed master. No server reports this time.
 pub(super) const DETECTION_MS: u64 = 15_000;

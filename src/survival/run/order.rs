@@ -10,7 +10,6 @@
 
 use super::{SurvivalRun, logs};
 use crate::{
-    manifest::{ObjectIndex, ObjectKey, Workload, json, roles::Script},
     survival::{
         Result, SurvivalError,
         deadline::WaitProgress,
@@ -21,6 +20,7 @@ use crate::{
     targets::pod_belongs_to,
 };
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{ObjectIndex, ObjectKey, Workload, json, roles::Script};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 

@@ -8,11 +8,6 @@
 
 use super::{SurvivalRun, shards::LiveShard};
 use crate::{
-    manifest::{
-        ObjectIndex,
-        applications::is_for_readers,
-        roles::{Address, Proxy, ServicePort},
-    },
     survival::{
         Result,
         deployment::POLL_TIMEOUTS,
@@ -24,6 +19,11 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Pod;
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{
+    ObjectIndex,
+    applications::is_for_readers,
+    roles::{Address, Proxy, ServicePort},
+};
 use serde::Deserialize as _;
 use serde_json::Value;
 

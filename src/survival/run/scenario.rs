@@ -11,7 +11,6 @@
 
 use super::{SurvivalPlan, SurvivalRun, group};
 use crate::{
-    manifest::roles::ContainerId,
     survival::{
         Result,
         Severity::Error,
@@ -25,6 +24,7 @@ use crate::{
     targets::{RESTARTS, permanent_obstacle},
 };
 use redis_conformance_base::wait::{Poll, pause};
+use redis_conformance_manifest::roles::ContainerId;
 use std::{sync::Arc, time::Duration};
 
 /// The state of the deployment that ends a wait.

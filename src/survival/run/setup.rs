@@ -6,15 +6,15 @@
 
 use super::logs;
 use crate::{
-    manifest::{
-        Container, ImageFamily, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
-        roles::{Script, ScriptCommand},
-    },
     survival::{Result, observation::ContainerLog},
     targets::{
         ContainerRef, Target, pod_belongs_to,
         status::{ContainerKind, ContainerStatus},
     },
+};
+use redis_conformance_manifest::{
+    Container, ImageFamily, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
+    roles::{Script, ScriptCommand},
 };
 use serde_json::Value;
 

@@ -9,24 +9,21 @@
 //! each write with its outcome. Samples are a few extra keys of other types than strings.
 
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
-use crate::{
-    manifest::{Object, ObjectKey},
-    survival::{
-        Result, SurvivalError,
-        observation::{ReadBack, ShardRecord},
-        persistence::PersistenceSetup,
-        replies,
-        traffic::{
-            Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write,
-            slot_of,
-        },
-        view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
+use crate::survival::{
+    Result, SurvivalError,
+    observation::{ReadBack, ShardRecord},
+    persistence::PersistenceSetup,
+    replies,
+    traffic::{
+        Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write, slot_of,
     },
+    view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
 };
 use redis_conformance_base::{
     redact::names::{CREDENTIALS, names_secret_of_kind},
     wait::Poll,
 };
+use redis_conformance_manifest::{Object, ObjectKey};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of writes that each master acknowledges before the event.

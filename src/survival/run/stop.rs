@@ -16,7 +16,6 @@ use super::{
     inject::{LastingFault, RedisFaultKind, RestartBarrier},
 };
 use crate::{
-    manifest::{Object, ObjectKey, json, roles},
     survival::{
         Result, SurvivalError, fault,
         fault::{Deletion, FaultError},
@@ -26,6 +25,7 @@ use crate::{
 };
 use futures::future::try_join_all;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_manifest::{Object, ObjectKey, json, roles};
 use serde_json::Value;
 use std::{net::IpAddr, slice};
 
@@ -497,7 +497,7 @@ fn keeps_stopped(fault: &LastingFault, container: &ContainerRef) -> bool {
 #[cfg(test)]
 mod tests {
     use super::has_dynamic_address;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
 
     #[rstest::rstest]
     #[case::on_a_bridge("restart: always", true)]

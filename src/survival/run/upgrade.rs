@@ -9,18 +9,16 @@
 //! in place of an image. An open login is a way into Redis that needs no password.
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
-use crate::{
-    manifest::{FileCompatibility, ImageRef},
-    survival::{
-        Result, SurvivalError,
-        deadline::WaitProgress,
-        fault::Deletion,
-        observation::{EventObservation, OpenLogin, SettledState, Upgrade},
-        result::Rollback,
-        view::{HealthProblem, HealthView, Member, ProblemKind},
-    },
+use crate::survival::{
+    Result, SurvivalError,
+    deadline::WaitProgress,
+    fault::Deletion,
+    observation::{EventObservation, OpenLogin, SettledState, Upgrade},
+    result::Rollback,
+    view::{HealthProblem, HealthView, Member, ProblemKind},
 };
 use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{FileCompatibility, ImageRef};
 use serde_json::json;
 use std::{collections::BTreeSet, slice};
 

@@ -8,7 +8,6 @@
 //! decide, and `Failure::absent` if the manifests lack the thing to check.
 
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
         Failure, StepResult, World,
         stage::{example_api::ExampleApi, invented::supply_advice, services::first_service_port},
@@ -20,6 +19,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until},
 };
+use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
 use serde_json::{Value, json};
 use std::{
     sync::Arc,

@@ -6,13 +6,13 @@
 //! design documents. A server or value is "documented" if those list it.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
     scenario::steps::{
         Failure, StepResult,
         stage::{ScenarioStage, invented::supply_advice, services::services},
     },
     survival::traffic::Endpoint,
 };
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 
 /// An MCP server as the design documents list it.
 #[derive(Clone, Copy)]

@@ -1,7 +1,6 @@
 //! The `Fix` lines in the doc comments of all steps.
 
 use crate::{
-    manifest::{ManifestSet, Roles},
     plan::spec::Document,
     scenario::steps::{
         BoundStep,
@@ -14,6 +13,7 @@ use crate::{
     systems::BUILT_INS,
 };
 use cucumber::step::Location;
+use redis_conformance_manifest::{ManifestSet, Roles};
 
 /// A change must not speak of these unless its step needs them, or a condition asks for them.
 const OPTIONAL: [&str; 3] = ["the probes", "down-after-milliseconds", "cluster-node-timeout"];

@@ -5,7 +5,8 @@ mod fixes;
 mod steps;
 
 use super::BUILT_INS;
-use crate::{manifest::ManifestSet, plan::mutants::mistakes::MISTAKES, scenario::monitoring::Rule};
+use crate::{plan::mutants::mistakes::MISTAKES, scenario::monitoring::Rule};
+use redis_conformance_manifest::ManifestSet;
 use serde_json::json;
 use std::collections::BTreeSet;
 

@@ -5,8 +5,8 @@
 //! change is reported as an [`Assumption`]: a difference between the run and production.
 
 use super::{Programs, WITHOUT_REGISTRY_VARIABLE, is_without_registries, skeleton::below_root};
-use crate::manifest::{Object, compose::BuiltImage, json::text};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::{Object, compose::BuiltImage, json::text};
 use serde_json::Value;
 use std::{fs, path::Path};
 

@@ -5,8 +5,8 @@
 //! real image, and that file does not exist when a configured program replaces the image.
 
 use super::Programs;
-use crate::manifest::{Container, Object, Workload, json};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::{Container, Object, Workload, json};
 use serde_json::Value;
 use std::path::Path;
 
@@ -133,7 +133,7 @@ fn is_mounted(container: &Container<'_>, file: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Place;
+    use redis_conformance_manifest::Place;
     use serde_json::json;
 
     #[rstest::rstest]

@@ -31,7 +31,6 @@ pub(in crate::targets) mod skeleton;
 pub(crate) mod supply;
 
 use crate::{
-    manifest::{ImageRef, compose::BuiltImage},
     plan::{built_in::BuiltIns, example_server::ExampleServer},
     targets::{
         Capability, Unsupported,
@@ -46,6 +45,7 @@ pub use node::NODE_IMAGE;
 pub(crate) use node::NODE_PROGRAMS;
 use redis::RedisServer;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
 pub(crate) use registry::pull_policy;
 use registry::{ImagePuller, PullResult};
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};

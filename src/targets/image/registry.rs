@@ -5,16 +5,14 @@
 //! machine.
 
 use super::{Image, PATH, base_image, built};
-use crate::{
-    manifest::{ImageRef, compose::BuiltImage, json::text},
-    targets::{
-        image_store,
-        image_store::{
-            Account, AccountError, Config, Docker, DockerLookup, ImageError, Progress, Pull,
-            Registries, Stage, Store, account,
-        },
+use crate::targets::{
+    image_store,
+    image_store::{
+        Account, AccountError, Config, Docker, DockerLookup, ImageError, Progress, Pull,
+        Registries, Stage, Store, account,
     },
 };
+use redis_conformance_manifest::{ImageRef, compose::BuiltImage, json::text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{

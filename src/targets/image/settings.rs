@@ -4,8 +4,8 @@
 //! The *stand-in* is a Redis of this machine that runs when the real image is not available.
 
 use super::Programs;
-use crate::manifest::{ImageRef, json::every_text};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
+use redis_conformance_manifest::{ImageRef, json::every_text};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::LazyLock};
 

@@ -8,7 +8,7 @@
 //! affected tools and hides them, which lets the machine's full versions run.
 
 use super::{Image, archive, base_image, reference::repository};
-use crate::manifest::{
+use redis_conformance_manifest::{
     Container, ImageRef, ObjectIndex,
     roles::{Script, ScriptCommand},
 };
@@ -215,7 +215,7 @@ fn find_applets() -> BTreeMap<String, PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{ManifestSet, Object, Place, Workload};
+    use redis_conformance_manifest::{ManifestSet, Object, Place, Workload};
     use serde_json::json;
 
     #[rstest::rstest]
@@ -234,7 +234,8 @@ mod tests {
     #[case(r#"m() { egrep "$1"; }; m 'redis-\d'"#, true)]
     #[case("R=$(echo PING | nc -w 1 redis 6379 | grep -v a)", false)]
     fn an_option_counts_only_for_its_tool(#[case] script: &str, #[case] expected: bool) {
-        let commands = crate::manifest::roles::commands_of(&["sh", "-c", script].map(Into::into));
+        let commands =
+            redis_conformance_manifest::roles::commands_of(&["sh", "-c", script].map(Into::into));
         assert_eq!(!incomplete_tools(&commands).is_empty(), expected);
     }
 

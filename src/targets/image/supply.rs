@@ -7,12 +7,12 @@ use super::{
     cache, is_without_registries,
     registry::{Listener, PullFailure, pull_failure},
 };
-use crate::{
-    manifest::ImageRef,
-    targets::image_store::{DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store},
+use crate::targets::image_store::{
+    DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store,
 };
 use anyhow::{Context as _, anyhow, ensure};
 use redis_conformance_base::host::find_program;
+use redis_conformance_manifest::ImageRef;
 use std::{process::Stdio, sync::Arc, thread};
 use tokio::{process::Command, sync::oneshot};
 
@@ -207,7 +207,8 @@ impl ImageSupplier {
     pub(in crate::targets) async fn give_to_docker(&self, image: &str) -> Result<(), String> {
         // An image that a Compose file builds is never pulled, because a registry may have an
         // unrelated image with the same name.
-        if let Some(built) = crate::manifest::compose::BuiltImage::from_reference(image) {
+        if let Some(built) = redis_conformance_manifest::compose::BuiltImage::from_reference(image)
+        {
             return Err(super::built::not_in_docker_message(&built));
         }
         if let Some(refusal) = self.digest_error(image) {

@@ -2,7 +2,7 @@
 //! message.
 
 use super::{ImageError, digest::Digest};
-use crate::manifest::ImageRef;
+use redis_conformance_manifest::ImageRef;
 use std::{fmt, net::Ipv6Addr};
 
 const MAX_REPOSITORY_LENGTH: usize = 255;

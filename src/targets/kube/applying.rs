@@ -17,12 +17,9 @@ use super::{
     probe::enforcement_remark,
     scenario::ClusterScenario,
 };
-use crate::{
-    manifest::{Container, Object, Place, Workload, json},
-    targets::{
-        Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,
-        image::Programs,
-    },
+use crate::targets::{
+    Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,
+    image::Programs,
 };
 use futures::future::{join, join_all, try_join_all};
 use kube::api::{Patch, PatchParams};
@@ -31,6 +28,7 @@ use redis_conformance_base::{
     assumption::Assumption,
     wait::{Look, Until},
 };
+use redis_conformance_manifest::{Container, Object, Place, Workload, json};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -18,12 +18,9 @@ use super::{
     watches::Watches,
     workers::OBSERVER_LABEL,
 };
-use crate::{
-    manifest::{json, operator::CRD},
-    targets::{
-        TargetError,
-        image::{Image, Programs},
-    },
+use crate::targets::{
+    TargetError,
+    image::{Image, Programs},
 };
 use anyhow::Context as _;
 use async_trait::async_trait;
@@ -32,6 +29,7 @@ use kube::{
     api::{DeleteParams, ListParams, Patch, PatchParams},
 };
 use redis_conformance_base::wait::{Look, Until, at_most};
+use redis_conformance_manifest::{json, operator::CRD};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,18 +1,16 @@
 //! Checks the services of a Compose file against the limits of a Kubernetes cluster, where each
 //! service runs as a plain pod.
 
-use crate::{
-    manifest::{
-        Object,
-        compose::Restart,
-        json::{list, text},
-        roles,
-    },
-    targets::{Applied, Capability, Unsupported},
-};
+use crate::targets::{Applied, Capability, Unsupported};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
+};
+use redis_conformance_manifest::{
+    Object,
+    compose::Restart,
+    json::{list, text},
+    roles,
 };
 use serde_json::Value;
 
@@ -81,7 +79,7 @@ fn lacks_image(service: &Object, applied: &Applied) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
 
     #[rstest::rstest]
     #[case::without_a_policy("no", 1)]

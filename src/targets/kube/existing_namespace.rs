@@ -10,7 +10,6 @@ use super::{
     names::RUN_LABEL,
     watches::Watches,
 };
-use crate::manifest::json;
 use anyhow::{Context as _, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{
@@ -19,6 +18,7 @@ use kube::{
     core::DynamicObject,
 };
 use redis_conformance_base::wait::{Look, Until, at_most};
+use redis_conformance_manifest::json;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 

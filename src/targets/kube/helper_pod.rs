@@ -6,12 +6,9 @@
 use super::{
     cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
 };
-use crate::{
-    manifest::json,
-    targets::{
-        Obstacle, RESTARTS, TargetError, permanent_obstacle,
-        status::{ContainerState, ContainerStatus},
-    },
+use crate::targets::{
+    Obstacle, RESTARTS, TargetError, permanent_obstacle,
+    status::{ContainerState, ContainerStatus},
 };
 use anyhow::anyhow;
 use k8s_openapi::api::core::v1::Pod;
@@ -20,6 +17,7 @@ use kube::{
     api::{DeleteParams, EvictParams, LogParams, PostParams},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::json;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -11,15 +11,13 @@ use super::{
     error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
-use crate::{
-    manifest::{ImageRef, Object, Place, compose::BuiltImage},
-    targets::{
-        Applied, Capability, TargetError, Unsupported,
-        image::{Image, Programs, is_without_registries},
-        status::{ContainerState, ContainerStatus, container_spec},
-    },
+use crate::targets::{
+    Applied, Capability, TargetError, Unsupported,
+    image::{Image, Programs, is_without_registries},
+    status::{ContainerState, ContainerStatus, container_spec},
 };
 use redis_conformance_base::wait::Look;
+use redis_conformance_manifest::{ImageRef, Object, Place, compose::BuiltImage};
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, PoisonError},

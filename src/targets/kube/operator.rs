@@ -10,10 +10,7 @@ use super::{
     names::RUN_LABEL,
     workers::{OBSERVER_LABEL, tolerations},
 };
-use crate::{
-    manifest::{Object, Workload, json, operator::CRD, pointer},
-    targets::{RESTARTS, TargetError, permanent_obstacle, status::ContainerStatus},
-};
+use crate::targets::{RESTARTS, TargetError, permanent_obstacle, status::ContainerStatus};
 use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
@@ -21,6 +18,7 @@ use kube::{
     api::{ListParams, LogParams},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{Object, Workload, json, operator::CRD, pointer};
 use serde_json::{Value, json};
 use std::time::Duration;
 

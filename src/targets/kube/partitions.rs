@@ -5,13 +5,8 @@
 //! be done even after the run is killed.
 
 use super::{journal::RepairAction, scenario::ClusterScenario};
-use crate::{
-    manifest::json,
-    targets::{
-        Target as _, TargetError,
-        links::{self, CutLinks},
-    },
-};
+use crate::targets::{Target as _, TargetError, links, links::CutLinks};
+use redis_conformance_manifest::json;
 use std::collections::BTreeSet;
 
 impl ClusterScenario {

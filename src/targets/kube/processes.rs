@@ -8,11 +8,8 @@ use super::{
     error::cluster_failure,
     scenario::{ClusterScenario, ContainerOnNode},
 };
-use crate::{
-    manifest::ObjectKey,
-    targets::{
-        Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
-    },
+use crate::targets::{
+    Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
 };
 use anyhow::anyhow;
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _, future::OptionFuture};
@@ -22,6 +19,7 @@ use kube::{
     api::{AttachParams, AttachedProcess, LogParams},
 };
 use redis_conformance_base::wait::at_most;
+use redis_conformance_manifest::ObjectKey;
 use serde_json::Value;
 use std::{
     io,

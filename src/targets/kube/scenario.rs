@@ -19,13 +19,10 @@ use super::{
     watches::Watches,
     workers::{control_plane_survives, is_reserved_node},
 };
-use crate::{
-    manifest::{Object, ObjectKey, Place, json},
-    targets::{
-        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
-        Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
-        status::ContainerStatus,
-    },
+use crate::targets::{
+    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
+    Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
+    status::ContainerStatus,
 };
 use async_trait::async_trait;
 use futures::future::join_all;
@@ -34,6 +31,7 @@ use kube::{
     Api,
     api::{DeleteParams, EvictParams, Patch, PatchParams},
 };
+use redis_conformance_manifest::{Object, ObjectKey, Place, json};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

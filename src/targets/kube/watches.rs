@@ -5,7 +5,7 @@
 //! it, so that later reads see the change.
 
 use super::{error::cluster_failure, kinds::ServedKind};
-use crate::{manifest::json, targets::TargetError};
+use crate::targets::TargetError;
 use anyhow::anyhow;
 use futures::StreamExt as _;
 use kube::{
@@ -13,6 +13,7 @@ use kube::{
     runtime::watcher::{self, Event, watcher},
 };
 use redis_conformance_base::wait::{at_most, pause};
+use redis_conformance_manifest::json;
 use serde_json::Value;
 use std::{
     collections::BTreeMap,

@@ -3,7 +3,7 @@
 //!
 //! The clients are the test's own pods, which write to Redis and read the data back.
 
-use crate::manifest::json;
+use redis_conformance_manifest::json;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

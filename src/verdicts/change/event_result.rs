@@ -8,10 +8,6 @@
 
 use super::{Change, Found, Turn};
 use crate::{
-    manifest::{
-        Place,
-        applications::{Use, UseOrigin},
-    },
     survival::{
         Event,
         events::{EventNeeds, FilledResource, MasterFault, PodReplacement},
@@ -23,6 +19,10 @@ use crate::{
         finding::{Basis, Finding, Severity},
         rule_ids, survival,
     },
+};
+use redis_conformance_manifest::{
+    Place,
+    applications::{Use, UseOrigin},
 };
 use std::collections::BTreeMap;
 

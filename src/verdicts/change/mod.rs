@@ -17,10 +17,10 @@ mod old;
 mod races;
 
 use super::{Ending, Reported, Standing, Verdict, finding::GuaranteeGap, survival};
-use crate::manifest::{Place, compose::in_compose_words};
 pub(crate) use coverage::NotRun;
 pub(crate) use edits::{EditKind, RuleEdit};
 pub(crate) use guarantees::GuaranteeRuns;
+use redis_conformance_manifest::{Place, compose::in_compose_words};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,7 +8,7 @@ use super::{
     },
     *,
 };
-use crate::manifest::applications::{Use, UseOrigin};
+use redis_conformance_manifest::applications::{Use, UseOrigin};
 use rstest::rstest;
 
 fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
@@ -284,7 +284,7 @@ fn only_a_stated_cache_may_lose_its_data(
 ) {
     let of = |event, fate| {
         let mut survival = Survival::sample(event, fate, None);
-        survival.details.purpose = Some(crate::manifest::applications::RedisPurpose {
+        survival.details.purpose = Some(redis_conformance_manifest::applications::RedisPurpose {
             kind,
             origin,
             evidence: String::new(),

@@ -12,8 +12,9 @@ use super::{
     Cause, Counts, Ending, History, Outcome, Reported, Standing, StepResult, finding, redaction,
     survival::{Survival, Survivals},
 };
-use crate::{manifest::Place, verdicts as engine};
+use crate::verdicts as engine;
 use redis_conformance_base::redact::{Redactable, Redactor};
+use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
 

@@ -326,12 +326,12 @@ fn what_is_left_to_do_stands_in_an_issue() {
 #[test]
 fn only_commands_and_released_functions_choose_their_own_trust() {
     const DEFAULTS: [(&str, &[&str]); 7] = [
-        ("Trust::inherited(", &["src/cli", "src/manifest/render/options.rs"]),
+        ("Trust::inherited(", &["src/cli", "crates/manifest/src/render/options.rs"]),
         (
             "LoadOptions::for_library(",
             &[
-                "src/manifest/render/load/mod.rs",
-                "src/manifest/inventory/mod.rs",
+                "crates/manifest/src/render/load/mod.rs",
+                "crates/manifest/src/inventory/mod.rs",
                 "src/scenario/runbook/run.rs",
                 "src/scenario/runbook/front.rs",
             ],

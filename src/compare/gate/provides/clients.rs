@@ -9,14 +9,12 @@ use super::{
     view::{DeploymentPair, DeploymentView},
 };
 use crate::{
-    compare::gate::loss::PredictedLoss,
-    manifest::{
-        ObjectKey, Place,
-        applications::AppConnection,
-        roles::{Client, ServicePort},
-    },
-    survival::run::peers,
-    verdicts::finding::Severity,
+    compare::gate::loss::PredictedLoss, survival::run::peers, verdicts::finding::Severity,
+};
+use redis_conformance_manifest::{
+    ObjectKey, Place,
+    applications::AppConnection,
+    roles::{Client, ServicePort},
 };
 use std::collections::BTreeSet;
 

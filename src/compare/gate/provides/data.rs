@@ -11,8 +11,10 @@ use crate::{
         applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
         version::Side,
     },
-    manifest::{ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis},
     verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},
+};
+use redis_conformance_manifest::{
+    ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

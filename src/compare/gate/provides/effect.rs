@@ -6,15 +6,15 @@
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
     compare::gate::{loss::PredictedLoss, state::DeploymentState},
-    manifest::{
-        Object, ObjectKey, Place, Releases, Workload,
-        applications::{changed_configuration, is_reloaded},
-        roles::{ContainerId, Redis},
-    },
     verdicts::{
         finding::Severity,
         rule_ids::{COMPOSE_NO_RESTART_POLICY, FLUX_VARIABLE_UNSET, WORKLOAD_NOT_RESTARTED},
     },
+};
+use redis_conformance_manifest::{
+    Object, ObjectKey, Place, Releases, Workload,
+    applications::{changed_configuration, is_reloaded},
+    roles::{ContainerId, Redis},
 };
 use std::collections::{BTreeMap, BTreeSet};
 

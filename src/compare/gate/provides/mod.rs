@@ -21,7 +21,9 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example, roles::ServicePort};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, inventory::is_example, roles::ServicePort,
+};
 use routes::{ComparedRedis, routes_to};
 use std::{collections::BTreeSet, path::Path};
 use view::{DeploymentPair, DeploymentView};

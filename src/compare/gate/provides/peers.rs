@@ -2,7 +2,7 @@
 //!
 //! A peer is an entry under `from` in a NetworkPolicy: a selector for pods, or an IP block.
 
-use crate::manifest::{json, network_policy::NAMESPACE_NAME, selector};
+use redis_conformance_manifest::{json, network_policy::NAMESPACE_NAME, selector};
 use serde_json::{Map, Value, json};
 use std::{net::IpAddr, ops::RangeInclusive};
 
@@ -209,8 +209,8 @@ fn address_range(cidr: &Value) -> Option<RangeInclusive<u128>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::embedded;
     use proptest::prelude::*;
+    use redis_conformance_manifest::embedded;
 
     const WEB: &str = "{podSelector: {matchLabels: {app: web}}}";
     const BOTH: &str =

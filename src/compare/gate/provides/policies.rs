@@ -5,14 +5,11 @@
 //! run enforces those, so a change that depends on one stays untested.
 
 use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
-use crate::{
-    compare::gate::loss::PredictedLoss,
-    manifest::{
-        Object, json,
-        network_policy::{Direction, PolicyPod, plugin_policy_message},
-        roles::Redis,
-    },
-    verdicts::finding::Severity,
+use crate::{compare::gate::loss::PredictedLoss, verdicts::finding::Severity};
+use redis_conformance_manifest::{
+    Object, json,
+    network_policy::{Direction, PolicyPod, plugin_policy_message},
+    roles::Redis,
 };
 use std::collections::BTreeSet;
 

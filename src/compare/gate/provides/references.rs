@@ -10,12 +10,12 @@
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
     compare::gate::loss::PredictedLoss,
-    manifest::{
-        Object, ObjectKey, SecretGenerator, TlsFile, Workload, WorkloadReference, is_built_in, json,
-    },
     verdicts::{finding::Severity, rule_ids::REFERENCE_MISSING},
 };
 use redis_conformance_base::products::mentions_redis;
+use redis_conformance_manifest::{
+    Object, ObjectKey, SecretGenerator, TlsFile, Workload, WorkloadReference, is_built_in, json,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of a pod spec that name another object that the pod needs, each with its kind.

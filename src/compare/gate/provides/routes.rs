@@ -11,18 +11,18 @@
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
     compare::gate::loss::PredictedLoss,
-    manifest::{
-        Object, Place,
-        applications::{AppConnection, RedisUsage, Use},
-        json,
-        roles::{HostCall, Redis, ServicePort},
-        selector,
-    },
     survival::run::peers,
     verdicts::{
         finding::Severity,
         rule_ids::{CLIENT_LEAVES_DATA, ROUTE_CLOSED},
     },
+};
+use redis_conformance_manifest::{
+    Object, Place,
+    applications::{AppConnection, RedisUsage, Use},
+    json,
+    roles::{HostCall, Redis, ServicePort},
+    selector,
 };
 
 /// The sentence that a finding ends with if the files cannot show that clients use the new address.

@@ -7,11 +7,11 @@
 use crate::{
     compare::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState},
     config_file::Config,
-    manifest::{
-        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,
-        applications::RedisUsage,
-        roles::{HostCall, Proxy, Redis},
-    },
+};
+use redis_conformance_manifest::{
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,
+    applications::RedisUsage,
+    roles::{HostCall, Proxy, Redis},
 };
 use std::cell::OnceCell;
 

@@ -13,9 +13,9 @@ mod objects;
 mod text;
 
 use super::{set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side};
-use crate::manifest::{ManifestSet, Object, ObjectIndex};
 use objects::ObjectEdit;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex};
 use std::{
     fs,
     path::{Path, PathBuf},

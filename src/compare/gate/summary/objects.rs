@@ -9,14 +9,12 @@
 //! terms of Compose.
 
 use super::{fields::FieldEdit, text};
-use crate::{
-    compare::gate::version::Side,
-    manifest::{
-        ManifestSet, Object, ObjectIndex, ObjectKey, Place,
-        compose::{BOUND_PATH_ANNOTATION, CONTAINER_LAYER},
-    },
-};
+use crate::compare::gate::version::Side;
 use redis_conformance_base::redact::{Redactor, is_switch, names::resembles_secret_name};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Place,
+    compose::{BOUND_PATH_ANNOTATION, CONTAINER_LAYER},
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,15 +12,13 @@
 //! counted instead of being written again.
 
 use super::Evidence;
-use crate::{
-    manifest::{Object, ObjectKey},
-    targets::{
-        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link,
-        Loss, Manner, Order, Process, Target, TargetError, Volume,
-    },
+use crate::targets::{
+    Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss,
+    Manner, Order, Process, Target, TargetError, Volume,
 };
 use async_trait::async_trait;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{Object, ObjectKey};
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,

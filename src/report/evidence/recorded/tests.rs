@@ -16,7 +16,7 @@ async fn calls_are_written_once_and_secrets_of_applied_objects_never() {
     let fake: Arc<dyn Target> = Arc::new(FakeTarget::default());
     let target = Recorded::new(fake, evidence.clone(), Manner::Changes);
     let secret = json!({"kind": "Secret", "metadata": {"name": "s"}, "stringData": {"password": "hunter22"}});
-    let object = Object::made(secret, crate::manifest::Place::default());
+    let object = Object::made(secret, redis_conformance_manifest::Place::default());
     target.apply(&[object]).await.expect("applied");
     let key = ObjectKey { kind: "Pod".into(), namespace: "mcp".into(), name: "redis".into() };
     for _ in 0..3 {

@@ -3,13 +3,11 @@
 mod scripts;
 mod sets;
 
-use crate::{
-    manifest::{
-        Edit, ManifestSet, ObjectIndex, Roles,
-        applications::{ApplicationAnalysis, RedisUsage},
-        embedded,
-    },
-    rules::{CauseRule, check, predict, repairs},
+use crate::rules::{CauseRule, check, predict, repairs};
+use redis_conformance_manifest::{
+    Edit, ManifestSet, ObjectIndex, Roles,
+    applications::{ApplicationAnalysis, RedisUsage},
+    embedded,
 };
 use serde_json::{Value, json};
 

@@ -3,9 +3,11 @@
 
 use super::{findings, set};
 use crate::{
-    manifest::{ManifestSet, ObjectIndex, Roles, applications::ApplicationAnalysis},
     rules::{CauseRule, predict},
     verdicts::outlook::KeptWrites,
+};
+use redis_conformance_manifest::{
+    ManifestSet, ObjectIndex, Roles, applications::ApplicationAnalysis,
 };
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 //! looks alike.
 
 use super::{SENTINELS, findings, repaired, set};
-use crate::manifest::{ManifestSet, Roles};
+use redis_conformance_manifest::{ManifestSet, Roles};
 use rstest::rstest;
 use serde_json::json;
 

@@ -13,15 +13,13 @@
 mod tests;
 
 use super::risk;
-use crate::{
-    manifest::{
-        Container, Difference, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-        applications::is_for_readers,
-        roles::{Redis, Server, Volume},
-    },
-    verdicts::finding::Correction,
-};
+use crate::verdicts::finding::Correction;
 use redis_conformance_base::products;
+use redis_conformance_manifest::{
+    Container, Difference, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    applications::is_for_readers,
+    roles::{Redis, Server, Volume},
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

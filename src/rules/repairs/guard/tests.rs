@@ -1,8 +1,8 @@
 //! Whatever else a change does, one harmful part is enough to drop it.
 
 use super::*;
-use crate::manifest::pointer;
 use proptest::{prelude::*, sample::subsequence};
+use redis_conformance_manifest::pointer;
 use serde_json::{Value, json};
 
 const SUBJECT: &str = "Deployment default/redis";

@@ -19,10 +19,6 @@ use super::{
     wanted::{Rendering, RepairGoal, Want, settings},
 };
 use crate::{
-    manifest::{
-        Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, ValueChange,
-        ValueSearches, Workload, pointer, roles::Server,
-    },
     rules::{
         Category, ManifestFacts, category,
         causes::{empty_master_wipes_replicas, grace_period_too_short, out_of_memory},
@@ -33,6 +29,10 @@ use crate::{
 use redis_conformance_base::redact::{
     Redactor,
     names::{SecretKind, mentions},
+};
+use redis_conformance_manifest::{
+    Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, ValueChange,
+    ValueSearches, Workload, pointer, roles::Server,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

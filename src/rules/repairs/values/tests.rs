@@ -1,10 +1,8 @@
 //! Charts of each form, rendered by the real Helm.
 
 use super::*;
-use crate::{
-    manifest::{ManifestSet, Roles, applications::RedisUsage, embedded},
-    verdicts::finding::Fix,
-};
+use crate::verdicts::finding::Fix;
+use redis_conformance_manifest::{ManifestSet, Roles, applications::RedisUsage, embedded};
 use rstest::rstest;
 use std::fs;
 use tempfile::TempDir;
@@ -95,7 +93,7 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     let (file, redactor) = (folder.path().join(file), Redactor::default());
     let (set, releases) = Box::pin(ManifestSet::load_with_releases(
         &file,
-        &crate::manifest::LoadOptions::for_library(),
+        &redis_conformance_manifest::LoadOptions::for_library(),
     ))
     .await
     .unwrap();
@@ -112,7 +110,7 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
             .unwrap();
         let (after, _) = Box::pin(ManifestSet::load_with_releases(
             &file,
-            &crate::manifest::LoadOptions::for_library(),
+            &redis_conformance_manifest::LoadOptions::for_library(),
         ))
         .await
         .unwrap();

@@ -7,10 +7,8 @@ use super::{
     flags::Args,
     kinds::{self, Resource},
 };
-use crate::{
-    manifest::{LoadOptions, ManifestError, ManifestSet, Object, ObjectKey},
-    targets::Applied,
-};
+use crate::targets::Applied;
+use redis_conformance_manifest::{LoadOptions, ManifestError, ManifestSet, Object, ObjectKey};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tokio::fs;

@@ -5,10 +5,8 @@
 //! the target, the environment in which the scenario's pods run.
 
 use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
-use crate::{
-    manifest::{ManifestSet, Object, Place, Workload, kubectl},
-    targets::{Capability, TargetError, Unsupported},
-};
+use crate::targets::{Capability, TargetError, Unsupported};
+use redis_conformance_manifest::{ManifestSet, Object, Place, Workload, kubectl};
 use std::{path::Path, process::Stdio};
 use tokio::process::Command;
 

@@ -1,8 +1,8 @@
 //! Reads fields of Kubernetes objects for the output of the built-in `kubectl`, with the
 //! placeholders that the real one shows for missing values. It builds on `manifest::json`.
 
-use crate::manifest::json;
-pub(super) use crate::manifest::json::{holds, list, text, texts};
+use redis_conformance_manifest::json;
+pub(super) use redis_conformance_manifest::json::{holds, list, text, texts};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Resolves the resource types on a command line, such as `po` or `deployments.apps`.
 
 use super::CallError;
-use crate::manifest::resources;
-pub(super) use crate::manifest::resources::{Resource, find_by_kind};
+use redis_conformance_manifest::resources;
+pub(super) use redis_conformance_manifest::resources::{Resource, find_by_kind};
 
 /// The kinds that `all` stands for.
 const ALL: &[&str] =

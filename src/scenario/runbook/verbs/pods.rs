@@ -7,10 +7,8 @@ use super::{
     kinds,
     select::get_live_object,
 };
-use crate::{
-    manifest::{json::labels, selector},
-    targets::{ContainerRef, pod_belongs_to},
-};
+use crate::targets::{ContainerRef, pod_belongs_to};
+use redis_conformance_manifest::{json::labels, selector};
 use serde_json::Value;
 
 /// The JSON pointer to the annotation that names a pod's default container.

@@ -8,11 +8,11 @@ use super::{
     flags::Args,
     select::{self, SelectedObject},
 };
-use crate::manifest::ObjectKey;
 use redis_conformance_base::{
     time,
     wait::{Look, Until},
 };
+use redis_conformance_manifest::ObjectKey;
 use serde_json::{Value, json};
 use std::time::SystemTime;
 use tokio::sync::Mutex;

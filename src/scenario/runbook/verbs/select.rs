@@ -8,7 +8,7 @@ use super::{
     kinds::{self, Resource},
     selector::ObjectSelector,
 };
-use crate::manifest::ObjectKey;
+use redis_conformance_manifest::ObjectKey;
 use serde_json::Value;
 
 /// A live object, with the resource type under which it was requested.

@@ -9,8 +9,8 @@ use super::{
     kinds::Resource,
     select::{self, ObjectQuery},
 };
-use crate::manifest::ObjectKey;
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::ObjectKey;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;

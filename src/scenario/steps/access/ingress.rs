@@ -7,16 +7,14 @@
 //! with the ports of its rule, or a rule without peers. A term is one requirement of an entry, such
 //! as a port or a label.
 
-use crate::{
-    manifest::{
-        Object, ObjectIndex, Place, Workload, json,
-        network_policy::{
-            Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, PeerMismatch, PolicyPod, SelectorTerm,
-            added_by_kustomization,
-        },
-        selector,
+use crate::scenario::steps::Failure;
+use redis_conformance_manifest::{
+    Object, ObjectIndex, Place, Workload, json,
+    network_policy::{
+        Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, PeerMismatch, PolicyPod, SelectorTerm,
+        added_by_kustomization,
     },
-    scenario::steps::Failure,
+    selector,
 };
 use serde_json::{Map, Value, json};
 
@@ -375,7 +373,7 @@ fn selects_by_label(label_selector: &Value, labels: &Map<String, Value>) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
 
     const SET: &str = "apiVersion: v1

@@ -9,10 +9,6 @@
 //! file, and a caveat is a limitation that the report shows beside a passed scenario.
 
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectIndex, ObjectKey, Place, Workload, applications::RedisUsage,
-        json, roles::Password,
-    },
     plan::spec::declare,
     rules::ManifestFacts,
     scenario::steps::{
@@ -27,6 +23,10 @@ use cucumber::{given, then};
 use redis_conformance_base::redact::{
     names::{SecretKind, mentions},
     placeholder::is_placeholder,
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Place, Workload, applications::RedisUsage, json,
+    roles::Password,
 };
 use serde_json::{Value, json};
 
@@ -554,7 +554,10 @@ mod tests {
     ) {
         volume["name"] = json!("v");
         let pod = json!({ "kind": "Pod", "spec": { "initContainers": [{ "volumeMounts": [{ "name": "v" }] }], "volumes": [volume] } });
-        let pod = crate::manifest::Object::made(pod, crate::manifest::Place::default());
+        let pod = redis_conformance_manifest::Object::made(
+            pod,
+            redis_conformance_manifest::Place::default(),
+        );
         let modes = mounted_modes(&Workload::of(&pod).expect("a pod"), "s", "k");
         assert_eq!(modes.iter().map(|(mode, _)| *mode).collect::<Vec<_>>(), expected);
     }

@@ -12,18 +12,16 @@ use super::{
     visitors::{ExpectedConnection, PolicyPeer},
     workload_relations::{RedisIngress, Relation, relations},
 };
-use crate::{
-    manifest::{
-        ManifestSet, ObjectIndex, Place, Roles, Workload, json, network_policy::NAMESPACE_NAME,
-        roles::Server, selector,
-    },
-    scenario::steps::{
-        Failure, Premise, StepResult, World,
-        access::visitors,
-        stage::{variants::access::client_workloads, workload::RedisUnderTest},
-    },
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World,
+    access::visitors,
+    stage::{variants::access::client_workloads, workload::RedisUnderTest},
 };
 use cucumber::then;
+use redis_conformance_manifest::{
+    ManifestSet, ObjectIndex, Place, Roles, Workload, json, network_policy::NAMESPACE_NAME,
+    roles::Server, selector,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

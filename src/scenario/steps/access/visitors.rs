@@ -6,10 +6,6 @@
 
 use super::ingress::IngressAttempt;
 use crate::{
-    manifest::{
-        ObjectIndex, Place, Workload,
-        network_policy::{Direction, PolicyPod, plugin_policy_message},
-    },
     scenario::steps::{
         Failure, Premise, StepResult, World,
         manifests::pods::standalone_pod,
@@ -32,6 +28,10 @@ use futures::future::try_join_all;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::pause,
+};
+use redis_conformance_manifest::{
+    ObjectIndex, Place, Workload,
+    network_policy::{Direction, PolicyPod, plugin_policy_message},
 };
 use serde_json::{Map, Value, json};
 use std::{

@@ -9,17 +9,17 @@ use super::{
     visitors::{ExpectedConnection, PolicyPeer},
 };
 use crate::{
-    manifest::{
-        ManifestSet, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
-        network_policy::{Direction, PolicyPod},
-        roles::{HostCall, Redis, RedisListener, Server},
-    },
     scenario::steps::{
         Failure, StepResult, World, caveat, stage::variants::access::DERIVED_POLICY,
     },
     survival::run::peers,
 };
 use redis_conformance_base::products::mentions_redis;
+use redis_conformance_manifest::{
+    ManifestSet, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
+    network_policy::{Direction, PolicyPod},
+    roles::{HostCall, Redis, RedisListener, Server},
+};
 use serde_json::json;
 use std::collections::BTreeSet;
 

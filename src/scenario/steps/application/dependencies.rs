@@ -5,7 +5,6 @@
 //! was skipped or could not decide.
 
 use crate::{
-    manifest::{ManifestSet, Object, Workload, json::every_text, roles::has_words},
     plan::spec::Property,
     scenario::steps::{
         Circumstance, Failure, StepResult, World, needs_applications,
@@ -21,6 +20,9 @@ use crate::{
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{
+    ManifestSet, Object, Workload, json::every_text, roles::has_words,
+};
 use serde_json::{Value, json};
 
 /// Adds the cause to the failure of a step, if one is found.

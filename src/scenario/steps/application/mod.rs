@@ -4,7 +4,7 @@ pub(super) mod dependencies;
 mod temporary_files;
 pub(super) mod workloads;
 
-use crate::manifest::ObjectKey;
+use redis_conformance_manifest::ObjectKey;
 use std::collections::BTreeSet;
 
 /// The state that the application steps share within a scenario.

@@ -14,7 +14,6 @@ use super::{
     watch::poll_for_unfinished_rollout,
 };
 use crate::{
-    manifest::{Object, ObjectKey, Workload},
     plan::spec::Property,
     scenario::steps::{Failure, StepResult, World},
     survival::{
@@ -27,6 +26,7 @@ use crate::{
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_manifest::{Object, ObjectKey, Workload};
 use std::collections::BTreeSet;
 
 /// Adds a caveat that leaves the pass valid. `summary` is the short text on the line of the
@@ -348,7 +348,7 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
 
     #[rstest]

@@ -9,10 +9,6 @@
 
 use super::separation::PodSeparation;
 use crate::{
-    manifest::{
-        Object, ObjectKey, Place, Quantity, json,
-        selector::{spreading_terms, spreads_its_pods},
-    },
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat,
@@ -29,6 +25,10 @@ use cucumber::{given, then, when};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
+};
+use redis_conformance_manifest::{
+    Object, ObjectKey, Place, Quantity, json,
+    selector::{spreading_terms, spreads_its_pods},
 };
 use serde_json::Value;
 use std::{

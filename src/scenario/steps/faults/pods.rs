@@ -6,13 +6,13 @@
 //! object's *generation* each time that its `spec` changes.
 
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectKey,
-        json::{holds, text},
-    },
     scenario::steps::{StepResult, stage::live::is_terminating},
     survival::fault::key_of,
     targets::{RESTARTS, Target, permanent_obstacle, pod_belongs_to, status::ContainerStatus},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey,
+    json::{holds, text},
 };
 use serde_json::Value;
 use std::{

@@ -9,7 +9,6 @@
 
 use super::node::last_victim;
 use crate::{
-    manifest::{json::list, roles::ServicePort},
     scenario::steps::{
         Circumstance, Failure, Premise, StepResult, World,
         faults::{
@@ -22,6 +21,7 @@ use crate::{
 };
 use cucumber::then;
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{json::list, roles::ServicePort};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -10,7 +10,6 @@
 
 use super::pods::PodWatch;
 use crate::{
-    manifest::ObjectKey,
     scenario::steps::World,
     survival::{
         observation::InjectedFault,
@@ -19,6 +18,7 @@ use crate::{
     verdicts::history::{Contents, Event, EventKind, Limit},
 };
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_manifest::ObjectKey;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,12 +6,6 @@
 //! itself.
 
 use crate::{
-    manifest::{
-        Object, ObjectIndex, Workload,
-        compose::{DependencyCondition, Restart},
-        json::{number, text},
-        roles::ScriptCommand,
-    },
     scenario::steps::{
         StepResult, World,
         stage::{ScenarioStage, live::pods_of},
@@ -20,6 +14,12 @@ use crate::{
     targets::status::{ContainerStatus, RETRIED_CRASH},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::{
+    Object, ObjectIndex, Workload,
+    compose::{DependencyCondition, Restart},
+    json::{number, text},
+    roles::ScriptCommand,
+};
 use serde_json::Value;
 
 /// What a service does, which decides the passes that can depend on it.

@@ -6,10 +6,8 @@
 //! A *spreading term* is an anti-affinity term of a pod, required or preferred, or one of its
 //! topology spread constraints.
 
-use crate::manifest::{
-    ManifestSet, json,
-    network_policy::NAMESPACE_NAME,
-    selector::{self, spreading_terms},
+use redis_conformance_manifest::{
+    ManifestSet, json, network_policy::NAMESPACE_NAME, selector, selector::spreading_terms,
 };
 use serde_json::Value;
 

@@ -2,7 +2,6 @@
 //! starts the workload again when the fault is healed.
 
 use crate::{
-    manifest::ObjectKey,
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
@@ -13,6 +12,7 @@ use crate::{
 };
 use cucumber::when;
 use redis_conformance_base::wait::Look;
+use redis_conformance_manifest::ObjectKey;
 use serde_json::json;
 
 /// Scales each stopped workload up again, and waits until it is ready.

@@ -3,12 +3,10 @@
 //!
 //! The module `openings` needs this to find the Services that expose Redis outside the cluster.
 
-use crate::{
-    manifest::{
-        ManifestSet, Object, Workload,
-        json::{list, map, text},
-    },
-    scenario::steps::stage::services::services,
+use crate::scenario::steps::stage::services::services;
+use redis_conformance_manifest::{
+    ManifestSet, Object, Workload,
+    json::{list, map, text},
 };
 use serde_json::Value;
 

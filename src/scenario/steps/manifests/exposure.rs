@@ -11,15 +11,15 @@
 
 use super::openings::Openings;
 use crate::{
-    manifest::{
-        Roles,
-        roles::{Redis, Server},
-    },
     rules::push_new,
     scenario::steps::{Failure, StepResult, World, caveat},
     survival::run::peers,
 };
 use cucumber::then;
+use redis_conformance_manifest::{
+    Roles,
+    roles::{Redis, Server},
+};
 
 /// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes,
 /// tunnels, host network and published ports.
@@ -229,7 +229,7 @@ fn resolves_to(host: &str, client: &Server, redis: &Redis, roles: &Roles) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
 
     fn server(name: &str, script: &str) -> String {

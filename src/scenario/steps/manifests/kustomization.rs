@@ -4,11 +4,9 @@
 //! The step comes either from a user's own feature or from a built-in system. The "document" is the
 //! text from which the guarantees of a built-in system are taken.
 
-use crate::{
-    manifest::{ManifestSet, Place},
-    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
-};
+use crate::scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use cucumber::{gherkin, then};
+use redis_conformance_manifest::{ManifestSet, Place};
 
 /// Compares `resources` in the `kustomization.yaml` of this folder with the table below the step.
 #[then(expr = "the kustomization {string} lists")]

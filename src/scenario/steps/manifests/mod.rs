@@ -17,7 +17,6 @@ pub(crate) mod pods;
 mod secrets;
 
 use crate::{
-    manifest::{ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume},
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
@@ -27,6 +26,9 @@ use crate::{
     verdicts::finding::Correction,
 };
 use cucumber::then;
+use redis_conformance_manifest::{
+    ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume,
+};
 use serde_json::Value;
 
 /// Returns the workload that runs the Redis under test, and the Redis in it. A step here checks

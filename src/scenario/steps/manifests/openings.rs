@@ -9,15 +9,15 @@
 
 use super::endpoints::{self, SelectedPort};
 use crate::{
-    manifest::{
-        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
-        roles::{ListenerKind, RedisListener, Server, has_words, is_tunnel},
-    },
     rules::{Exposure, loopback_bind, push_new},
     scenario::steps::{
         Failure,
         stage::services::{container_ports_behind, services},
     },
+};
+use redis_conformance_manifest::{
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
+    roles::{ListenerKind, RedisListener, Server, has_words, is_tunnel},
 };
 use serde_json::{Map, Value};
 

@@ -5,7 +5,6 @@
 //! target is the cluster, or its substitute, on which the scenario runs.
 
 use crate::{
-    manifest::{Object, ObjectKey, Place, Workload, json::holds},
     scenario::steps::{
         Failure, StepResult, World,
         stage::{
@@ -21,6 +20,7 @@ use crate::{
 };
 use cucumber::then;
 use redis_conformance_base::{assumption::AssumptionKind, wait::Look};
+use redis_conformance_manifest::{Object, ObjectKey, Place, Workload, json::holds};
 use serde_json::{Value, json};
 
 /// Builds a pod without a controller that runs `container` as `user`. A namespace with the

@@ -4,11 +4,11 @@
 //! Secret that is in no file, does not count.
 
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place},
     scenario::steps::{Failure, StepResult, World, stage::invented::supply_advice},
     targets::Capability,
 };
 use cucumber::then;
+use redis_conformance_manifest::{ManifestSet, ObjectKey, Place};
 
 /// Compares the decoded value in the manifests. A later step can connect to it if it is the address
 /// of a Redis.

@@ -6,16 +6,16 @@
 //! relays.
 
 use crate::{
-    manifest::{
-        ManifestSet, Place,
-        json::{list, text},
-    },
     scenario::{
         runbook::{Block, Ended, Runbook, ToolScope},
         steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
     },
     survival::traffic::Client,
     targets::{Target, image::IN_DOCKER_VARIABLE},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Place,
+    json::{list, text},
 };
 use std::{
     collections::BTreeMap,

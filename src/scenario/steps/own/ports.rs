@@ -9,7 +9,6 @@
 //! injects faults. It knows which server is the master.
 
 use crate::{
-    manifest::{ManifestSet, Object, Workload},
     report::evidence::Evidence,
     scenario::steps::{
         Failure, StepResult, World,
@@ -26,6 +25,7 @@ use crate::{
     },
 };
 use redis_conformance_base::wait::{pause, watched};
+use redis_conformance_manifest::{ManifestSet, Object, Workload};
 use serde_json::json;
 use std::{
     collections::BTreeMap,

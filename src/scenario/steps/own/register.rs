@@ -5,7 +5,6 @@
 //! registered steps that cannot run.
 
 use crate::{
-    manifest::Place,
     plan::spec::{SpecError, System},
     scenario::{protocol::PendingRequest, steps::StepResult},
 };
@@ -14,6 +13,7 @@ use cucumber::{
     gherkin::{self, StepType},
 };
 use futures::future::LocalBoxFuture;
+use redis_conformance_manifest::Place;
 use std::{any::Any, panic::Location, sync::OnceLock, time::Duration};
 use tokio::sync::mpsc::UnboundedSender;
 

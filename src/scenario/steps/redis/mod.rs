@@ -12,7 +12,6 @@ pub(super) mod sentinels;
 pub(super) mod settings;
 
 use crate::{
-    manifest::{Object, ObjectKey, json, roles::Data},
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World, caveat,
@@ -34,6 +33,7 @@ use redis_conformance_base::{
     products,
     wait::{Look, Until},
 };
+use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -781,8 +781,9 @@ mod tests {
 
     #[test]
     fn a_file_of_a_config_map_is_nothing_that_redis_wrote() {
-        let set = crate::manifest::ManifestSet::parse(CONFIGURED, "a.yaml").expect("manifests");
-        let data = crate::manifest::Roles::of(&set).redis.remove(0).data;
+        let set = redis_conformance_manifest::ManifestSet::parse(CONFIGURED, "a.yaml")
+            .expect("manifests");
+        let data = redis_conformance_manifest::Roles::of(&set).redis.remove(0).data;
         assert!(
             is_read_only_mount(&data, "/data/redis.conf") && is_read_only_mount(&data, "/data/sub")
         );

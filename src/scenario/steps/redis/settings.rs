@@ -9,7 +9,6 @@
 //! it runs.
 
 use crate::{
-    manifest::{ManifestSet, Place, Quantity, Roles, roles},
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat,
@@ -28,6 +27,7 @@ use redis_conformance_base::{
     redact::names::{SecretKind, mentions},
     wait::Look,
 };
+use redis_conformance_manifest::{ManifestSet, Place, Quantity, Roles, roles};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,6 @@
 //! step heals it, such as a frozen process.
 
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place, roles},
     scenario::steps::{
         Failure, StepResult, World,
         stage::names,
@@ -22,6 +21,7 @@ use crate::{
     },
 };
 use redis_conformance_base::wait::{Poll, poll};
+use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, roles};
 use std::{
     rc::Rc,
     time::{Duration, Instant},

@@ -8,7 +8,6 @@ use super::{
     typed::{NIL, Shape, TypedValue},
 };
 use crate::{
-    manifest::{Object, Place},
     scenario::{
         runbook::TRUNCATION_MARKER,
         steps::words::{AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning},
@@ -16,6 +15,7 @@ use crate::{
     survival::{traffic, traffic::ReplyTree},
 };
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{Object, Place};
 use serde_json::Value;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

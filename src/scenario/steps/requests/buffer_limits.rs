@@ -5,10 +5,8 @@
 //! classes at once, in bytes.
 
 use super::{part::SelectedValue, typed::TypedValue};
-use crate::{
-    manifest::roles::bytes,
-    scenario::steps::words::{CheckComparison, ExpectedValue},
-};
+use crate::scenario::steps::words::{CheckComparison, ExpectedValue};
+use redis_conformance_manifest::roles::bytes;
 
 const SETTING: &str = "client-output-buffer-limit";
 /// A class has four words: its name, the hard limit, the soft limit and the soft limit's seconds.

@@ -6,7 +6,6 @@
 
 use super::{answer::AnswerKind, part::SelectedValue};
 use crate::{
-    manifest::Object,
     scenario::steps::words::{
         AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, StepCheck, SuffixConvention,
         ValueMeaning,
@@ -14,6 +13,7 @@ use crate::{
     verdicts::finding::Correction,
 };
 use redis_conformance_base::redact::names::{CREDENTIALS, mentions};
+use redis_conformance_manifest::Object;
 use serde_json::Value as Json;
 use std::{cmp::Ordering, num::NonZeroU32};
 

@@ -11,7 +11,6 @@ use super::{
     wrong_values,
 };
 use crate::{
-    manifest::{ManifestSet, Object, Roles, pointer, schema},
     plan::{
         mutants::{change::configure, sentinels::configure_sentinels},
         spec::Property,
@@ -26,6 +25,7 @@ use crate::{
 };
 use cucumber::gherkin::Step;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{ManifestSet, Object, Roles, pointer, schema};
 
 /// A change to the manifests under which one step must fail.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use super::{
     truth::Truth,
     typed::{Shape, TypedValue},
 };
-use crate::manifest::pointer::unescape;
+use redis_conformance_manifest::pointer::unescape;
 
 /// The advice for a pointer that goes wrong before its last token.
 const PARENTS_MISSING: &str =

@@ -5,12 +5,12 @@
 //! the step still passes, but with a caveat in the report.
 
 use crate::{
-    manifest::{
-        ObjectIndex, ObjectKey, Workload,
-        roles::{Script, ScriptCommand, Server},
-    },
     scenario::steps::{StepResult, World, caveat, later_loss::is_for_another_redis, words},
     survival::run::CommandStats,
+};
+use redis_conformance_manifest::{
+    ObjectIndex, ObjectKey, Workload,
+    roles::{Script, ScriptCommand, Server},
 };
 use std::collections::BTreeSet;
 

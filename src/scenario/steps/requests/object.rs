@@ -8,13 +8,11 @@ use super::{
     spelling,
     typed::{Shape, TypedValue},
 };
-use crate::{
-    manifest::{
-        ManifestSet, Object, defaults, json,
-        resources::{is_kind, names_kind},
-        setters::fill_missing,
-    },
-    scenario::steps::stage::names::claim_template,
+use crate::scenario::steps::stage::names::claim_template;
+use redis_conformance_manifest::{
+    ManifestSet, Object, defaults, json,
+    resources::{is_kind, names_kind},
+    setters::fill_missing,
 };
 use serde_json::{Value, json};
 

@@ -17,13 +17,11 @@ use super::{
     truth::Truth,
     typed::{Shape, TypedValue},
 };
-use crate::{
-    manifest::{Object, compose, pointer, schema},
-    scenario::steps::words::{
-        AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, ReplyLayout, StepCommand,
-        SuffixConvention, ValueMeaning,
-    },
+use crate::scenario::steps::words::{
+    AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, ReplyLayout, StepCommand,
+    SuffixConvention, ValueMeaning,
 };
+use redis_conformance_manifest::{Object, compose, pointer, schema};
 
 /// The endings of the counters of `INFO` whose line is left out while they are 0. For example, an
 /// empty database has no line for `db0.keys`.

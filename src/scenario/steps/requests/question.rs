@@ -8,11 +8,9 @@
 //! The *numbers* of a version are its parts between the dots: `7.4` has two, and `7.4.1` has three.
 
 use super::answer::AnswerKind;
-use crate::{
-    manifest::roles::{ScriptCommand, commands_of, has_words},
-    scenario::steps::words::{AnswerPart, CheckComparison, StepCheck},
-};
+use crate::scenario::steps::words::{AnswerPart, CheckComparison, StepCheck};
 use redis_conformance_base::products::mentions_redis;
+use redis_conformance_manifest::roles::{ScriptCommand, commands_of, has_words};
 
 /// The limits that the kernel decides, as they are named in settings, in `INFO` and in the log.
 const KERNEL_LIMITS: [&str; 4] = ["maxclients", "overcommit_memory", "somaxconn", "tcp backlog"];

@@ -13,11 +13,11 @@ use super::{
     typed::TypedValue,
 };
 use crate::{
-    manifest::{Object, Place, decode, only_document},
     scenario::steps::{
         Failure, StepResult, World,
         application::workloads,
-        earlier_logs::{self, FollowedLog},
+        earlier_logs,
+        earlier_logs::FollowedLog,
         stage::{
             live::{container_in, is_terminating, pods_of},
             names,
@@ -28,6 +28,7 @@ use crate::{
     survival::traffic,
     targets::{ContainerRef, Target, TargetError},
 };
+use redis_conformance_manifest::{Object, Place, decode, only_document};
 use serde_json::{Value, json};
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 

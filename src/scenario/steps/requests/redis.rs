@@ -14,7 +14,6 @@ use super::{
     form::{KEY_PLACEHOLDER, no_write_before, require_key},
 };
 use crate::{
-    manifest::Place,
     plan::spec::Property,
     scenario::steps::{
         Failure, StepResult, World,
@@ -24,13 +23,17 @@ use crate::{
         },
         world::runtime::ServerInstance,
     },
-    survival::traffic::{
-        self, Bytes, Client, CommandOutcome, CommandRequest, Endpoint, Limits, SessionMode,
-        was_not_sent,
+    survival::{
+        traffic,
+        traffic::{
+            Bytes, Client, CommandOutcome, CommandRequest, Endpoint, Limits, SessionMode,
+            was_not_sent,
+        },
     },
 };
 use cucumber::gherkin;
 use futures::future::try_join_all;
+use redis_conformance_manifest::Place;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

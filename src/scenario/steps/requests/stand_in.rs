@@ -16,15 +16,13 @@ use super::{
     question::{ServerQuestion, VersionPrecision},
     typed::NIL,
 };
-use crate::{
-    manifest::ImageRef,
-    scenario::steps::{
-        World,
-        stage::{ScenarioStage, assumed},
-        words::{StepCheck, StepCommand},
-    },
+use crate::scenario::steps::{
+    World,
+    stage::{ScenarioStage, assumed},
+    words::{StepCheck, StepCommand},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::ImageRef;
 
 /// The image of Redis that a stand-in replaces, and the known differences between the two.
 struct ReplacedImage {

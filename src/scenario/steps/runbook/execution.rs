@@ -11,7 +11,6 @@
 
 use super::restore;
 use crate::{
-    manifest::{Object, ObjectKey, Place, Roles},
     scenario::{
         runbook::{Block, KubectlCall, Runbook, RunbookOutput},
         steps::{
@@ -32,6 +31,7 @@ use redis_conformance_base::{
     redact::Redactor,
     root::Under as _,
 };
+use redis_conformance_manifest::{Object, ObjectKey, Place, Roles};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

@@ -9,7 +9,6 @@
 //! that Redis holds.
 
 use crate::{
-    manifest::roles::Server,
     plan::spec::{Property, declare},
     scenario::{
         runbook::Block,
@@ -30,6 +29,7 @@ use crate::{
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::roles::Server;
 use serde_json::json;
 
 /// The user ID of the separate Redis that is started to load a backup.

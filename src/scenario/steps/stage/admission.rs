@@ -5,10 +5,10 @@
 //! policies are applied beside them, which allow only the traffic of the test's own pods.
 
 use crate::{
-    manifest::{Object, Place, json, network_policy::Direction},
     scenario::steps::StepResult,
     targets::{CLIENT_LABEL, Target},
 };
+use redis_conformance_manifest::{Object, Place, json, network_policy::Direction};
 use serde_json::{Value, json};
 
 /// The end of the name of each policy that this file adds.

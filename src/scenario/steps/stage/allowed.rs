@@ -7,9 +7,9 @@
 
 use crate::{
     config_file::not_started_message,
-    manifest::{ManifestSet, Object, ObjectKey},
     scenario::steps::{Failure, StepResult, stage::ScenarioStage},
 };
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey};
 use std::{collections::BTreeSet, sync::Arc};
 
 impl ScenarioStage {

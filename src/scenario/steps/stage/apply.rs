@@ -9,7 +9,6 @@
 //! recorded as an [`Assumption`], which may limit the scenario's verdict.
 
 use crate::{
-    manifest::{Object, ObjectKey, Place},
     report::NOT_STARTED,
     scenario::steps::{
         Failure, StepResult, needs_applications,
@@ -18,6 +17,7 @@ use crate::{
     targets::{Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{Object, ObjectKey, Place};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -337,12 +337,12 @@ fn has_volume_of(objects: &[Object], class: &str) -> bool {
 mod tests {
     use super::*;
     use crate::{
-        manifest::ManifestSet,
         report::evidence::{Clock, Store},
         scenario::case::{Case, Environments, Provider},
         targets::{Target, fake::FakeTarget},
     };
     use async_trait::async_trait;
+    use redis_conformance_manifest::ManifestSet;
     use std::sync::Arc;
 
     struct Fakes;

@@ -12,12 +12,6 @@
 //! `base::assumption` applies these rules.
 
 use crate::{
-    manifest::{
-        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Workload,
-        compose::BuiltImage,
-        json::text,
-        roles::{Server, Volume},
-    },
     rules::push_new,
     scenario::steps::{
         Circumstance, Failure, StepResult, needs_applications,
@@ -30,6 +24,12 @@ use crate::{
 use redis_conformance_base::assumption::{
     Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
     check_against_assumptions,
+};
+use redis_conformance_manifest::{
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Workload,
+    compose::BuiltImage,
+    json::text,
+    roles::{Server, Volume},
 };
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.

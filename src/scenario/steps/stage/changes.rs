@@ -5,12 +5,12 @@
 //! effect [`VerdictEffect::Helps`], which means that a pass may depend on the change, and that the
 //! report says so.
 
-use crate::manifest::{
-    Difference, ManifestSet, Object, ObjectIndex, Roles, Workload, roles::Server,
-};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
+};
+use redis_conformance_manifest::{
+    Difference, ManifestSet, Object, ObjectIndex, Roles, Workload, roles::Server,
 };
 use serde_json::Value;
 

@@ -7,7 +7,6 @@
 //! does not count against the manifests.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
     rules::{
         ImageStandIn, StandInGap,
         crash::{CrashDiagnosis, FailedPod, image_of, log_excerpt, operator_key_assumption},
@@ -29,6 +28,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until, watched},
 };
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeSet, future::Future, sync::Arc, time::Duration};
 

@@ -11,10 +11,10 @@ use super::{
 };
 use crate::{
     config_file::FILE,
-    manifest::{Container, ManifestSet, Workload, roles::ContainerId},
     scenario::steps::{Failure, StepResult},
     targets::{Capability, WithoutProgram},
 };
+use redis_conformance_manifest::{Container, ManifestSet, Workload, roles::ContainerId};
 
 /// The port of an example server, unless `HTTP_PORT` names another.
 const DEFAULT_PORT: u64 = 8080;

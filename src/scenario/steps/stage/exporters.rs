@@ -6,7 +6,6 @@
 //! like any container that cannot run.
 
 use crate::{
-    manifest::{ManifestSet, Object, Workload, roles::ContainerId},
     scenario::{
         case::{DEPLOYS_TAG, ExporterCrash},
         steps::{
@@ -16,6 +15,7 @@ use crate::{
     },
     targets::{Manner, WithoutProgram},
 };
+use redis_conformance_manifest::{ManifestSet, Object, Workload, roles::ContainerId};
 use serde_json::Value;
 
 impl From<ExporterCrash> for Failure {

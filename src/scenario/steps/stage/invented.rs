@@ -8,10 +8,6 @@
 //! The *written* manifests are those that the user wrote, without stand-ins.
 
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-        roles::{Server, Variable},
-    },
     scenario::steps::{Failure, StepResult, stage::ScenarioStage},
     survival::wordings::Logged,
 };
@@ -20,6 +16,10 @@ use redis_conformance_base::{
         Assumption, AssumptionKind, ProposedVerdict, VerdictTopic, check_against_assumptions,
     },
     redact::names::{CREDENTIALS, mentions},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    roles::{Server, Variable},
 };
 
 /// Words in the names of variables for which a stand-in holds the address of Redis.

@@ -6,9 +6,6 @@
 
 use super::late_policies;
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer,
-    },
     plan::spec::Property,
     scenario::steps::{
         Failure, StepResult, World,
@@ -26,6 +23,9 @@ use crate::{
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until},
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer,
 };
 use serde_json::{Value, json};
 use std::{

@@ -6,7 +6,6 @@
 
 use super::live::{describe_pods, pods_of};
 use crate::{
-    manifest::{Object, ObjectKey, json::list},
     scenario::steps::{Failure, StepResult},
     survival::traffic::Endpoint,
     targets::{
@@ -16,6 +15,7 @@ use crate::{
     },
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{Object, ObjectKey, json::list};
 use serde_json::json;
 use std::time::Duration;
 

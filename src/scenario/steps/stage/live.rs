@@ -4,10 +4,6 @@
 //! machine that runs them.
 
 use crate::{
-    manifest::{
-        ObjectKey, Workload,
-        json::{condition, holds, list, text},
-    },
     scenario::steps::{Failure, StepResult, stage::ScenarioStage},
     survival::fault::key_of,
     targets::{
@@ -18,6 +14,10 @@ use crate::{
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until},
+};
+use redis_conformance_manifest::{
+    ObjectKey, Workload,
+    json::{condition, holds, list, text},
 };
 use serde_json::Value;
 use std::{cell::Cell, path::Path, time::Duration};

@@ -37,11 +37,6 @@ mod start;
 mod tools;
 
 use crate::{
-    manifest::{
-        ManifestSet, ObjectKey, Roles,
-        applications::{ApplicationAnalysis, RedisUsage, Use},
-        roles::Redis,
-    },
     plan::built_in::BuiltIns,
     report::evidence::{Evidence, Recorded, diagnose},
     scenario::{
@@ -53,6 +48,11 @@ use crate::{
     targets::{Applied, ContainerRef, RefusedObject, Target, TargetError},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{
+    ManifestSet, ObjectKey, Roles,
+    applications::{ApplicationAnalysis, RedisUsage, Use},
+    roles::Redis,
+};
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};

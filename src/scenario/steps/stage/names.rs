@@ -4,12 +4,10 @@
 //! A name that cannot be resolved says nothing about the manifests. So it gives
 //! [`Failure::broken`], which makes the step inconclusive.
 
-use crate::{
-    manifest::{
-        ManifestSet, Object, Roles, Workload,
-        json::{list, text},
-    },
-    scenario::steps::{Failure, StepResult},
+use crate::scenario::steps::{Failure, StepResult};
+use redis_conformance_manifest::{
+    ManifestSet, Object, Roles, Workload,
+    json::{list, text},
 };
 
 /// The JSON pointer, within a pod template, to the annotation that names the default container.

@@ -5,9 +5,6 @@
 //! the manifests if they can.
 
 use crate::{
-    manifest::{
-        Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
-    },
     scenario::steps::{
         Failure, StepResult,
         stage::{ScenarioStage, workload::RedisUnderTest},
@@ -16,6 +13,9 @@ use crate::{
     targets::{Capability, WithoutProgram},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
+use redis_conformance_manifest::{
+    Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
+};
 use std::collections::BTreeSet;
 
 /// How many objects the message about a set without Redis lists at most.

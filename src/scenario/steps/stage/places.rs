@@ -4,13 +4,13 @@
 //! not loaded or hold nothing to point to. "Redis" is the one that the scenario tests.
 
 use crate::{
-    manifest::{Object, ObjectIndex, ObjectKey, Place},
     rules,
     scenario::steps::{
         Failure, StepResult,
         stage::{ScenarioStage, workload::RedisUnderTest},
     },
 };
+use redis_conformance_manifest::{Object, ObjectIndex, ObjectKey, Place};
 
 impl ScenarioStage {
     /// Returns the line that sets the first of these settings that Redis has, or else its config

@@ -1,6 +1,6 @@
 //! Finds the Services that select a workload, and the container ports behind them.
 
-use crate::manifest::{ManifestSet, Object, ObjectKey, Workload, selector};
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Workload, selector};
 use serde_json::{Map, Value};
 
 /// Returns the first Service that selects the workload, and that Service's first port.

@@ -10,10 +10,6 @@
 //! sentence that the report shows beside the results.
 
 use crate::{
-    manifest::{
-        Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
-        compose, folders_near, home,
-    },
     plan::mutants::Change,
     scenario::{
         case::{Rendered, Subject, Variant},
@@ -25,6 +21,10 @@ use crate::{
     targets::Capability,
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_manifest::{
+    Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
+    compose, folders_near, home,
+};
 use serde_json::json;
 use std::{
     collections::BTreeMap,

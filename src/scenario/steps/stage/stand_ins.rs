@@ -9,10 +9,6 @@
 //! report shows beside the results.
 
 use crate::{
-    manifest::{
-        Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
-        describe_unrelated_objects, is_built_in,
-    },
     scenario::{
         case::{Case, Subject},
         steps::{
@@ -21,6 +17,10 @@ use crate::{
         },
     },
     targets::{Capability, Manner, Target},
+};
+use redis_conformance_manifest::{
+    Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
+    describe_unrelated_objects, is_built_in,
 };
 use serde_json::{Value, json};
 use std::{

@@ -8,7 +8,6 @@
 //! change to the manifests that only one scenario has.
 
 use crate::{
-    manifest::{ManifestSet, Workload, roles::ContainerId},
     rules,
     scenario::{
         case::{FailedStart, StartKey},
@@ -21,6 +20,7 @@ use crate::{
     verdicts::{finding::Finding, step_and_message},
 };
 use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_manifest::{ManifestSet, Workload, roles::ContainerId};
 use serde_json::Value;
 use std::{
     sync::Arc,

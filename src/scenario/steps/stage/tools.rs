@@ -6,17 +6,17 @@
 //! [`Assumption`].
 
 use crate::{
-    manifest::{
-        Container, ManifestSet, ObjectIndex,
-        json::text,
-        roles::{Script, ScriptCommand},
-    },
     rules::push_new,
     targets::image::{shell, shell::is_installed_on_host},
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
+};
+use redis_conformance_manifest::{
+    Container, ManifestSet, ObjectIndex,
+    json::text,
+    roles::{Script, ScriptCommand},
 };
 
 /// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options
@@ -231,7 +231,7 @@ fn has_only_letters(option: &str, letters: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::roles::commands_of;
+    use redis_conformance_manifest::roles::commands_of;
 
     #[test]
     fn an_unknown_tool_may_be_missing_from_debian() {

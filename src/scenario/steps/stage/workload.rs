@@ -5,9 +5,6 @@
 //! [`ScenarioStage`] holds the manifests of the scenario and the cluster or machine that runs them.
 
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
-    },
     scenario::steps::{
         Failure, StepResult,
         stage::{
@@ -17,6 +14,9 @@ use crate::{
     },
     survival::run::peers,
     targets::ContainerRef,
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
 };
 use serde_json::Value;
 use std::time::Duration;

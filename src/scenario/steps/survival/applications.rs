@@ -5,7 +5,6 @@
 //! disruption that an earlier step has injected.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectIndex, json::every_text, roles::Server},
     rules,
     rules::ManifestFacts,
     scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words},
@@ -17,6 +16,9 @@ use crate::{
 };
 use cucumber::{given, then};
 use redis_conformance_base::products::mentions_redis;
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, json::every_text, roles::Server,
+};
 
 /// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.
 const NOT_TRIED: &str =

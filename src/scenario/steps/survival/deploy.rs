@@ -10,10 +10,6 @@
 //! to it.
 
 use crate::{
-    manifest::{
-        ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis,
-        json::holds,
-    },
     scenario::{
         case::{Case, FirstStart},
         steps::{
@@ -37,6 +33,9 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait,
     wait::Poll,
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds,
 };
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;

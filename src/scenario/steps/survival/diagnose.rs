@@ -7,7 +7,6 @@
 
 use super::{judge::skip_if_tool_is_missing, values};
 use crate::{
-    manifest::ObjectIndex,
     rules,
     rules::{ManifestFacts, ObservationDiagnosis},
     scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge},
@@ -21,6 +20,7 @@ use crate::{
     },
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::ObjectIndex;
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {

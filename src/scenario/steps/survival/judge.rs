@@ -10,7 +10,6 @@
 //! the whole run. A stand-in is a program of this machine that runs in place of an image.
 
 use crate::{
-    manifest::{ObjectIndex, Workload, compose::scaled_services},
     rules,
     rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis},
     scenario::steps::{
@@ -35,6 +34,7 @@ use crate::{
     },
 };
 use redis_conformance_base::open_files;
+use redis_conformance_manifest::{ObjectIndex, Workload, compose::scaled_services};
 use std::collections::BTreeMap;
 
 impl World {

@@ -7,12 +7,6 @@
 //! with. An [`Assumption`] is a recorded difference between the test and production.
 
 use crate::{
-    manifest::{
-        ManifestSet, Roles,
-        applications::ApplicationAnalysis,
-        compose::{keep_anonymous_volumes, with_claim_names_of},
-        take_known_values,
-    },
     scenario::steps::{
         Circumstance, Failure, StepResult, World,
         stage::{admission::admit_clients, assumed},
@@ -22,6 +16,12 @@ use crate::{
     targets::{Capability, apply_accepted},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_manifest::{
+    ManifestSet, Roles,
+    applications::ApplicationAnalysis,
+    compose::{keep_anonymous_volumes, with_claim_names_of},
+    take_known_values,
+};
 use std::{rc::Rc, sync::Arc};
 
 impl World {

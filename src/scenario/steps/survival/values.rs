@@ -7,12 +7,12 @@
 //! findings, each of which has a location ([`Place`]) in the manifests.
 
 use crate::{
-    manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses},
     rules,
     rules::{ManifestFacts, ObservationDiagnosis},
     survival::{observation::EventObservation, result::Symptom, run::SurvivalPlan},
     verdicts::finding::Finding,
 };
+use redis_conformance_manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses};
 
 /// Diagnoses the symptoms again, to learn which field of which object each finding is about.
 ///

@@ -453,7 +453,7 @@ mod tests {
         #[test]
         fn sizes_are_those_of_redis(number in 0..100_000u64, unit in select(&["", "k", "kb", "M", "mb", "g", "GB"][..]), more in 0..2u64) {
             let wanted: ExpectedValue = format!("{number}{unit}").parse().expect("a size");
-            let bytes = crate::manifest::roles::bytes(&wanted.text).expect("a size") + more;
+            let bytes = redis_conformance_manifest::roles::bytes(&wanted.text).expect("a size") + more;
             prop_assert_eq!(wanted.compare(&bytes.to_string(), ImplicitUnit::Size(1.0), SuffixConvention::Redis), Ok(more.cmp(&0)));
         }
 

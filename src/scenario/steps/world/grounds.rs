@@ -8,8 +8,9 @@
 //! premise of a recommendation only adds a note.
 
 use super::World;
-use crate::{manifest::ObjectKey, scenario::steps::StepResult, survival::run::peers};
+use crate::{scenario::steps::StepResult, survival::run::peers};
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_manifest::ObjectKey;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},

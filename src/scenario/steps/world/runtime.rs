@@ -6,7 +6,6 @@
 //! member, which is a Redis or Sentinel container.
 
 use crate::{
-    manifest::{Object, Place, roles},
     scenario::steps::{
         Failure, StepResult, World,
         stage::obstacles,
@@ -22,6 +21,7 @@ use crate::{
     targets::ContainerRef,
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{Object, Place, roles};
 use std::{
     rc::Rc,
     sync::Arc,

@@ -5,10 +5,10 @@
 
 use super::{World, runtime::ServerInstance};
 use crate::{
-    manifest::roles,
     scenario::steps::{Failure, StepResult},
     survival::{replies, traffic::Answer},
 };
+use redis_conformance_manifest::roles;
 use serde_json::Value;
 
 /// The settings that `INFO` shows, each with the name of its field there. `INFO` writes `yes` and

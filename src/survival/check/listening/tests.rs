@@ -1,7 +1,7 @@
 //! Tests the check on made-up samples, and on recordings of real libraries.
 
 use super::*;
-use crate::manifest::compose::Restart;
+use redis_conformance_manifest::compose::Restart;
 use rstest::rstest;
 use std::{collections::BTreeMap, fs};
 

@@ -12,7 +12,6 @@
 
 use super::tenants::missing_server_failure;
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place, Workload},
     scenario::steps::{
         Failure, Premise, StepResult, World,
         phrase::table_rows,
@@ -25,6 +24,7 @@ use crate::{
     },
 };
 use cucumber::{gherkin, then, when};
+use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many keys are written for each server, to check that the servers are isolated.

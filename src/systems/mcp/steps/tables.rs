@@ -7,7 +7,6 @@
 //! splits a text into lower-case words for that.
 
 use crate::{
-    manifest::{Place, words},
     scenario::{
         runbook::{Document, Row, Table},
         steps::{Failure, StepResult, World, phrase::table_rows},
@@ -15,6 +14,7 @@ use crate::{
     systems::mcp::workloads::{ConfiguredServer, configured_servers},
 };
 use cucumber::{gherkin, then};
+use redis_conformance_manifest::{Place, words};
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 /// The heading of the column with database numbers, as scenarios write it.

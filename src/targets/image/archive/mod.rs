@@ -363,7 +363,8 @@ fn container_defaults(image: &Image, names: &reference::ImageNames) -> Map<Strin
     config.insert("Cmd".into(), json!(image.command));
     config.insert("WorkingDir".into(), json!(image.directory));
 
-    let volumes = image.volumes_of_stand_in(&crate::manifest::ImageRef::parse(&names.full));
+    let volumes =
+        image.volumes_of_stand_in(&redis_conformance_manifest::ImageRef::parse(&names.full));
     if !volumes.is_empty() {
         let volumes: Map<String, Value> =
             volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();

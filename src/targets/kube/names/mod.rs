@@ -11,9 +11,9 @@ mod fields;
 #[cfg(test)]
 mod tests;
 
-use crate::manifest::{Object, ObjectKey, Place, Workload, json, pointer};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use fields::{FIELDS, METADATA_NAME, NAMESPACE, NameField, POD};
+use redis_conformance_manifest::{Object, ObjectKey, Place, Workload, json, pointer};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,6 @@
 use super::*;
-use crate::manifest::{ManifestSet, kinds::is_cluster_scoped, renderer};
 use proptest::{collection::vec, prelude::*, sample::select};
+use redis_conformance_manifest::{ManifestSet, kinds::is_cluster_scoped, renderer};
 use rstest::rstest;
 use std::cell::Cell;
 

@@ -4,18 +4,16 @@
 //! and requests its eviction as a dry run.
 
 use super::{ProbeVerdict, failure_message};
-use crate::{
-    manifest::json,
-    targets::{
-        TargetError,
-        image::PAUSE,
-        kube::{
-            cluster::{Cluster, EnforcementCheck},
-            error::{cluster_failure, is_blocked_by_budget},
-        },
+use crate::targets::{
+    TargetError,
+    image::PAUSE,
+    kube::{
+        cluster::{Cluster, EnforcementCheck},
+        error::{cluster_failure, is_blocked_by_budget},
     },
 };
 use redis_conformance_base::wait::Look;
+use redis_conformance_manifest::json;
 use serde_json::{Value, json};
 
 impl Cluster {

@@ -18,16 +18,14 @@ use super::{
         scheduler_message,
     },
 };
-use crate::{
-    manifest::json,
-    targets::{
-        TargetError,
-        image::GLUTTON,
-        status::{ContainerState, ContainerStatus},
-    },
+use crate::targets::{
+    TargetError,
+    image::GLUTTON,
+    status::{ContainerState, ContainerStatus},
 };
 use anyhow::anyhow;
 use redis_conformance_base::wait::Look;
+use redis_conformance_manifest::json;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -5,19 +5,17 @@
 //! attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
 
 use super::{ProbeVerdict, failure_message};
-use crate::{
-    manifest::json,
-    targets::{
-        TargetError,
-        image::{GREETED, GREETER, GREETER_PORT, VISITOR},
-        kube::{
-            cluster::{Cluster, EnforcementCheck},
-            error::cluster_failure,
-            helper_pod::{HelperPod, POD_START_TIMEOUT},
-        },
+use crate::targets::{
+    TargetError,
+    image::{GREETED, GREETER, GREETER_PORT, VISITOR},
+    kube::{
+        cluster::{Cluster, EnforcementCheck},
+        error::cluster_failure,
+        helper_pod::{HelperPod, POD_START_TIMEOUT},
     },
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::json;
 use serde_json::{Value, json};
 use std::{
     net::{IpAddr, SocketAddr},

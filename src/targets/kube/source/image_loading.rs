@@ -7,21 +7,19 @@ use super::{
     managed::{LoadedImages, ManagedCluster},
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
-use crate::{
-    manifest::{ImageRef, compose::BuiltImage},
-    targets::{
-        image::{
-            Image, NODE_IMAGE, Programs,
-            archive::{ArchiveContents, Archived, DigestedLayer},
-            build::{add_tools, build},
-        },
-        image_store::Docker,
-        kube::program::QUICK_COMMAND_TIMEOUT,
+use crate::targets::{
+    image::{
+        Image, NODE_IMAGE, Programs,
+        archive::{ArchiveContents, Archived, DigestedLayer},
+        build::{add_tools, build},
     },
+    image_store::Docker,
+    kube::program::QUICK_COMMAND_TIMEOUT,
 };
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
 use redis_conformance_base::build::version;
+use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
 use std::{
     env,
     fs::File,

@@ -212,7 +212,7 @@ async fn review_access(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::ManifestSet;
+    use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
 
     fn rule(groups: &[&str], resources: &[&str], verbs: &[&str]) -> ResourceRule {

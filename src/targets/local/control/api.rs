@@ -9,7 +9,7 @@ use super::{
     merge, pods,
     store::{ApiRefusal, ClusterStore},
 };
-use crate::manifest::{ObjectKey, defaults, kinds::is_cluster_scoped};
+use redis_conformance_manifest::{ObjectKey, defaults, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 

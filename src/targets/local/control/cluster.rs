@@ -12,16 +12,14 @@ use super::{
     policies,
     store::{ApiRefusal, ClusterStore},
 };
-use crate::{
-    manifest::{ObjectKey, defaults},
-    targets::{
-        ContainerRef, Order, Skip, TargetError,
-        image::{Programs, pull_policy},
-        links::CutLinks,
-        local::runtime::{Isolation, Network},
-    },
+use crate::targets::{
+    ContainerRef, Order, Skip, TargetError,
+    image::{Programs, pull_policy},
+    links::CutLinks,
+    local::runtime::{Isolation, Network},
 };
 use futures::future::join_all;
+use redis_conformance_manifest::{ObjectKey, defaults};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

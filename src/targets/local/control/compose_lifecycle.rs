@@ -11,15 +11,15 @@ use super::{
     json::{self, key_of, list, text},
     store::ClusterStore,
 };
-use crate::manifest::{
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    products::mentions_redis,
+};
+use redis_conformance_manifest::{
     Object, ObjectKey,
     compose::{
         BOUND_PATH_ANNOTATION, ContainerLifecycle, HOST_NAME, LIFECYCLE_ANNOTATION, SERVICE_LABEL,
     },
-};
-use redis_conformance_base::{
-    assumption::{Assumption, AssumptionKind, VerdictEffect},
-    products::mentions_redis,
 };
 use serde_json::{Value, json};
 use std::{

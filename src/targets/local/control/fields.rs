@@ -6,11 +6,9 @@
 //! A field is enforced, harmless to ignore, ignored with a recorded assumption, or refused. A field
 //! that is not in the tables is refused, so that nothing is ignored by accident.
 
-use crate::{
-    manifest::{Object, Place},
-    targets::{Capability, Unsupported},
-};
+use crate::targets::{Capability, Unsupported};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::{Object, Place};
 use serde_json::Value;
 
 /// How the local target treats a field.
@@ -316,7 +314,7 @@ fn collect_fields(
             for (name, child) in fields {
                 let child_path =
                     if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                let child_pointer = crate::manifest::pointer::join(pointer, name);
+                let child_pointer = redis_conformance_manifest::pointer::join(pointer, name);
                 collect_fields(child, &child_path, &child_pointer, table, used);
             }
         }

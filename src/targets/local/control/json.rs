@@ -2,8 +2,8 @@
 //! keys, owner references and conditions. The general getters and setters are re-exported from
 //! `manifest`.
 
-use crate::manifest::ObjectKey;
-pub(super) use crate::manifest::{
+use redis_conformance_manifest::ObjectKey;
+pub(super) use redis_conformance_manifest::{
     json::{condition, controller, has, holds, labels, list, map, number, text},
     setters::{entry, map_mut, set, set_default},
 };

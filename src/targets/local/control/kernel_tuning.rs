@@ -5,8 +5,8 @@
 //! They stay in their pod, so that Pod Security admission still checks them.
 
 use super::json::{list, strings, text};
-use crate::manifest::Object;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::Object;
 use serde_json::Value;
 use std::path::{Component, Path};
 

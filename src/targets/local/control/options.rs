@@ -1,7 +1,7 @@
 //! The settings of a local cluster, which this tool imitates with processes on this machine.
 
-pub use crate::manifest::{DISK, LOCAL_PATH};
 use crate::targets::{DEFAULT_CLASS, image::Programs};
+pub use redis_conformance_manifest::{DISK, LOCAL_PATH};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use super::{
     random,
     store::{ApiRefusal, ClusterStore},
 };
-use crate::manifest::{Quantity, defaults};
+use redis_conformance_manifest::{Quantity, defaults};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 

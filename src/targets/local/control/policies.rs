@@ -7,7 +7,7 @@ use super::{
     pods,
     store::ClusterStore,
 };
-use crate::manifest::network_policy::{DNS_POD, PolicyPod, port_ranges, protocol};
+use redis_conformance_manifest::network_policy::{DNS_POD, PolicyPod, port_ranges, protocol};
 use serde_json::Value;
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 

@@ -10,7 +10,8 @@ use super::{
     json::{list, number, text},
     store::ClusterStore,
 };
-use crate::{manifest::compose::HOST_GATEWAY, targets::status::ContainerStatus};
+use crate::targets::status::ContainerStatus;
+use redis_conformance_manifest::compose::HOST_GATEWAY;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

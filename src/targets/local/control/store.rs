@@ -8,7 +8,8 @@ use super::{
     json::{self, entry},
     random,
 };
-use crate::manifest::{self, ObjectKey};
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::ObjectKey;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

@@ -9,10 +9,8 @@ use super::{
     LocalTarget,
     json::{list, text},
 };
-use crate::{
-    manifest::{Container, Object, Workload, json::every_text},
-    targets::{Capability, ContainerRef, Target as _, Unsupported, local::runtime::facts},
-};
+use crate::targets::{Capability, ContainerRef, Target as _, Unsupported, local::runtime::facts};
+use redis_conformance_manifest::{Container, Object, Workload, json::every_text};
 use serde_json::Value;
 
 /// Commands whose first operand is a user or a group.

@@ -13,13 +13,8 @@ use super::{
     namespace::{Namespaces, set_sysctls},
     policies, resolver, services,
 };
-use crate::{
-    manifest::compose::HOST_GATEWAY,
-    targets::{
-        TargetError,
-        links::{self, LossByAddressPair},
-    },
-};
+use crate::targets::{TargetError, links, links::LossByAddressPair};
+use redis_conformance_manifest::compose::HOST_GATEWAY;
 use std::{
     collections::BTreeSet,
     io,

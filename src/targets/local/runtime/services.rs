@@ -5,7 +5,7 @@
 //! meets half a change.
 
 use super::{Network, ServiceRule};
-use crate::manifest::compose::HOST_GATEWAY;
+use redis_conformance_manifest::compose::HOST_GATEWAY;
 use std::{
     collections::BTreeSet,
     fmt::Write as _,

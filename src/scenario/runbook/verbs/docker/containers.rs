@@ -10,10 +10,10 @@
 
 use super::super::{CallError, ToolCall, fields, flags::Args};
 use crate::{
-    manifest::Object,
     survival::fault::key_of,
     targets::{ContainerRef, TargetError, pod_belongs_to, status::ContainerStatus},
 };
+use redis_conformance_manifest::Object;
 use serde_json::Value;
 
 /// Whether the names in a command refer to containers or to services. That also says which program

@@ -17,7 +17,8 @@ use super::{
     containers::{self, ComposeContainer, DockerNameKind},
     helper::IdlePod,
 };
-use crate::{manifest::guard::canonical_path, targets::ContainerRef};
+use crate::targets::ContainerRef;
+use redis_conformance_manifest::guard::canonical_path;
 use serde_json::{Value, json};
 use std::{
     fs,

@@ -1,7 +1,7 @@
 //! Follows `depends_on` to find the further services that a Compose command acts on, and the order
 //! in which it starts and stops them.
 
-use crate::manifest::Object;
+use redis_conformance_manifest::Object;
 
 /// Whether `service` names `other` in its `depends_on`.
 pub(super) fn depends_on(service: &Object, other: &Object) -> bool {

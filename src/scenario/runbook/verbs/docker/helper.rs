@@ -6,11 +6,11 @@ use super::{
     lifecycle::CONTAINER_TIMEOUT,
 };
 use crate::{
-    manifest::{Object, ObjectKey, Place},
     survival::fault::{FaultError, await_pod_gone},
     targets::{Applied, ContainerRef, TargetError},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{Object, ObjectKey, Place};
 use serde_json::{Value, json};
 use std::{
     sync::atomic::{AtomicU64, Ordering},

@@ -15,7 +15,6 @@ use super::{
     variables,
 };
 use crate::{
-    manifest::{Object, Roles, compose::DependencyCondition},
     survival::fault::{
         FaultError, await_container, grace_period, start_container, stop_container,
         terminate_container,
@@ -27,6 +26,7 @@ use redis_conformance_base::{
     assumption::{Assumption, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_manifest::{Object, Roles, compose::DependencyCondition};
 use serde_json::json;
 use std::time::Duration;
 

@@ -20,8 +20,9 @@ mod run;
 mod variables;
 
 use super::{CallError, ToolCall, flags::Args};
-use crate::{manifest::Object, survival::fault::FaultError};
+use crate::survival::fault::FaultError;
 use containers::{ComposeContainer, DockerNameKind};
+use redis_conformance_manifest::Object;
 use std::path::Path;
 
 /// Every verb with its flags. `name|n` has a short form, and a flag that ends in `=` takes a value.

@@ -7,8 +7,8 @@ use super::{
     super::{CallError, ToolCall, fields::text, flags::Args},
     containers::{self, ComposeContainer, DockerNameKind},
 };
-use crate::manifest::{Object, Roles};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
+use redis_conformance_manifest::{Object, Roles};
 
 /// The columns of `docker ps`, each as its header and the name of the field that it shows.
 const DOCKER_COLUMNS: [(&str, &str); 4] =

@@ -15,14 +15,12 @@ use super::{
         CONTAINER_TIMEOUT, StopMethod, print_names, select_services, stop_containers, stop_services,
     },
 };
-use crate::{
-    manifest::{ManifestSet, Object, ObjectKey},
-    survival::fault::{FaultError, await_pod_gone},
-};
+use crate::survival::fault::{FaultError, await_pod_gone};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey};
 use serde_json::json;
 
 /// Runs `docker compose down`.

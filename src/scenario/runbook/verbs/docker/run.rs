@@ -17,13 +17,13 @@ use super::{
     helper::IdlePod,
     lifecycle::{await_dependencies, bring_up},
 };
-use crate::{
-    manifest::{ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer},
-    targets::{ExecOutput, image::shell::is_shell},
-};
+use crate::targets::{ExecOutput, image::shell::is_shell};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
     products,
+};
+use redis_conformance_manifest::{
+    ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer,
 };
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, sync::Arc};

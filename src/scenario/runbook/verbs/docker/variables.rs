@@ -5,8 +5,8 @@
 //! an assumption: a known difference between the test and a real deployment.
 
 use super::super::ToolCall;
-use crate::manifest::{Object, is_manifest_name};
 use redis_conformance_base::{assumption::Assumption, root::Under as _};
+use redis_conformance_manifest::{Object, is_manifest_name};
 use std::{collections::BTreeSet, env, fs};
 
 /// The variables that Bash or this program sets in every block.

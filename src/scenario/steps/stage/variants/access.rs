@@ -6,16 +6,16 @@
 
 use super::edit::{Program, add_options, field, set_variable, upsert_by_name};
 use crate::{
-    manifest::{
-        ManifestSet, Object, Roles, Workload,
-        network_policy::Direction,
-        roles::{ContainerId, Server},
-    },
     plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, StepResult,
         stage::{services::first_service_port, workload::RedisUnderTest},
     },
+};
+use redis_conformance_manifest::{
+    ManifestSet, Object, Roles, Workload,
+    network_policy::Direction,
+    roles::{ContainerId, Server},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

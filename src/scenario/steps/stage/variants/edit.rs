@@ -5,13 +5,13 @@
 //! If an edit does not find its container or field, it returns [`Failure::broken`], which makes the
 //! step inconclusive.
 
-pub(in crate::scenario::steps) use crate::manifest::roles::StartedProgram as Program;
 pub(crate) use crate::plan::mutants::change::upsert_by_name;
 use crate::{
-    manifest::{ManifestSet, roles::ContainerId},
     plan::mutants::change,
     scenario::steps::{Failure, StepResult},
 };
+pub(in crate::scenario::steps) use redis_conformance_manifest::roles::StartedProgram as Program;
+use redis_conformance_manifest::{ManifestSet, roles::ContainerId};
 use serde_json::Value;
 
 /// Returns a field of the workload that has this container. Fails if there is no such field.

@@ -11,10 +11,12 @@ pub(in crate::scenario::steps) mod confirm;
 pub(crate) mod edit;
 
 use crate::{
-    manifest::{ManifestSet, Roles, json},
     plan::{
         built_in::BuiltIns,
-        mutants::change::{self, NO_PERSISTENCE, NO_REPLICAS_REQUIRED},
+        mutants::{
+            change,
+            change::{NO_PERSISTENCE, NO_REPLICAS_REQUIRED},
+        },
         spec::declare,
     },
     scenario::steps::{
@@ -23,6 +25,7 @@ use crate::{
     },
 };
 use cucumber::given;
+use redis_conformance_manifest::{ManifestSet, Roles, json};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -277,7 +280,7 @@ impl ScenarioStage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::roles::Volume;
+    use redis_conformance_manifest::roles::Volume;
 
     /// Redis with a claim for backups before the one for its data.
     const TWO_CLAIMS: &str = "apiVersion: v1
@@ -346,7 +349,7 @@ spec:
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
         let derived = derive("emptydir", &set, BuiltIns::default())
             .unwrap_or_else(|failure| panic!("{failure}"));
-        let data = crate::manifest::Roles::of(&derived).redis.remove(0).data;
+        let data = redis_conformance_manifest::Roles::of(&derived).redis.remove(0).data;
         assert_eq!((data.dir.as_str(), data.volume), ("/data", Volume::EmptyDir { memory: false }));
     }
 

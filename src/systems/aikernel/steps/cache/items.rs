@@ -7,11 +7,11 @@ use super::{
     CacheClientPod, ClientActivity, ItemResponse, cache_clients, place_of_cache_client_setting,
 };
 use crate::{
-    manifest::Place,
     scenario::steps::{Failure, StepResult, World, phrase::table_rows},
     survival::traffic::{Answer, Bytes, Value},
 };
 use cucumber::{gherkin, then, when};
+use redis_conformance_manifest::Place;
 use std::time::{Duration, Instant};
 
 /// A kind of item that the system's document defines.

@@ -14,7 +14,6 @@ mod statistics;
 mod timeouts;
 
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
         Failure, StepResult, World,
         stage::{ScenarioStage, example_api::ExampleApi},
@@ -27,6 +26,7 @@ use crate::{
 };
 use cucumber::{given, then};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};

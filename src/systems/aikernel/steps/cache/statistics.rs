@@ -5,7 +5,6 @@
 
 use super::{CacheClientPod, cache_clients, place_of_cache_client_setting};
 use crate::{
-    manifest::Place,
     scenario::{
         monitoring::Sample,
         steps::{Failure, StepResult, World},
@@ -16,6 +15,7 @@ use crate::{
 use cucumber::then;
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::Place;
 use std::time::Duration;
 
 /// The metric that says when the client last published its statistics.

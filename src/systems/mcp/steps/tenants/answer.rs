@@ -6,8 +6,9 @@
 //! format for answers, logs or stored JSON, so the functions here are heuristics. `words` splits a
 //! text into lower-case words.
 
-use crate::{manifest::words, survival::traffic::ToolCallResult};
+use crate::survival::traffic::ToolCallResult;
 use redis_conformance_base::redact::names::{ALL_SECRET_KINDS, mentions};
+use redis_conformance_manifest::words;
 use serde_json::Value;
 
 /// How to recognise a call that works for a tenant.

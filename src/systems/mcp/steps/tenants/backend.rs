@@ -10,7 +10,6 @@
 use super::{BackendKey, TenantKey, TenantServer, TenantsState};
 use crate::{
     config_file::mcp::ServerKind,
-    manifest::words,
     scenario::steps::{
         StepResult, World,
         manifests::pods::standalone_pod,
@@ -18,6 +17,7 @@ use crate::{
     },
 };
 use cucumber::given;
+use redis_conformance_manifest::words;
 use serde_json::{Map, Value, json};
 
 /// The user that backends run as. Any user but root would do.

@@ -8,7 +8,6 @@
 
 use super::server::start_and_detect_crash;
 use crate::{
-    manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list},
     plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
@@ -17,6 +16,7 @@ use crate::{
     systems::mcp::workloads::{DOCUMENTED_SERVERS, configured_servers, environment_variable},
 };
 use cucumber::{given, then};
+use redis_conformance_manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

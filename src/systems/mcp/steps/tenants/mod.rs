@@ -16,7 +16,8 @@ mod server;
 mod stored;
 mod tools;
 
-use crate::{manifest::ObjectKey, survival::traffic::ToolCallResult, targets::ContainerRef};
+use crate::{survival::traffic::ToolCallResult, targets::ContainerRef};
+use redis_conformance_manifest::ObjectKey;
 use serde_json::Value;
 use server::TenantServer;
 pub(super) use server::missing_server_failure;

@@ -21,7 +21,6 @@ use crate::{
         FILE,
         mcp::{ServerConfig, ServerKind},
     },
-    manifest::{Container, ManifestSet, Object, ObjectKey, Place, Workload, json::holds},
     scenario::steps::{
         Failure, StepResult, World,
         stage::{
@@ -37,6 +36,9 @@ use crate::{
     targets::{Applied, Capability, ContainerRef},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_manifest::{
+    Container, ManifestSet, Object, ObjectKey, Place, Workload, json::holds,
+};
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
 

@@ -12,7 +12,7 @@ use super::{
     },
     forbidden, invalid,
 };
-use crate::manifest::{ObjectKey, Quantity};
+use redis_conformance_manifest::{ObjectKey, Quantity};
 use serde_json::{Value, json};
 
 /// Fields of a StatefulSet's spec that may change.

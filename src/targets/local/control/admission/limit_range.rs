@@ -8,7 +8,7 @@ use super::super::{
     json::{self, list, map, text},
     store::{ApiRefusal, ClusterStore},
 };
-use crate::manifest::Quantity;
+use redis_conformance_manifest::Quantity;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Admission control: refuses objects and updates with the messages of the real API server.
 //!
-//! The rules for a single object are in `src/manifest/object/refusal/`, and those for updates are
+//! The rules for a single object are in `crates/manifest/src/object/refusal/`, and those for updates are
 //! in `change`. The other modules enforce the policies of a namespace.
 //!
 //! The local target runs pods on this machine without a cluster, so it has its own API server,
@@ -12,11 +12,10 @@ pub(super) mod pod_security;
 pub(super) mod quota;
 
 use super::{json::text, store::ApiRefusal};
-use crate::{
-    manifest::{self, Object, Place},
-    targets::image::CLIENT_IMAGE,
-};
+use crate::targets::image::CLIENT_IMAGE;
 pub(super) use change::check as check_change;
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::{Object, Place};
 use serde_json::Value;
 
 /// Refuses an object that lacks a required field or contradicts itself.

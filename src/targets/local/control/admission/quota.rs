@@ -15,7 +15,7 @@ use super::{
     limit_range::{amounts_at, pod_total},
     qualified_resource,
 };
-use crate::manifest::{Quantity, selector};
+use redis_conformance_manifest::{Quantity, selector};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,7 +14,7 @@ use super::{
     ControllerContext,
     rollout::{self, Rounding},
 };
-use crate::manifest::selector;
+use redis_conformance_manifest::selector;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -13,7 +13,7 @@ use super::{
     },
     ControllerContext,
 };
-use crate::manifest::{compose, selector};
+use redis_conformance_manifest::{compose, selector};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -4,7 +4,7 @@
 //! volume controller. Both use these functions.
 
 use super::super::json::{labels, list};
-use crate::manifest::selector;
+use redis_conformance_manifest::selector;
 use serde_json::{Map, Value};
 
 /// Whether the volume may be used on the node.

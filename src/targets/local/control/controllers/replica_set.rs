@@ -13,7 +13,7 @@ use super::{
     },
     ControllerContext, DEFAULT_GRACE_PERIOD, is_available_or_requeue,
 };
-use crate::manifest::selector;
+use redis_conformance_manifest::selector;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use super::{
     super::json::{self, list, text},
     cases::{ApplyRequest, DifferentialCase, DifferentialCases},
 };
-use crate::manifest::{Quantity, pointer};
+use redis_conformance_manifest::{Quantity, pointer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,8 @@ use super::super::{
     json::{self, list, map, text},
     merge, random,
 };
-use crate::manifest::{self, Object, Place, Workload, kinds::is_cluster_scoped};
+use redis_conformance_manifest as manifest;
+use redis_conformance_manifest::{Object, Place, Workload, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf};
 

@@ -28,7 +28,7 @@ const RECORD_COMMAND: &str = "UPDATE=1 cargo test --lib differential -- --ignore
 const SEED: u64 = 1;
 
 /// The methods that refuse an object, separated by spaces. The rules in
-/// `src/manifest/object/refusal` call them on a variable named `report`.
+/// `crates/manifest/src/object/refusal` call them on a variable named `report`.
 const REFUSING: &str = "refuse refuse_as required needed forbidden invalid duplicate one_of \
                         not_negative port port_name name";
 
@@ -98,7 +98,7 @@ fn the_real_server_confirms_every_refusal() {
 
     // Find the lines that refuse by searching the text of the source files.
     let mut refusing = BTreeSet::new();
-    for folder in ["src/manifest/object/refusal", "src/targets/local/control"] {
+    for folder in ["crates/manifest/src/object/refusal", "src/targets/local/control"] {
         collect_refusing_lines(Path::new(folder), &mut refusing);
     }
 

@@ -8,10 +8,8 @@ use super::{
     answers::ComparedServer,
     cases::ApplyRequest,
 };
-use crate::{
-    manifest::{Object, Place, Refusal},
-    targets::strategy_patch,
-};
+use crate::targets::strategy_patch;
+use redis_conformance_manifest::{Object, Place, Refusal};
 use serde_json::Value;
 use std::{panic::Location, time::Duration};
 

@@ -13,8 +13,8 @@ use super::{
     answers::{self, ComparedServer, MALFORMED, ONLY_SERVER_SIDE},
     cases::{ApplyRequest, DifferentialCases},
 };
-use crate::manifest::pointer;
 use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_manifest::pointer;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

@@ -11,7 +11,7 @@ use super::{
     },
     fields,
 };
-use crate::manifest::{expand_within_budget, guard::Guard, json::bytes};
+use redis_conformance_manifest::{expand_within_budget, guard::Guard, json::bytes};
 use serde_json::Value;
 
 /// Environment variables, in the order in which they were first set.

@@ -5,7 +5,7 @@ use super::super::{
     json::{list, text},
     machine,
 };
-use crate::manifest::Quantity;
+use redis_conformance_manifest::Quantity;
 use serde_json::Value;
 
 /// Returns the value of a `fieldRef`. The error is the kubelet's message.

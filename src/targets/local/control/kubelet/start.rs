@@ -15,10 +15,8 @@ use super::{
     security::{self, ImageUsers, ProcessUser},
     volumes::{self, PreparedVolume},
 };
-use crate::{
-    manifest::{ImageRef, Quantity, expand_within_budget, guard::Guard},
-    targets::image::Image,
-};
+use crate::targets::image::Image;
+use redis_conformance_manifest::{ImageRef, Quantity, expand_within_budget, guard::Guard};
 use serde_json::Value;
 use std::{
     collections::BTreeMap,

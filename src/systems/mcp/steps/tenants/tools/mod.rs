@@ -12,10 +12,10 @@
 use super::backend::port;
 use crate::{
     config_file::mcp::{ServerKind, ToolConfig},
-    manifest::words,
     survival::traffic::Tool,
 };
 use redis_conformance_base::redact::names::{SecretKind, usual_words};
+use redis_conformance_manifest::words;
 use serde_json::{Map, Value, json};
 
 /// How deep nested objects and references are followed. Schemas may refer to themselves.

@@ -18,8 +18,8 @@ use super::{
     ControllerContext, DEFAULT_GRACE_PERIOD,
     node_selector::volume_allows_node,
 };
-use crate::manifest::{Quantity, defaults, selector};
 pub(super) use classes::waits_for_consumer;
+use redis_conformance_manifest::{Quantity, defaults, selector};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use super::super::super::{
     json::{labels, list, number, text},
     taint,
 };
-use crate::manifest::selector;
+use redis_conformance_manifest::selector;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 

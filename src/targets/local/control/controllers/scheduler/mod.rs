@@ -18,7 +18,7 @@ use super::{
     ControllerContext,
     node_selector::node_matches,
 };
-use crate::manifest::selector;
+use redis_conformance_manifest::selector;
 use serde_json::{Value, json};
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 

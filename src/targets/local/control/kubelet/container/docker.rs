@@ -12,14 +12,12 @@ use super::super::{
     },
     pod::PodWorker,
 };
-use crate::{
-    manifest::{
-        ObjectKey,
-        compose::{CONTAINER_LAYER, SERVICE_LABEL},
-    },
-    targets::status::ContainerStatus,
-};
+use crate::targets::status::ContainerStatus;
 use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_manifest::{
+    ObjectKey,
+    compose::{CONTAINER_LAYER, SERVICE_LABEL},
+};
 use serde_json::Value;
 use std::{
     fs::{self, Permissions},

@@ -23,16 +23,14 @@ use super::{
     volumes,
     volumes::PreparedVolume,
 };
-use crate::{
-    manifest::{ObjectKey, compose, compose::ContainerLifecycle},
-    targets::{TargetError, Unsupported, image::Image},
-};
+use crate::targets::{TargetError, Unsupported, image::Image};
 use futures::{
     FutureExt, StreamExt,
     future::{BoxFuture, join_all, pending},
     stream::FuturesUnordered,
 };
 use redis_conformance_base::wait::pause;
+use redis_conformance_manifest::{ObjectKey, compose, compose::ContainerLifecycle};
 pub(in super::super) use runtime::{ContainerInstance, PodRuntime};
 use serde_json::Value;
 use std::{

@@ -3,8 +3,8 @@
 //! size limit.
 
 use super::{super::volumes::VolumePlan, EventType, PodWorker, StopSender, list, text, volumes};
-use crate::manifest::Quantity;
 use redis_conformance_base::wait::pause;
+use redis_conformance_manifest::Quantity;
 use serde_json::Value;
 use std::{fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, time::Duration};
 

@@ -12,7 +12,7 @@ use super::{
     },
     content::{DEFAULT_FILE_MODE, mode_or},
 };
-use crate::manifest::compose::BOUND_PATH_ANNOTATION;
+use redis_conformance_manifest::compose::BOUND_PATH_ANNOTATION;
 use serde_json::{Map, Value};
 use std::{
     fs::{self, Permissions},

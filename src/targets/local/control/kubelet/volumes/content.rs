@@ -9,7 +9,7 @@ use super::super::{
     },
     fields,
 };
-use crate::manifest::json::bytes;
+use redis_conformance_manifest::json::bytes;
 use serde_json::Value;
 use std::{
     fs::{self, DirBuilder, Permissions},

@@ -17,9 +17,9 @@ use super::super::{
     pods,
     store::ClusterStore,
 };
-use crate::manifest::{expand_within_budget, guard::Guard};
 use content::VolumeFile;
 pub(super) use content::write as renew;
+use redis_conformance_manifest::{expand_within_budget, guard::Guard};
 use serde_json::Value;
 use std::{
     cell::RefCell,

@@ -2,7 +2,8 @@
 //! container cannot create it. The kubelet of the local target does this before it starts a
 //! container.
 
-use crate::{manifest::compose, targets::local::runtime::Mount};
+use crate::targets::local::runtime::Mount;
+use redis_conformance_manifest::compose;
 use serde_json::Value;
 use std::{
     fs, io,

@@ -1,0 +1,32 @@
+//! Kubernetes objects as data: reading YAML, finding and editing fields, and what an API server
+//! refuses. It knows no Redis.
+
+pub mod defaults;
+pub(super) mod edit;
+pub(super) mod encoding;
+pub(super) mod error;
+pub(super) mod expand;
+pub(super) mod fact;
+pub(super) mod fields;
+pub(super) mod files;
+pub(super) mod git;
+pub mod guard;
+pub(super) mod image;
+pub(super) mod index;
+pub mod json;
+pub mod kinds;
+pub(super) mod meaning;
+pub mod network_policy;
+pub(super) mod objects;
+mod plugin_policy;
+pub mod pointer;
+pub mod quantity;
+pub(super) mod refusal;
+pub mod resources;
+pub(super) mod scalar;
+pub mod schema;
+pub mod selector;
+pub mod setters;
+pub(super) mod tree;
+pub(super) mod workload;
+pub(super) mod yaml;

@@ -1,0 +1,247 @@
+//! Lists the commands that run in a Redis or Sentinel container and in the init containers before
+//! it.
+//!
+//! The rules that check manifests search these commands. Nothing is executed: a [`ScriptReader`]
+//! reads the shell scripts, and follows calls into other mounted scripts. Comments and log messages
+//! are left out. A [`Guard`] limits how much work the reading may take.
+
+use super::{
+    disk::WrittenFiles,
+    environment,
+    mounted::{self, MountedFile},
+    program,
+    script::{
+        ParentProcess, ScriptCommand, ScriptReader, ScriptWord, ServerLaunch, StartedProgram,
+        has_words,
+    },
+    service_links::ServiceLinks,
+};
+use crate::{Container, ObjectIndex, Workload, object::guard::Guard};
+
+/// The fields of a container that hold a hook or a probe.
+const HANDLER_FIELDS: [&str; 5] =
+    ["lifecycle/postStart", "lifecycle/preStop", "startupProbe", "readinessProbe", "livenessProbe"];
+
+/// The commands that one container runs.
+pub struct Script {
+    /// The JSON pointer to the container in its workload.
+    pointer: String,
+    pub is_init: bool,
+    /// The commands of `command` and `args`, and of the scripts that these call.
+    pub start: Vec<ScriptCommand>,
+    pub(crate) post_start: Vec<ScriptCommand>,
+    pub pre_stop: Vec<ScriptCommand>,
+    /// The commands of mounted scripts that may run at the start, although the script reader saw no
+    /// call to them. For example, an entry point inside the image may run them.
+    pub(crate) possible_at_start: Vec<ScriptCommand>,
+    /// The commands of the start that launch Redis or Sentinel.
+    launches: Vec<ServerLaunch>,
+    /// The mounted files that are not scripts.
+    non_script_files: Vec<MountedFile>,
+}
+
+impl Script {
+    /// Reads the init containers of a pod, and then `main_container`.
+    pub fn read_up_to(index: &ObjectIndex<'_>, main_container: &Container<'_>) -> Vec<Self> {
+        let links = ServiceLinks::new(index);
+        // The containers share these, because an init container may write a script for a later one.
+        let mut written_files = WrittenFiles::new();
+        containers_up_to(main_container)
+            .iter()
+            .map(|container| Self::read(index, &links, container, &mut written_files))
+            .collect()
+    }
+
+    /// Returns the commands of one container: those of its start, its hooks and its probes.
+    pub fn all_commands(index: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<ScriptCommand> {
+        let guard = Guard::default();
+        let links = ServiceLinks::new(index);
+        let environment = environment::variables_within(&guard, index, container);
+        let files = mounted::files(index, container);
+        let mut written_files = WrittenFiles::new();
+        let (mut reader, start_command) = program::prepare_reader(
+            &links,
+            container,
+            &environment,
+            &files,
+            &mut written_files,
+            &guard,
+        );
+
+        let mut commands = reader.list_commands(start_command.words);
+        for field in HANDLER_FIELDS {
+            commands.extend(reader.list_commands(handler_words(container, field)));
+        }
+        commands
+    }
+
+    /// Returns every command that could run in `main_container` or in the init containers. Besides
+    /// their [`Self::all_commands`], it reads each mounted file as if it were a shell script.
+    pub fn possible_commands(
+        index: &ObjectIndex<'_>,
+        main_container: &Container<'_>,
+    ) -> Vec<ScriptCommand> {
+        let mut commands = Vec::new();
+        for container in containers_up_to(main_container) {
+            commands.extend(Self::all_commands(index, &container));
+            for file in mounted::files(index, &container) {
+                commands.extend(super::commands_of(&["sh", "-c", &file.content].map(Into::into)));
+            }
+        }
+        commands
+    }
+
+    /// Returns the path and content of each file that a container mounts from the manifests. A file
+    /// may be a program in any language.
+    pub fn mounted_texts(
+        index: &ObjectIndex<'_>,
+        container: &Container<'_>,
+    ) -> Vec<(String, String)> {
+        mounted::files(index, container).into_iter().map(|file| (file.path, file.content)).collect()
+    }
+
+    fn read(
+        index: &ObjectIndex<'_>,
+        links: &ServiceLinks<'_>,
+        container: &Container<'_>,
+        written_files: &mut WrittenFiles,
+    ) -> Self {
+        let guard = Guard::default();
+        let environment = environment::variables_within(&guard, index, container);
+        let files = mounted::files(index, container);
+        let (mut reader, start_command) =
+            program::prepare_reader(links, container, &environment, &files, written_files, &guard);
+
+        // The reader collects launches and missing scripts across all its calls, so each is looked
+        // at before later commands add to it. Only the start counts for the launches.
+        let start = reader.list_commands(start_command.words);
+        let launches = std::mem::take(&mut reader.launches);
+        let post_start = reader.list_commands(handler_words(container, "lifecycle/postStart"));
+
+        // If a part of the start is hidden in the image, it may call any of the mounted scripts.
+        let may_run_any_script =
+            start_command.is_configured_by_image || !reader.missing_scripts.is_empty();
+        let pre_stop = reader.list_commands(handler_words(container, "lifecycle/preStop"));
+
+        let mut possible_at_start = Vec::new();
+        let mut other_files = Vec::new();
+        for file in &files {
+            if !is_script(file) {
+                other_files.push(file.clone());
+            } else if may_run_any_script || is_named_by(file, &start) {
+                possible_at_start.extend(commands_of_file(&mut reader, file));
+            }
+        }
+
+        Self {
+            pointer: container.pointer.clone(),
+            is_init: container.init,
+            start,
+            post_start,
+            pre_stop,
+            possible_at_start,
+            launches,
+            non_script_files: other_files,
+        }
+    }
+
+    /// Returns the script's container, given the workload that it was read from.
+    pub fn container<'s>(&self, workload: Workload<'s>) -> Option<Container<'s>> {
+        workload.containers().find(|container| container.pointer == self.pointer)
+    }
+
+    /// Returns all commands that run, or may run, when the container starts.
+    pub fn at_start(&self) -> impl Iterator<Item = &ScriptCommand> {
+        self.start.iter().chain(&self.post_start).chain(&self.possible_at_start)
+    }
+
+    /// Returns the lines that contain these whole words. It searches the arguments and input of the
+    /// commands at the start, and the mounted files that are not scripts.
+    pub fn lines_with(&self, words: &str) -> Vec<String> {
+        let command_lines = self.at_start().flat_map(ScriptCommand::lines);
+        let file_lines = self.lines_of_files().map(str::to_owned);
+        command_lines.chain(file_lines).filter(|line| has_words(line, words)).collect()
+    }
+
+    /// Whether a mounted file that is not a script contains these whole words.
+    pub fn has_file_with(&self, words: &str) -> bool {
+        self.lines_of_files().any(|line| has_words(line, words))
+    }
+
+    fn lines_of_files(&self) -> impl Iterator<Item = &str> {
+        self.non_script_files
+            .iter()
+            .flat_map(|file| file.content.lines())
+            .filter(|line| !line.trim_start().starts_with('#'))
+    }
+
+    /// Returns the process that receives the container's SIGTERM instead of Redis, such as a shell
+    /// that starts Redis without `exec`. Returns `None` if the container does not launch Redis at
+    /// all.
+    pub fn parent_of_redis(&self) -> Option<ParentProcess> {
+        let mut launches: Vec<&ServerLaunch> =
+            self.launches.iter().filter(|launch| launch.program == StartedProgram::Redis).collect();
+        // A script may start a temporary Redis in the background to prepare files, and then the
+        // real one. Background launches count only if there is no other.
+        let are_all_in_background = launches.iter().all(|launch| launch.is_temporary);
+        if !are_all_in_background {
+            launches.retain(|launch| !launch.is_temporary);
+        }
+        let parent = launches.first()?.parent;
+
+        // A `trap` may pass the signal on to Redis. That works only if Redis is in the background,
+        // because a shell runs no trap while it waits for a command in the foreground.
+        let may_forward_signal = are_all_in_background && self.start.iter().any(traps_sigterm);
+        let launches_differ = launches.iter().any(|launch| launch.parent != parent);
+        Some(if may_forward_signal || launches_differ { ParentProcess::Unknown } else { parent })
+    }
+}
+
+/// Returns the init containers of a container's pod, followed by that container.
+fn containers_up_to<'s>(main_container: &Container<'s>) -> Vec<Container<'s>> {
+    let mut containers: Vec<Container<'s>> =
+        main_container.workload.containers().filter(|container| container.init).collect();
+    containers.push(main_container.clone());
+    containers
+}
+
+/// Returns the words of the `exec` command of a hook or a probe.
+fn handler_words(container: &Container<'_>, field: &str) -> Vec<ScriptWord> {
+    let mut words = Vec::new();
+    for (pointer, item) in container.items(&format!("{field}/exec/command")) {
+        if let Some(word) = item.as_str() {
+            words.push((word.to_owned(), container.workload.object.place_of(&pointer)));
+        }
+    }
+    words
+}
+
+/// Returns the commands that `sh FILE` would run.
+fn commands_of_file(reader: &mut ScriptReader<'_>, file: &MountedFile) -> Vec<ScriptCommand> {
+    reader.list_commands(vec![
+        ("sh".to_owned(), file.place.clone()),
+        (file.path.clone(), file.place.clone()),
+    ])
+}
+
+fn is_script(file: &MountedFile) -> bool {
+    file.content.starts_with("#!")
+        || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
+}
+
+/// Whether a command has the file's name as one of its words, in any folder, as
+/// `python /app/init.py` does. Calls that the script reader has followed do not count, because
+/// their commands are listed already.
+fn is_named_by(file: &MountedFile, commands: &[ScriptCommand]) -> bool {
+    let file_name = file.path.rsplit('/').next();
+    commands
+        .iter()
+        .filter(|command| !command.calls_recorded_script)
+        .flat_map(|command| &command.words)
+        .any(|word| word.rsplit('/').next() == file_name)
+}
+
+fn traps_sigterm(command: &ScriptCommand) -> bool {
+    command.program() == "trap"
+        && ["TERM", "SIGTERM", "15", "EXIT"].iter().any(|signal| command.has_argument(signal))
+}

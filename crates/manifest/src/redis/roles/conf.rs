@@ -1,0 +1,595 @@
+//! Reads Redis's configuration as Redis does: config files with their includes, then command-line
+//! arguments. A later line overrides an earlier one.
+//!
+//! The manifests do not always show the whole configuration. [`Config::unknown`] says which
+//! settings only the running container knows. Within a text, such an unresolved part (for example
+//! `$HOSTNAME`) is enclosed in the marks [`UNRESOLVED_START`] and [`UNRESOLVED_END`]. A [`Guard`]
+//! stops include cycles and limits how much is read.
+
+use super::{
+    disk::TextParts,
+    unresolved::{
+        UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
+    },
+};
+use crate::{
+    Place,
+    object::guard::{Guard, GuardError},
+};
+use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
+use std::{collections::BTreeMap, iter::Peekable, str::Chars};
+
+/// Redis's default `save` points, as (seconds, changes).
+const DEFAULT_SAVE_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000)];
+
+/// One line of configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// The words after the name, without their quotes.
+    pub values: Vec<String>,
+    /// Where the line is written.
+    pub place: Place,
+    /// Whether only the running container knows a part of the values. `values` then has that part
+    /// as the script writes it.
+    pub open: bool,
+    /// The position of the line among all lines of the configuration.
+    order: usize,
+}
+
+/// The reason why a setting is not known.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unknown {
+    /// The reason, as a clause that can follow "because".
+    pub why: String,
+    /// The location that decides the setting.
+    pub place: Place,
+}
+
+/// A configuration as Redis would have it after its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Config {
+    settings: BTreeMap<String, Vec<Setting>>,
+    /// The paths of the files that were read, in order.
+    pub files: Vec<String>,
+    /// The files that Redis is asked to read and that the manifests do not contain, each with the
+    /// location that names it.
+    pub missing: Vec<(String, Place)>,
+    /// Set if a config file is on a volume whose content is not in the manifests, such as a
+    /// hostPath. That volume is empty in a test run, so the file is missing there.
+    pub outside: Option<Unknown>,
+    unknown_lines: Vec<UnknownLine>,
+    /// The number of lines so far, known or unknown. It gives each new line its `order`.
+    line_count: usize,
+    longest_file: Option<LongestFile>,
+    pub include_cycle: Option<(String, Place)>,
+}
+
+/// A part of the configuration whose content is unknown, so that it may override any earlier line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct UnknownLine {
+    /// Its position, comparable with [`Setting::order`].
+    order: usize,
+    reason: Unknown,
+}
+
+/// The longest file that was read. It counts as the main one, because a script may write a short
+/// file that includes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct LongestFile {
+    length: usize,
+    start: Place,
+}
+
+/// Returns the content of the file at a path, or `None` if there is no such file.
+pub(super) type OpenFile<'o> = &'o dyn Fn(&str) -> Option<TextParts>;
+
+impl Config {
+    /// Returns the line of a setting that is in force, which is the last one.
+    #[must_use]
+    pub fn setting(&self, name: &str) -> Option<&Setting> {
+        self.settings.get(name).and_then(|settings| settings.last())
+    }
+
+    /// Returns all lines of a setting that may be repeated (`save`, `rename-command`, `sentinel`),
+    /// in order.
+    #[must_use]
+    pub fn settings(&self, name: &str) -> &[Setting] {
+        self.settings.get(name).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Returns the first value of the line in force: `yes` for `appendonly yes`.
+    #[must_use]
+    pub fn value(&self, name: &str) -> Option<&str> {
+        self.setting(name).and_then(|setting| setting.values.first()).map(String::as_str)
+    }
+
+    /// Whether a setting is `yes`. Returns `default` if the setting is not written.
+    #[must_use]
+    pub fn is_on(&self, name: &str, default: bool) -> bool {
+        self.value(name).map_or(default, |value| value.eq_ignore_ascii_case("yes"))
+    }
+
+    /// Returns a setting as a size in bytes: `256mb` is 256 × 1024 × 1024, `256m` is 256,000,000.
+    #[must_use]
+    pub fn bytes(&self, name: &str) -> Option<u64> {
+        bytes(self.value(name)?)
+    }
+
+    /// Returns the points at which Redis writes a snapshot, as (seconds, changes). These are
+    /// Redis's defaults if `save` is not written, and none after `save ""`.
+    #[must_use]
+    pub fn saves(&self) -> Vec<(u64, u64)> {
+        let lines = self.settings("save");
+        if lines.is_empty() {
+            return DEFAULT_SAVE_POINTS.to_vec();
+        }
+
+        let mut points = Vec::new();
+        for line in lines {
+            // One argument may hold all numbers: `save "900 1 300 10"`.
+            let numbers: Vec<&str> =
+                line.values.iter().flat_map(|value| value.split_whitespace()).collect();
+            // `save ""` removes the points of all earlier lines.
+            if numbers.is_empty() {
+                points.clear();
+            }
+            points.extend(numbers.chunks(2).filter_map(parse_save_point));
+        }
+        points
+    }
+
+    /// Returns why the value of a setting is not known. `None` if it is known, which includes a
+    /// setting that keeps Redis's default.
+    #[must_use]
+    pub fn unknown(&self, name: &str) -> Option<Unknown> {
+        let setting = self.setting(name);
+        // `open` means that a part of the value is unresolved, as in `maxmemory $LIMIT`.
+        if let Some(setting) = setting
+            && setting.open
+        {
+            let why = format!(
+                "{name} is {:?}, which only the running container knows",
+                setting.values.join(" ")
+            );
+            return Some(Unknown { why, place: setting.place.clone() });
+        }
+
+        // An unknown line, such as the `include` of a missing file, may set anything. It matters if
+        // it comes after the setting's own line, or if the setting has no line.
+        let overriding_line = self
+            .unknown_lines
+            .iter()
+            .rfind(|line| setting.is_none_or(|setting| setting.order < line.order))?;
+        Some(overriding_line.reason.clone())
+    }
+
+    /// Returns the names of the settings whose last line has other values than in `old`.
+    pub fn changed_since<'c>(&'c self, old: &'c Self) -> impl Iterator<Item = &'c str> {
+        let removed_names = old.names().filter(|name| !self.settings.contains_key(*name));
+        self.names()
+            .chain(removed_names)
+            .filter(|name| self.values_in_force(name) != old.values_in_force(name))
+    }
+
+    fn values_in_force(&self, name: &str) -> Option<&[String]> {
+        self.setting(name).map(|setting| setting.values.as_slice())
+    }
+
+    /// Whether the configuration has an unknown part, which may set anything.
+    pub fn has_unknown_lines(&self) -> bool {
+        !self.unknown_lines.is_empty()
+    }
+
+    /// Whether the certificate of a client names its ACL user, so that it needs no password.
+    pub fn logs_in_by_certificate(&self) -> bool {
+        self.value("tls-auth-clients-user").is_some_and(|field| !field.eq_ignore_ascii_case("off"))
+    }
+
+    /// Parses one config or ACL file, without the files that it includes.
+    pub fn from_text(text: &str) -> Self {
+        let mut config = Self::default();
+        let is_argument = false;
+        config.read(text, &Place::of_file(""), is_argument, &Guard::default(), &|_| None);
+        config
+    }
+
+    /// Appends a part whose content is unknown, and which may therefore set anything.
+    pub(super) fn add_unknown_line(&mut self, why: String, place: Place) {
+        self.line_count += 1;
+        let reason = Unknown { why, place };
+        self.unknown_lines.push(UnknownLine { order: self.line_count, reason });
+    }
+
+    /// Appends a setting that does not come from a line of a file.
+    pub(super) fn append_value(&mut self, name: &str, value: &str, place: &Place) {
+        self.append_line(name, &[value.to_owned()], place.clone());
+    }
+
+    fn append_line(&mut self, name: &str, values: &[String], place: Place) {
+        self.line_count += 1;
+        let is_unresolved = values.iter().any(|value| has_unresolved_part(value));
+        let values = values.iter().map(|value| without_marks(value)).collect();
+        let setting = Setting { values, place, open: is_unresolved, order: self.line_count };
+
+        // Redis accepts the old names with `slave` too. Each setting is stored under its new name.
+        let name = match name.to_lowercase().as_str() {
+            "slaveof" => "replicaof".to_owned(),
+            other => other.replace("slave", "replica"),
+        };
+        self.settings.entry(name).or_default().push(setting);
+    }
+
+    /// Appends the lines of a text and of the files that it includes. A missing file is recorded.
+    ///
+    /// For the text of a file, `origin` is the line above its first line. For a command-line
+    /// argument, it is the location of that argument.
+    pub(super) fn read(
+        &mut self,
+        text: &str,
+        origin: &Place,
+        is_argument: bool,
+        guard: &Guard,
+        open_file: OpenFile<'_>,
+    ) {
+        for (line_text, number) in text.lines().zip(1..) {
+            let mut words = split_words(line_text).into_iter();
+            let Some(name) = words.next() else { continue };
+            let mut values: Vec<String> = words.collect();
+            let line = if is_argument { origin.line } else { origin.line + number };
+            let place = Place { line, ..origin.clone() };
+
+            if name.eq_ignore_ascii_case("include") {
+                let path = values.first().map(String::as_str).unwrap_or_default();
+                self.include(path, &place, guard, open_file);
+                continue;
+            }
+
+            // A line such as `${EXTRA_CONFIG}` may be replaced by any settings.
+            let name_is_placeholder = !is_argument && name.starts_with("${");
+            if has_unresolved_part(&name) || name_is_placeholder {
+                let why = format!(
+                    "its configuration has a line {:?}, which only the running container knows",
+                    without_marks(line_text)
+                );
+                self.add_unknown_line(why, place);
+                continue;
+            }
+
+            if !is_argument {
+                mark_placeholders(&name, &mut values);
+            }
+            self.append_line(&name, &values, place);
+        }
+    }
+
+    /// Appends the lines of a file, or records why that is not possible. `named_at` is the location
+    /// that names the file.
+    pub(super) fn include(
+        &mut self,
+        path: &str,
+        named_at: &Place,
+        guard: &Guard,
+        open_file: OpenFile<'_>,
+    ) {
+        // If the guard's budget is used up, an earlier file has recorded that already.
+        if guard.check().is_err() {
+            return;
+        }
+
+        if let Err(guard_error) = self.read_file(path, named_at, guard, open_file) {
+            self.record_refused_file(path, named_at, guard_error);
+        }
+    }
+
+    /// Records that a file was not read, because it includes itself or exceeds a limit.
+    fn record_refused_file(&mut self, path: &str, named_at: &Place, guard_error: GuardError) {
+        if guard_error == GuardError::Cycle {
+            self.include_cycle = Some((without_marks(path), named_at.clone()));
+        }
+
+        // Such a file makes every setting unknown, including those of later lines. So its unknown
+        // line gets the highest possible `order`.
+        let why = format!("its config file {} {guard_error}", without_marks(path));
+        let reason = Unknown { why, place: named_at.clone() };
+        self.unknown_lines.push(UnknownLine { order: usize::MAX, reason });
+    }
+
+    /// Returns the path of a file that includes itself, and the line that closes the cycle.
+    pub fn include_cycle(&self) -> Option<&(String, Place)> {
+        self.include_cycle.as_ref()
+    }
+
+    fn read_file(
+        &mut self,
+        path: &str,
+        named_at: &Place,
+        guard: &Guard,
+        open_file: OpenFile<'_>,
+    ) -> Result<(), GuardError> {
+        let guard = guard.follow(path)?;
+        let Some(parts) = open_file(path) else {
+            let why = format!(
+                "its configuration is in {}, which no file of these manifests holds",
+                without_marks(path)
+            );
+            self.add_unknown_line(why, named_at.clone());
+            self.missing.push((without_marks(path), named_at.clone()));
+            return Ok(());
+        };
+
+        guard.spend_texts(parts.iter().flat_map(|(text, _)| text.lines()))?;
+        self.files.push(path.to_owned());
+
+        // A file has several parts if a script has put it together, as with `echo … >> redis.conf`.
+        for (text, origin) in parts {
+            if self.longest_file.as_ref().is_none_or(|longest| longest.length < text.len()) {
+                let start = Place { line: origin.line.max(1), ..origin.clone() };
+                self.longest_file = Some(LongestFile { length: text.len(), start });
+            }
+            let is_argument = false;
+            self.read(&text, &origin, is_argument, &guard, open_file);
+        }
+        Ok(())
+    }
+
+    /// Returns the last line `sentinel NAME …`. For `quorum`, which has no line of its own, returns
+    /// the line `sentinel monitor` that contains it.
+    pub fn sentinel_option(&self, name: &str) -> Option<&Setting> {
+        let name = if name == "quorum" { "monitor" } else { name };
+        self.settings("sentinel")
+            .iter()
+            .rfind(|setting| setting.values.first().is_some_and(|first| first == name))
+    }
+
+    /// Returns the line of a setting, or else the config file to add it to.
+    pub fn place_of(&self, name: &str) -> Option<Place> {
+        let setting =
+            self.setting(&name.replace("slave", "replica")).or_else(|| self.sentinel_option(name));
+        match setting {
+            Some(setting) => Some(setting.place.clone()),
+            None => self.main_file().cloned(),
+        }
+    }
+
+    /// Returns the start of the longest config file. `None` if no file was read.
+    pub fn main_file(&self) -> Option<&Place> {
+        self.longest_file.as_ref().map(|file| &file.start)
+    }
+
+    /// Returns the names of all settings that are written.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().map(String::as_str)
+    }
+}
+
+fn parse_save_point(numbers: &[&str]) -> Option<(u64, u64)> {
+    let [seconds, changes] = numbers else { return None };
+    Some((seconds.parse().ok()?, changes.parse().ok()?))
+}
+
+/// Marks each value with a `${…}` as unknown. Redis expands no variables, so a deployment tool must
+/// fill these in.
+fn mark_placeholders(name: &str, values: &mut [String]) {
+    for value in values.iter_mut().filter(|value| value.contains("${")) {
+        // In a password, `${` may be meant literally. A `sentinel` line may hold one too, as in
+        // `sentinel auth-pass`.
+        let may_be_password = names_secret_of_kind(name, CREDENTIALS) || name == "sentinel";
+        if !may_be_password {
+            // An empty mark is shown as `$`, so the value still reads as it was written.
+            *value = value.replacen('$', &mark_unresolved(""), 1);
+        }
+    }
+}
+
+/// Parses a size such as `256mb` into bytes, as Redis does.
+#[must_use]
+pub fn bytes(text: &str) -> Option<u64> {
+    let text = text.to_lowercase();
+    let unit_start = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
+
+    let factor: u64 = match unit {
+        "" | "b" => 1,
+        "k" => 1000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    number.parse::<u64>().ok()?.checked_mul(factor)
+}
+
+/// Splits a line into words as Redis does. Quotes group words, and `#` starts a comment only at the
+/// beginning of the line.
+fn split_words(line: &str) -> Vec<String> {
+    let line = line.trim();
+    if line.starts_with('#') {
+        return Vec::new();
+    }
+
+    let mut words = Vec::new();
+    let mut chars = line.chars().peekable();
+    loop {
+        while chars.next_if(|letter| letter.is_whitespace()).is_some() {}
+        if chars.peek().is_none() {
+            return words;
+        }
+        words.push(read_word(&mut chars));
+    }
+}
+
+/// Consumes one word, and returns it without its quotes.
+fn read_word(chars: &mut Peekable<Chars<'_>>) -> String {
+    let quote = chars.next_if(|letter| matches!(letter, '"' | '\''));
+
+    let mut word = String::new();
+    while let Some(letter) = chars.next() {
+        match (quote, letter) {
+            (Some(quote), _) if letter == quote => break,
+            (None, _) if letter.is_whitespace() => break,
+            (Some(_), '\\') => word.extend(chars.next()),
+            // An unresolved part of a script stays in one word, even if it has spaces or quotes.
+            (_, UNRESOLVED_START) => {
+                word.push(UNRESOLVED_START);
+                for unresolved_letter in chars.by_ref() {
+                    word.push(unresolved_letter);
+                    if unresolved_letter == UNRESOLVED_END {
+                        break;
+                    }
+                }
+            }
+            _ => word.push(letter),
+        }
+    }
+    word
+}
+
+/// Turns command-line arguments into config lines as Redis does. Each `--name` begins a line, and
+/// the arguments that follow are its values.
+pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
+    let mut lines: Vec<(String, Place)> = Vec::new();
+    // Whether the last option still lacks its value. `--port` does, but `"--port 6379"` does not.
+    let mut expects_value = false;
+
+    for (index, (argument, place)) in arguments.iter().enumerate() {
+        let is_value = expects_value && is_taken_as_value(arguments, index);
+        if !is_value && let Some(option) = argument.strip_prefix("--") {
+            // `--sentinel` selects the mode, and is not a setting.
+            if option != "sentinel" {
+                lines.push((option.to_owned(), place.clone()));
+                expects_value = !option.contains(char::is_whitespace);
+            }
+        } else if !expects_value && argument.starts_with(UNRESOLVED_START) {
+            // In `--port 6379 $EXTRA_FLAGS`, the variable is not a value of `--port`, and may hold
+            // any options. As a line of its own, it is later read as an unknown line.
+            lines.push((argument.clone(), place.clone()));
+        } else if let Some((line, _)) = lines.last_mut() {
+            let escaped = argument.replace('\\', "\\\\").replace('"', "\\\"");
+            line.push_str(&format!(" \"{escaped}\""));
+            expects_value = false;
+        }
+    }
+    lines
+}
+
+/// Whether an argument that may look like an option is the value of the option before it. With an
+/// empty variable, `--requirepass $P --masterauth $P` gives Redis 7 the password `--masterauth`.
+fn is_taken_as_value(arguments: &[(String, Place)], index: usize) -> bool {
+    let word_at = |index: usize| arguments.get(index).map(|(word, _)| word.as_str());
+    // `--save` alone turns snapshots off.
+    let follows_save = index.checked_sub(1).and_then(word_at) == Some("--save");
+    // If values follow, Redis refuses the line. Both options are kept, to report the empty one.
+    let has_values = word_at(index + 1).is_some_and(|next| !next.starts_with("--"));
+
+    !follows_save && !has_values && word_at(index) != Some("--sentinel")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    fn config(text: &str) -> Config {
+        let mut config = Config::default();
+        let included = |path: &str| {
+            (path == "/b.conf")
+                .then(|| vec![("port 7000\nappendonly yes\n".to_owned(), Place::of_file("b.conf"))])
+        };
+        config.read(
+            text,
+            &Place { line: 10, ..Place::of_file("a.yaml") },
+            false,
+            &Guard::default(),
+            &included,
+        );
+        config
+    }
+
+    #[test]
+    fn the_last_line_wins_and_knows_its_place() {
+        let config = config(
+            "# port 1\nport 6379\nPORT 6380\n  requirepass \"a \\\" b\"\ndir ./ # no comment \
+             here\n",
+        );
+        assert_eq!(config.value("port"), Some("6380"));
+        assert_eq!(config.setting("port").unwrap().place.to_string(), "a.yaml:13");
+        assert_eq!(config.value("requirepass"), Some("a \" b"));
+        assert_eq!(config.setting("dir").unwrap().values.len(), 5);
+    }
+
+    #[test]
+    fn included_files_are_read_where_they_stand_and_missing_ones_are_noted() {
+        let config = config("port 1\ninclude /b.conf\ninclude /none.conf\n");
+        assert_eq!(config.value("port"), Some("7000"));
+        assert_eq!(config.setting("port").unwrap().place.to_string(), "b.conf:1");
+        assert_eq!(config.files, ["/b.conf"]);
+        assert_eq!(config.missing[0].0, "/none.conf");
+    }
+
+    #[rstest]
+    #[case("", vec![(3600, 1), (300, 100), (60, 10_000)])]
+    #[case("save 60 10000\nsave 1 1\n", vec![(60, 10_000), (1, 1)])]
+    #[case("save \"\"\n", vec![])]
+    #[case("save 60 1\nsave \"\"\n", vec![])]
+    #[case("save \"900 1 300 10\"\n", vec![(900, 1), (300, 10)])]
+    fn snapshots_are_those_that_redis_would_make(
+        #[case] text: &str,
+        #[case] points: Vec<(u64, u64)>,
+    ) {
+        assert_eq!(config(text).saves(), points);
+    }
+
+    #[test]
+    fn old_names_are_the_new_ones() {
+        assert_eq!(
+            config("slaveof a 1\nslave-priority 0\n").settings.into_keys().collect::<Vec<_>>(),
+            ["replica-priority", "replicaof"]
+        );
+    }
+
+    #[test]
+    fn arguments_make_lines_of_their_own() {
+        let words = ["--sentinel", "--appendonly yes", "--save", "", "--requirepass", "a b"];
+        let arguments: Vec<_> = words
+            .iter()
+            .zip(1..)
+            .map(|(word, line)| ((*word).to_owned(), Place { line, ..Place::default() }))
+            .collect();
+        let mut config = Config::default();
+        for (line, place) in arguments_to_lines(&arguments) {
+            config.read(&line, &place, true, &Guard::default(), &|_| None);
+        }
+        assert_eq!(config.setting("save").unwrap().place.line, 3);
+        assert!(config.is_on("appendonly", false));
+        assert_eq!(config.saves(), []);
+        assert_eq!(config.value("requirepass"), Some("a b"));
+    }
+
+    #[rstest]
+    #[case("--requirepass --masterauth", &[r#"requirepass "--masterauth""#])]
+    #[case("--requirepass --x --port 1", &[r#"requirepass "--x""#, r#"port "1""#])]
+    #[case("--requirepass --port 1", &["requirepass", r#"port "1""#])]
+    #[case("--save --requirepass", &["save", "requirepass"])]
+    #[case("--requirepass --sentinel", &["requirepass"])]
+    fn an_option_without_a_value_takes_the_next(#[case] command: &str, #[case] expected: &[&str]) {
+        let arguments: Vec<_> =
+            command.split(' ').map(|word| (word.to_owned(), Place::default())).collect();
+        let lines: Vec<String> =
+            arguments_to_lines(&arguments).into_iter().map(|(line, _)| line).collect();
+        assert_eq!(lines, expected);
+    }
+
+    #[rstest]
+    #[case("256mb", Some(268_435_456))]
+    #[case("256m", Some(256_000_000))]
+    #[case("1GB", Some(1 << 30))]
+    #[case("100", Some(100))]
+    #[case("256Mi", None)]
+    #[case("", None)]
+    #[case("99999999999999999999gb", None)]
+    fn sizes_are_redis_own(#[case] text: &str, #[case] size: Option<u64>) {
+        assert_eq!(bytes(text), size);
+    }
+}

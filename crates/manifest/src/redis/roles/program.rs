@@ -1,0 +1,309 @@
+//! Decides whether a container runs Redis, Sentinel or something else, and with which arguments.
+//!
+//! It applies the image's entry point to the container's `command` and `args`, and then follows the
+//! scripts that these call. Nothing is executed. A `Guard` limits how much text is read and
+//! expanded, and a `Place` is a location in the manifests.
+
+use super::{
+    REDIS_PORT, SENTINEL_PORT, Unknown,
+    disk::{ContainerDisk, WrittenFiles},
+    entrypoint::{self, StartCommand},
+    environment::{self, Variable},
+    mounted::MountedFile,
+    script::{ScriptReader, ScriptWord, ServerLaunch, StartedProgram},
+    service_links::ServiceLinks,
+    unresolved::mark_unresolved,
+};
+use crate::{
+    Container, Place, expand_within_budget,
+    object::{guard::Guard, image::is_server_name},
+};
+use redis_conformance_base::products;
+use std::collections::BTreeMap;
+
+/// Names of images that run Redis, besides the names of the products themselves.
+const REDIS_EDITIONS: &[&str] = &[
+    "redis-stack",
+    "redis-stack-server",
+    "redis-cluster",
+    "rejson",
+    "valkey-bundle",
+    "valkey-cluster",
+];
+
+/// Words in the name of an image or a container that show that it is a tool, and not a server.
+const TOOL_WORDS: &[&str] =
+    &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
+
+/// Options that suggest that a container runs Redis.
+const REDIS_OPTIONS: &[&str] =
+    &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
+
+/// The result of reading a container's start command and scripts.
+#[derive(Debug)]
+pub(super) struct ContainerStart {
+    /// Whether the container runs Redis, Sentinel or another program.
+    pub(super) program: StartedProgram,
+    /// The command that most likely starts the server. `None` if no such command was found.
+    pub(super) likely_launch: Option<ServerLaunch>,
+    /// The location of each command that may start a server.
+    pub(super) launch_places: Vec<Place>,
+    /// Why the server may be started differently from what `server` says.
+    pub(super) uncertainty: Option<Unknown>,
+    /// Whether some path through the script starts the server as a replica.
+    pub(super) may_be_replica: bool,
+    /// Whether the image makes settings of its own.
+    pub(super) is_configured_by_image: bool,
+}
+
+/// Whether a container's image is Redis or one of its forks.
+///
+/// A known image name decides. Otherwise two of three signs must hold: a product's name in the name
+/// of the image or the container, a Redis port, and a Redis option.
+fn is_redis_image(container: &Container<'_>) -> bool {
+    let image = container.image();
+    let image_name = image.base();
+    if products::is_redis(image_name)
+        || REDIS_EDITIONS.contains(&image_name)
+        || is_sentinel_image(image_name)
+    {
+        return true;
+    }
+
+    let name_words: Vec<&str> = [image_name, container.name()]
+        .into_iter()
+        .flat_map(|name| name.split(['-', '_']))
+        .collect();
+    let is_tool = TOOL_WORDS.iter().any(|word| name_words.contains(word));
+    if is_tool || image.is_relay() || image.is_other_server() {
+        return false;
+    }
+
+    let has_product_name = name_words.iter().any(|word| products::is_redis(word));
+    let signs = [has_product_name, has_redis_port(container), has_redis_option(container)];
+    signs.into_iter().filter(|sign| *sign).count() >= 2
+}
+
+fn has_redis_port(container: &Container<'_>) -> bool {
+    container.ports().iter().any(|port| [REDIS_PORT, SENTINEL_PORT].contains(port))
+}
+
+fn has_redis_option(container: &Container<'_>) -> bool {
+    container
+        .items("args")
+        .filter_map(|(_, argument)| argument.as_str()?.split(' ').next())
+        .any(|first_word| REDIS_OPTIONS.contains(&first_word))
+}
+
+/// Whether the container is a Sentinel, if it runs the default program of its image.
+fn is_sentinel_by_image(container: &Container<'_>) -> bool {
+    is_sentinel_image(container.image().base()) || has_only_sentinel_port(container)
+}
+
+fn is_sentinel_image(image_name: &str) -> bool {
+    products::is_redis_with_suffix(image_name, "-sentinel")
+}
+
+fn has_only_sentinel_port(container: &Container<'_>) -> bool {
+    let ports = container.ports();
+    ports.contains(&SENTINEL_PORT) && !ports.contains(&REDIS_PORT)
+}
+
+/// Whether the image may set variables of its own that a script reads. The official images are
+/// known to set none that matter.
+pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
+    let image = container.image();
+    !image.is_official() && !image.is_busybox_or_alpine()
+}
+
+/// Returns a script reader that knows the container's variables and files, and the command that the
+/// container starts.
+pub(super) fn prepare_reader<'r>(
+    service_links: &ServiceLinks<'_>,
+    container: &'r Container<'r>,
+    environment: &[Variable],
+    files: &'r [MountedFile],
+    written_files: &'r mut WrittenFiles,
+    guard: &Guard,
+) -> (ScriptReader<'r>, StartCommand) {
+    let mut values = variable_values(service_links, container, environment, files);
+    let mut words = expanded_words(container, "command", &values, guard);
+    words.extend(expanded_words(container, "args", &values, guard));
+
+    let is_redis = is_redis_image(container);
+    let default_program = if !is_redis {
+        None
+    } else if is_sentinel_by_image(container) {
+        Some("redis-sentinel")
+    } else {
+        Some("redis-server")
+    };
+    let start_command =
+        entrypoint::start_command(container, words, default_program, environment, files);
+
+    // Every container has `HOSTNAME`, so a script can read it. But Kubernetes does not expand
+    // `$(HOSTNAME)` in `command` and `args`, so it is added only after those are expanded.
+    values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
+
+    let disk = ContainerDisk::new(Some(container), files, written_files);
+    let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
+    reader.guard = guard.clone();
+    // Many images have a `docker-entrypoint.sh`. A call of it counts as a start of Redis only if
+    // something about the container suggests Redis.
+    reader.entrypoint_starts_redis =
+        is_redis || has_redis_port(container) || is_server_name(container.name());
+    (reader, start_command)
+}
+
+/// Returns the values of the container's variables by name.
+///
+/// Kubernetes also sets variables for each Service, such as `REDIS_SERVICE_HOST`. Each of those
+/// that the command line or the files mention is added with an unresolved value, which only the
+/// running container knows.
+fn variable_values(
+    service_links: &ServiceLinks<'_>,
+    container: &Container<'_>,
+    environment: &[Variable],
+    files: &[MountedFile],
+) -> BTreeMap<String, String> {
+    let words = ["command", "args"]
+        .into_iter()
+        .flat_map(|field| container.items(field))
+        .filter_map(|(_, word)| word.as_str());
+    let file_contents = files.iter().map(|file| file.content.as_str());
+
+    let mut values = environment::values_by_name(environment);
+    for name in service_links.service_variables(container, words.chain(file_contents)) {
+        values.entry(name.to_owned()).or_insert_with(|| mark_unresolved(name));
+    }
+    values
+}
+
+/// Returns the words of `command` or `args` with each `$(NAME)` expanded. It stops at the first
+/// word that the guard refuses.
+fn expanded_words(
+    container: &Container<'_>,
+    field: &str,
+    values: &BTreeMap<String, String>,
+    guard: &Guard,
+) -> Vec<ScriptWord> {
+    let look_up = |name: &str| values.get(name).cloned();
+
+    let mut words = Vec::new();
+    for (pointer, item) in container.items(field) {
+        let Some(word) = item.as_str() else { continue };
+        let Ok(expanded) = expand_within_budget(guard, word, &look_up) else { break };
+        words.push((expanded, container.workload.object.place_of(&pointer)));
+    }
+    words
+}
+
+/// Reads the container's start command and the scripts that it calls. `environment` and `files`
+/// belong to the container, and `written` has the files that earlier containers wrote.
+pub(super) fn read_start(
+    service_links: &ServiceLinks<'_>,
+    container: &Container<'_>,
+    environment: &[Variable],
+    files: &[MountedFile],
+    written: &mut WrittenFiles,
+    guard: &Guard,
+) -> ContainerStart {
+    let (mut script_reader, start_command) =
+        prepare_reader(service_links, container, environment, files, written, guard);
+    // This reads the scripts, and fills `missing_scripts` and `launches`. A launch is a command
+    // that starts a server.
+    script_reader.read_start_command(start_command.words);
+    let incomplete_reason = why_incomplete(container, &script_reader.missing_scripts, guard);
+
+    let launches = script_reader.launches;
+    let may_be_replica = launches.iter().any(starts_replica);
+    let master_launch_count =
+        launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch)).count();
+    let launch_places = launches.iter().map(|launch| launch.place.clone()).collect();
+    let server = most_likely_launch(container, launches);
+
+    let program = match &server {
+        Some(launch) => launch.program,
+        None if incomplete_reason.is_some() => guess_from_image_and_ports(container),
+        None => StartedProgram::Other,
+    };
+
+    // One launch for a master and one for a replica is usual. With two for a master, as in the
+    // branches of an `if`, we cannot tell whose arguments apply.
+    let ambiguous_reason = match &server {
+        Some(launch) if master_launch_count > 1 => {
+            let why = "its start script can start the server in more than one way".to_owned();
+            Some(Unknown { why, place: launch.place.clone() })
+        }
+        _ => None,
+    };
+    let uncertainty = incomplete_reason.or(ambiguous_reason);
+
+    let is_configured_by_image = start_command.is_configured_by_image;
+    ContainerStart {
+        program,
+        likely_launch: server,
+        launch_places,
+        uncertainty,
+        may_be_replica,
+        is_configured_by_image,
+    }
+}
+
+/// Returns why the start could not be read to its end, or `None` if it was. `unread_parts` are the
+/// scripts and programs that the script reader could not follow.
+fn why_incomplete(
+    container: &Container<'_>,
+    unread_parts: &[ScriptWord],
+    guard: &Guard,
+) -> Option<Unknown> {
+    if let Err(refusal) = guard.check() {
+        return Some(Unknown {
+            why: format!("its environment or start script {refusal}"),
+            place: container.workload.object.place_of(&container.pointer),
+        });
+    }
+
+    let (part, place) = unread_parts.first()?;
+    Some(Unknown {
+        why: format!("a part of its start is {part}, which no file of these manifests holds"),
+        place: place.clone(),
+    })
+}
+
+/// Guesses what a container runs when its start cannot be read.
+fn guess_from_image_and_ports(container: &Container<'_>) -> StartedProgram {
+    if !is_redis_image(container) && !has_redis_port(container) {
+        StartedProgram::Other
+    } else if is_sentinel_by_image(container) {
+        StartedProgram::Sentinel
+    } else {
+        StartedProgram::Redis
+    }
+}
+
+fn starts_replica(launch: &ServerLaunch) -> bool {
+    launch
+        .arguments
+        .iter()
+        .any(|(word, _)| word.starts_with("--replicaof") || word.starts_with("--slaveof"))
+}
+
+/// Chooses the container's server among all that a script may start. It prefers, in this order:
+///
+/// 1. a server that keeps running over one that only helps the start,
+/// 2. Redis or Sentinel, as the container's ports suggest,
+/// 3. a master over a replica,
+/// 4. the command with the most arguments,
+/// 5. the last command, which a script reaches when no special case applies.
+fn most_likely_launch(
+    container: &Container<'_>,
+    launches: Vec<ServerLaunch>,
+) -> Option<ServerLaunch> {
+    let expects_sentinel = has_only_sentinel_port(container);
+    // Of several equal launches, `max_by_key` returns the last.
+    launches.into_iter().max_by_key(|launch| {
+        let fits_ports = (launch.program == StartedProgram::Sentinel) == expects_sentinel;
+        (!launch.is_temporary, fits_ports, !starts_replica(launch), launch.arguments.len())
+    })
+}

@@ -1,0 +1,266 @@
+//! Translates between the names of a Compose project and valid Kubernetes names.
+//!
+//! Docker allows names that Kubernetes does not, such as `redis_1`. The objects get a substitute,
+//! such as `redis-1`, and reports show the name as the user wrote it.
+
+use super::variables::strings_mut;
+use crate::{ManifestSet, Object, object::json::every_text};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// The annotation of a Service with the host name that it stands for.
+pub(super) const HOST_ANNOTATION: &str = "redis-conformance.io/compose-host";
+/// The fields of an object that may hold a host name.
+const FIELDS_WITH_HOSTS: [&str; 5] = [
+    "/spec/template/spec/containers/0/command",
+    "/spec/template/spec/containers/0/args",
+    "/spec/template/spec/containers/0/env",
+    "/spec/template/spec/containers/0/readinessProbe",
+    "/data",
+];
+/// In a report, the name of an object follows one of these texts.
+const OBJECT_NAME_PREFIXES: [&str; 5] = ["default/", "claim ", "Service ", "container ", "uses: {"];
+/// The maximum length of a DNS label.
+const MAX_LABEL_LENGTH: usize = 63;
+/// The room that a substitute leaves for a suffix such as `-2`.
+const SUFFIX_ROOM: usize = 8;
+/// The characters of the parts that Kubernetes adds to a Deployment's name to name its pods.
+const GENERATED_CHARACTERS: &str = "bcdfghjklmnpqrstvwxz2456789";
+
+/// Returns the name in lower case, with dashes for the characters that Kubernetes does not allow.
+pub(super) fn to_kubernetes_name(name: &str) -> String {
+    let name = name.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    name.trim_matches('-').to_owned()
+}
+
+/// Returns the name itself if Kubernetes allows it. Otherwise returns a similar name that is not
+/// in `taken`, and adds it there.
+pub(super) fn reserve_substitute(name: &str, taken: &mut HashSet<String>) -> String {
+    let mut valid_name = to_kubernetes_name(name);
+    if valid_name == name && name.len() <= MAX_LABEL_LENGTH {
+        return valid_name;
+    }
+
+    valid_name.truncate(MAX_LABEL_LENGTH - SUFFIX_ROOM);
+    // The cut may have left a dash at the end, which the second conversion removes.
+    let mut candidate = to_kubernetes_name(&valid_name);
+    let mut number = 1;
+    while !taken.insert(candidate.clone()) {
+        number += 1;
+        candidate = format!("{valid_name}-{number}");
+    }
+    candidate
+}
+
+/// Like [`reserve_substitute`], but for a Service, whose name must start with a letter.
+pub(super) fn reserve_host_substitute(host: &str, taken: &mut HashSet<String>) -> String {
+    let starts_with_letter = host.starts_with(|first: char| first.is_ascii_alphabetic());
+    let prefix = if starts_with_letter { "" } else { "host_" };
+    reserve_substitute(&format!("{prefix}{host}"), taken)
+}
+
+/// Whether a character separates words. `$` does not, so a variable is never taken for a name.
+fn is_separator(letter: char) -> bool {
+    !letter.is_ascii_alphanumeric() && !"_-.$".contains(letter)
+}
+
+/// Replaces words in a text. `replacement` gets the output so far and the next word, and returns
+/// `None` to keep that word.
+fn replace_words<'t>(
+    text: &'t str,
+    replacement: impl Fn(&str, &'t str) -> Option<&'t str>,
+) -> String {
+    let mut output = String::with_capacity(text.len());
+    for part in text.split_inclusive(is_separator) {
+        // A dot belongs to a name such as `redis.local`, but not at the end of a sentence.
+        let word = part.trim_end_matches(|letter| is_separator(letter) || letter == '.');
+        let punctuation = &part[word.len()..];
+        let new_word = replacement(&output, word).unwrap_or(word);
+        output.push_str(new_word);
+        output.push_str(punctuation);
+    }
+    output
+}
+
+/// Returns the words with a dash in the commands, variables and files of all services, in lower
+/// case. Callers compare them with substitutes and with container names such as `shop-redis-1`.
+/// These have a dash, so other words are of no interest.
+pub(super) fn words_with_dash(objects: &[Object]) -> HashSet<String> {
+    let mut texts = Vec::new();
+    for object in objects {
+        for value in FIELDS_WITH_HOSTS.iter().filter_map(|field| object.at(field)) {
+            every_text(value, &mut texts);
+        }
+    }
+
+    let lines = texts.into_iter().flat_map(str::lines).filter(|line| line.contains('-'));
+    lines
+        .flat_map(|line| line.split(is_separator))
+        .filter(|word| word.contains('-'))
+        .map(str::to_lowercase)
+        .collect()
+}
+
+/// Replaces host names in the commands, variables and files of all services, but not in paths.
+pub(super) fn rename_hosts(objects: &mut [Object], substitutes: &HashMap<String, String>) {
+    if substitutes.is_empty() {
+        return;
+    }
+
+    for object in objects {
+        for field in FIELDS_WITH_HOSTS {
+            if let Some(value) = object.json.pointer_mut(field) {
+                rename_in(value, substitutes);
+            }
+        }
+    }
+}
+
+fn rename_in(value: &mut Value, substitutes: &HashMap<String, String>) {
+    strings_mut(value, &mut |text| *text = rename_in_text(text, substitutes));
+}
+
+fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
+    replace_words(text, |preceding_text, word| {
+        let is_in_path = preceding_text.ends_with('/') && !preceding_text.ends_with("://");
+        if is_in_path { None } else { substitutes.get(word).map(String::as_str) }
+    })
+}
+
+/// Maps the Kubernetes names that were substituted in a Compose project back to the names that the
+/// user wrote.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComposeNames(BTreeMap<String, String>);
+
+impl ComposeNames {
+    pub fn for_set(set: &ManifestSet) -> Self {
+        let written_names = set
+            .objects
+            .iter()
+            .filter(|object| object.name() != object.written_name())
+            .map(|object| (object.name().to_owned(), object.written_name().to_owned()))
+            .collect();
+        Self(written_names)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Puts the written names back into a message that still uses the terms of Kubernetes. For
+    /// example, `Service redis-1` becomes `Service redis_1`. The same word elsewhere in the text
+    /// stays.
+    pub fn restore(&self, text: &str) -> String {
+        replace_words(text, |preceding_text, word| {
+            let written_name = self.0.get(word)?;
+            let names_an_object =
+                OBJECT_NAME_PREFIXES.iter().any(|prefix| preceding_text.ends_with(prefix));
+            names_an_object.then_some(written_name.as_str())
+        })
+    }
+
+    /// Replaces the name of each pod by the name of its service. The pods of the `scaled` services
+    /// keep their names.
+    pub fn without_pods(&self, text: &str, scaled: &[String]) -> String {
+        replace_words(text, |_, word| {
+            let deployment = deployment_of_pod(word)?;
+            if scaled.iter().any(|name| name == deployment) {
+                return None;
+            }
+            Some(self.0.get(deployment).map_or(deployment, String::as_str))
+        })
+    }
+}
+
+/// Returns `redis` for the pod `redis-v5fpmg6fdf-4cq84`, or `None` if the word is not the name of a
+/// Deployment's pod.
+fn deployment_of_pod(pod: &str) -> Option<&str> {
+    let (replica_set, suffix) = pod.rsplit_once('-')?;
+    let (deployment, hash) = replica_set.rsplit_once('-')?;
+
+    let has_generated_lengths = suffix.len() == 5 && (6..=10).contains(&hash.len());
+    let has_generated_characters =
+        suffix.chars().chain(hash.chars()).all(|letter| GENERATED_CHARACTERS.contains(letter));
+    (has_generated_lengths && has_generated_characters).then_some(deployment)
+}
+
+/// Returns the names of the Deployments that stand for services with several containers.
+pub fn scaled_services(set: &ManifestSet) -> Vec<String> {
+    set.objects
+        .iter()
+        .filter(|object| object.is_of_compose())
+        .filter(|object| object.json["spec"]["replicas"].as_u64().is_some_and(|count| count > 1))
+        .map(|object| object.name().to_owned())
+        .collect()
+}
+
+impl Object {
+    /// Returns the name that the object has in the user's files.
+    #[doc(hidden)]
+    pub fn written_name(&self) -> &str {
+        if self.is_of_compose() {
+            return self.service_name();
+        }
+        if let Some(host) = self.annotation(HOST_ANNOTATION) {
+            return host;
+        }
+        match self.docker_volume() {
+            Some(volume) if to_kubernetes_name(volume) == self.name() => volume,
+            _ => self.name(),
+        }
+    }
+
+    /// Whether this is the claim for the volume with this key in a Compose file.
+    pub(crate) fn is_of_volume(&self, key: &str) -> bool {
+        self.annotation(super::VOLUME_ANNOTATION).is_some()
+            && to_kubernetes_name(key) == self.name()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn hosts_are_renamed_and_paths_are_not() {
+        let mut text = Value::from("redis://a_b:1 --replicaof a_b /etc/a_b $a_b a_b.conf a_bc");
+        rename_in(&mut text, &[("a_b".into(), "a-b".into())].into());
+        assert_eq!(text, "redis://a-b:1 --replicaof a-b /etc/a_b $a_b a_b.conf a_bc");
+    }
+
+    #[test]
+    fn only_names_of_objects_are_restored() {
+        let names = ComposeNames([("redis-server".into(), "redis_server".into())].into());
+        assert_eq!(
+            names.restore("Run redis-server in Deployment default/redis-server."),
+            "Run redis-server in Deployment default/redis_server."
+        );
+    }
+
+    #[test]
+    fn a_pod_is_called_by_its_service_unless_that_has_several() {
+        let names = ComposeNames([("redis-1".into(), "redis_1".into())].into());
+        let text = "redis-1-v5fpmg6fdf-4cq84 crashes: copy-rdh644dfdh-j6hw4 took over, says \
+                    watch-j4bvxkpjvd-ldgbc. See my-second-redis.";
+        assert_eq!(
+            names.without_pods(text, &["copy".into()]),
+            "redis_1 crashes: copy-rdh644dfdh-j6hw4 took over, says watch. See my-second-redis."
+        );
+    }
+
+    proptest! {
+        #![proptest_config(redis_conformance_testing::seeded(128))]
+
+        #[test]
+        fn different_hosts_get_different_valid_names(hosts in prop::collection::btree_set("[a2][a2_.-]{0,3}(a{61})?", 1..12)) {
+            let mut taken = hosts.iter().cloned().collect();
+            let names: HashSet<String> = hosts.iter().map(|host| reserve_host_substitute(host, &mut taken)).collect();
+            prop_assert_eq!(names.len(), hosts.len());
+            for name in names {
+                prop_assert!(name == to_kubernetes_name(&name) && name.len() <= MAX_LABEL_LENGTH && name.starts_with(char::is_alphabetic), "{}", name);
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Matches paths against files in the format of `.gitignore`, including Flux's `.sourceignore`.
+//!
+//! One use is to recognise a file of secrets that is missing only because git ignores it.
+
+use crate::object::{files, git};
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use redis_conformance_base::{
+    glob::{LONGEST_PATTERN, literal_braces},
+    redact::names::{CREDENTIALS, SecretKind, mentions},
+    root::{BaseFolder, Under as _},
+};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+/// The note for the user about a missing file of secrets that git ignores. It follows the name of
+/// the file. Stand-ins are values that are invented for the test run.
+pub(super) const IGNORED_SECRETS_REMARK: &str =
+    "is missing and git ignores it; the secrets in it get stand-ins";
+
+/// Matches paths against ignore files, and caches the patterns of each file.
+#[derive(Default)]
+pub(super) struct IgnoreMatcher(BTreeMap<PathBuf, Vec<Gitignore>>);
+
+impl IgnoreMatcher {
+    /// Whether the ignore files, listed outermost first, exclude a canonical path.
+    pub(super) fn ignores(
+        &mut self,
+        ignore_files: &[PathBuf],
+        path: &Path,
+        root: &BaseFolder,
+    ) -> bool {
+        for file in ignore_files.iter().rev() {
+            let folder = root.canonicalize(&file.with_file_name(""));
+            let Ok(relative_path) = path.strip_prefix(folder) else { continue };
+            let patterns = self.0.entry(file.clone()).or_insert_with(|| read_patterns(file, root));
+            if let Some(is_excluded) = last_match(patterns, relative_path) {
+                return is_excluded;
+            }
+        }
+        false
+    }
+}
+
+/// The canonical location of a file that may not exist.
+struct FileLocation {
+    /// The nearest folder above the file that exists.
+    existing_folder: PathBuf,
+    path: PathBuf,
+}
+
+fn locate(file: &Path, root: &BaseFolder) -> Option<FileLocation> {
+    let file = files::normalize_path(&std::path::absolute(file.under(root)).ok()?);
+    let folder = file.ancestors().find(|ancestor| ancestor.is_dir())?;
+    let existing_folder = root.canonicalize(folder);
+    let path = existing_folder.join(file.strip_prefix(folder).ok()?);
+    Some(FileLocation { existing_folder, path })
+}
+
+/// Returns the `.gitignore` files that apply to a file, outermost first. The file need not exist.
+pub(super) fn gitignores(file: &Path, root: &BaseFolder) -> Vec<PathBuf> {
+    let Some(location) = locate(file, root) else { return Vec::new() };
+
+    let mut candidates = Vec::new();
+    for folder in location.existing_folder.ancestors() {
+        candidates.push(folder.join(".gitignore"));
+        if folder.join(".git").exists() {
+            break;
+        }
+    }
+    candidates.into_iter().rev().filter(|candidate| candidate.is_file()).collect()
+}
+
+/// Whether a file that `folder` needs is missing because git ignores it.
+pub(super) fn is_missing_and_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
+    !file.under(root).exists() && is_ignored(folder, file, root)
+}
+
+/// Whether git ignores a file, but not the `folder` that needs it.
+pub(super) fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
+    let Some(FileLocation { path, .. }) = locate(file, root) else { return false };
+    let ignore_files = gitignores(file, root);
+    let folder = root.canonicalize(folder);
+
+    // We match the patterns ourselves, because git cannot be asked in the copies that `gate` and
+    // `fix` make.
+    let mut patterns = IgnoreMatcher::default();
+    let is_ignored_by_patterns = patterns.ignores(&ignore_files, &path, root)
+        && !patterns.ignores(&ignore_files, &folder, root);
+    is_ignored_by_patterns || git::ignores(&folder, &path)
+}
+
+/// Whether the name of a file, or of its folder, suggests that the file holds secrets.
+pub(super) fn names_secrets(path: &str) -> bool {
+    let (folder, file_name) = path.rsplit_once('/').unwrap_or(("", path));
+    let folder_name = folder.rsplit('/').next().unwrap_or(folder);
+    mentions(file_name, CREDENTIALS)
+        || file_name.split('.').any(|part| part == "env")
+        || mentions(folder_name, &[SecretKind::Secret])
+}
+
+/// Reads an ignore file. An unreadable file has no patterns.
+fn read_patterns(file: &Path, root: &BaseFolder) -> Vec<Gitignore> {
+    files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default()
+}
+
+/// Builds a separate matcher for each valid line, because in Flux a later line about a folder
+/// overrides an earlier line about a file in that folder.
+fn parse(text: &str) -> Vec<Gitignore> {
+    text.lines()
+        .filter(|line| line.len() <= LONGEST_PATTERN)
+        .filter(|line| !line.trim_matches(['!', '/', ' ']).is_empty())
+        .filter_map(build_matcher)
+        .collect()
+}
+
+fn build_matcher(line: &str) -> Option<Gitignore> {
+    let line = literal_braces(line.trim_end());
+    let mut builder = GitignoreBuilder::new(".");
+    builder.add_line(None, &line).ok()?;
+
+    // `folder/**` includes the folder's kustomization, so the folder itself matches too.
+    if let Some(folder) = line.strip_suffix("/**")
+        && !line.starts_with('#')
+    {
+        let negation = if folder.starts_with('!') { "!" } else { "" };
+        let folder = folder.trim_start_matches(['!', '/']);
+        builder.add_line(None, &format!("{negation}/{folder}")).ok()?;
+    }
+    builder.build().ok()
+}
+
+/// Finds the last pattern that matches the path or a folder above it, and returns whether that
+/// pattern excludes the path. `None` if no pattern matches.
+fn last_match(patterns: &[Gitignore], path: &Path) -> Option<bool> {
+    for pattern in patterns.iter().rev() {
+        for ancestor in path.ancestors().filter(|ancestor| !ancestor.as_os_str().is_empty()) {
+            let is_folder = true;
+            let matched = pattern.matched(ancestor, is_folder);
+            if !matched.is_none() {
+                return Some(matched.is_ignore());
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[rstest::rstest]
+    #[case("*.yaml", Some(true))]
+    #[case("shop/", Some(true))]
+    #[case("/shop", None)]
+    #[case("a.y?ml", Some(true))]
+    #[case("apps/**/shop", Some(true))]
+    #[case("apps/shop/a.yaml/**", Some(true))]
+    #[case("shop/**", None)]
+    #[case("/\n!", None)]
+    #[case("*.{yaml,yml}", None)]
+    #[case("apps/**/a.yaml", Some(true))]
+    #[case("/*\n!/apps/\n# apps", Some(false))]
+    #[case("!a.yaml\nshop/", Some(true))]
+    fn the_last_pattern_decides(#[case] text: &str, #[case] expected: Option<bool>) {
+        assert_eq!(last_match(&parse(text), Path::new("apps/shop/a.yaml")), expected);
+    }
+
+    proptest! {
+        #![proptest_config(redis_conformance_testing::seeded(128))]
+
+        #[test]
+        fn a_pattern_for_a_folder_covers_its_files(pattern in "[ab*/]{1,6}", folder in "[ab](/[ab]){0,2}") {
+            let file = format!("{folder}/c");
+            let covers = |path: &str| last_match(&parse(&pattern), Path::new(path)).is_some();
+            prop_assert!(!covers(&folder) || covers(&file));
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The basic methods of [`ManifestSet`]: parsing it, looking up objects, and writing it as YAML.
+//!
+//! A remark is a note on something odd in the manifests, with its location. The evidence is the
+//! folder of files that a run leaves behind.
+
+use super::{helm, ignore::IGNORED_SECRETS_REMARK, release::STAND_IN_PREFIX};
+use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place, object::yaml};
+use serde_json::Value;
+use std::{collections::BTreeMap, path::Path, sync::Arc};
+
+impl ManifestSet {
+    /// Parses YAML text. `file` is only used for the locations of the objects.
+    ///
+    /// # Errors
+    /// [`ManifestError::NotYaml`] or [`ManifestError::NotAnObject`], with the location.
+    pub fn parse(text: &str, file: impl AsRef<Path>) -> Result<Self, ManifestError> {
+        let mut set = Self::default();
+        set.add_file_text(text, file.as_ref())?;
+        set.finalize();
+        Ok(set)
+    }
+
+    /// Parses the text of a file, and adds its objects and remarks to the set.
+    pub(crate) fn add_file_text(&mut self, text: &str, file: &Path) -> Result<(), ManifestError> {
+        let manifests = helm::without_report(text);
+        let (documents, mut remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))
+            .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.message })?;
+
+        self.remarks.append(&mut remarks);
+        for document in documents {
+            self.add_document(document)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the object with this kind, namespace and name.
+    #[must_use]
+    pub fn get(&self, key: &ObjectKey) -> Option<&Object> {
+        self.objects.iter().find(|object| {
+            object.name() == key.name
+                && object.kind() == key.kind
+                && object.namespace() == key.namespace
+        })
+    }
+
+    /// Returns all objects of a kind.
+    pub fn of_kind<'s>(&'s self, kind: &str) -> impl Iterator<Item = &'s Object> + use<'s> {
+        let kind = kind.to_owned();
+        self.objects.iter().filter(move |object| object.kind() == kind)
+    }
+
+    /// Adds an object that is in no file. It gets the location of the set's first object.
+    #[doc(hidden)]
+    pub fn add(&mut self, json: Value) {
+        let place = self.objects.first().map(|object| object.place.clone()).unwrap_or_default();
+        self.objects.push(Object::made(json, place));
+    }
+
+    /// Returns the hash of each object (see [`Object::hash`]) by its key, for the evidence.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hashes(&self) -> BTreeMap<String, String> {
+        self.objects.iter().map(|object| (object.key().to_string(), object.hash())).collect()
+    }
+
+    /// Returns all objects as one YAML stream, for the evidence. A comment above each object gives
+    /// its location.
+    ///
+    /// # Errors
+    /// If an object cannot be written as YAML. That cannot happen to an object that was parsed.
+    #[doc(hidden)]
+    pub fn to_yaml(&self) -> anyhow::Result<String> {
+        let mut text = String::new();
+        for object in &self.objects {
+            let place = object.place.to_string().replace(['\n', '\r'], " ");
+            text.push_str(&format!("---\n# {place}\n"));
+            text.push_str(&serde_saphyr::to_string(&object.json)?);
+            if !text.ends_with('\n') {
+                text.push('\n');
+            }
+        }
+        Ok(text)
+    }
+
+    /// Whether an object of this name may be missing only because rendering used a stand-in, a
+    /// made-up substitute for a missing value or file.
+    #[doc(hidden)]
+    pub fn may_lack_due_to_stand_in(&self, name: &str) -> bool {
+        name.contains(STAND_IN_PREFIX)
+            || self.remarks.iter().any(|(_, remark)| remark.ends_with(IGNORED_SECRETS_REMARK))
+    }
+
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.objects.append(&mut other.objects);
+        self.remarks.append(&mut other.remarks);
+    }
+
+    /// Records a remark on something that is odd but not fatal.
+    pub(crate) fn remark(&mut self, place: Place, message: impl Into<String>) {
+        self.remarks.push((place, message.into()));
+    }
+}
