@@ -13,16 +13,14 @@ use crate::{
     config_file::Config,
     report::{Event, size},
     scenario::selection::Selection,
-    targets::{
-        image::{Programs, cache, is_without_registries},
-        image_store::{Pull, Removal, Store},
-    },
+    targets::image::{Programs, cache, is_without_registries},
     verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use redis_conformance_base::{time::written, trust::Trust};
+use redis_conformance_registry::{Pull, Removal, Store};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,

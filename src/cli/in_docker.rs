@@ -22,7 +22,6 @@ use crate::{
         docker,
         docker::{ContainerCommand, NodeImage},
         image::{Programs, is_without_registries, supply::ImageDelivery},
-        image_store::Pull,
     },
     verdicts::Exit,
 };
@@ -30,6 +29,7 @@ use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;
+use redis_conformance_registry::Pull;
 use std::{
     env, fs, io,
     path::{Path, PathBuf},

@@ -36,7 +36,7 @@ pub mod fault {
 }
 
 pub mod image {
-    pub use crate::targets::image_store::{
+    pub use redis_conformance_registry::{
         Account, AccountError, Cached, Config, Docker, Image, ImageError, Progress, Pull,
         Registries, Removal, STANDS_FOR, Stage, Store, account,
     };

@@ -20,10 +20,7 @@ pub mod mcp;
 mod schema;
 mod systems;
 
-use crate::{
-    plan::built_in::{BuiltIn, BuiltIns},
-    targets::image_store::{ImageError, Registries},
-};
+use crate::plan::built_in::{BuiltIn, BuiltIns};
 use bytesize::ByteSize;
 pub(crate) use exemptions::Exemption;
 use redis_conformance_base::root::{BaseFolder, Under as _};
@@ -33,6 +30,7 @@ use redis_conformance_manifest::{
     applications::{ApplicationAnalysis, RedisUsage},
     roles::Redis,
 };
+use redis_conformance_registry::{ImageError, Registries};
 pub(crate) use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;

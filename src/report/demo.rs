@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     fn a_pull_is_shown_when_it_begins_and_while_it_lasts() {
-        use crate::targets::image_store::{Progress, Stage};
+        use redis_conformance_registry::{Progress, Stage};
         let (mut narrator, now) = scene();
         let progress = Some(Progress { stage: Stage::Download, done: 1000, total: 9000 });
         assert_eq!(

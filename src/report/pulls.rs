@@ -1,8 +1,8 @@
 //! Tracks the images that are being pulled, for the progress display.
 
 use super::style::strip_control_chars;
-use crate::targets::image_store::{Progress, Stage};
 use bytesize::{ByteSize, Display};
+use redis_conformance_registry::{Progress, Stage};
 use std::{collections::BTreeMap, time::Instant};
 
 /// The download speed is averaged over at least this time.

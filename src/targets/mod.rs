@@ -26,7 +26,6 @@ pub mod docker;
 mod exporters;
 pub(crate) mod fake;
 pub mod image;
-pub(crate) mod image_store;
 #[cfg(feature = "kube")]
 pub mod kube;
 #[cfg_attr(

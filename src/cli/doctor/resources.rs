@@ -7,7 +7,6 @@ use crate::{
     systems::BUILT_INS,
     targets::{
         image::{Programs, cache, is_without_registries},
-        image_store::Store,
         local::node,
     },
 };
@@ -19,6 +18,7 @@ use redis_conformance_base::{
     open_files,
     remedy::Os,
 };
+use redis_conformance_registry::Store;
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 
 /// Runs the checks, and returns one row of output for each.

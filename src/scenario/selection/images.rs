@@ -12,7 +12,7 @@ use crate::{
         case::{Case, Subject, Variant},
         problem::CommandError,
     },
-    targets::{image::pull_policy, image_store::Pull},
+    targets::image::pull_policy,
 };
 use anyhow::Context as _;
 use futures::future::join_all;
@@ -20,6 +20,7 @@ use redis_conformance_base::trust::Trust;
 use redis_conformance_manifest::{
     ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError,
 };
+use redis_conformance_registry::Pull;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -8,9 +8,11 @@
 //! [`DockerError::Here`] that an operation on this machine failed.
 
 use super::{CONTAINER_LABEL, DockerError, IN_DOCKER_VARIABLE, SHORT_ID_LENGTH, Signals, files};
-use crate::targets::{Attached, image_store, image_store::STANDS_FOR};
+use crate::targets::Attached;
 use futures::{StreamExt as _, TryStreamExt as _, future::LocalBoxFuture};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_registry as image_store;
+use redis_conformance_registry::STANDS_FOR;
 use std::{
     env,
     ffi::OsString,

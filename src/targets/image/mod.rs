@@ -32,10 +32,7 @@ pub(crate) mod supply;
 
 use crate::{
     plan::{built_in::BuiltIns, example_server::ExampleServer},
-    targets::{
-        Capability, Unsupported,
-        image_store::{Docker, Pull, Registries},
-    },
+    targets::{Capability, Unsupported},
 };
 pub(crate) use canary::POLICY_DELAY;
 pub use canary::{GREETED, GREETER_PORT};
@@ -46,6 +43,7 @@ pub(crate) use node::NODE_PROGRAMS;
 use redis::RedisServer;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
+use redis_conformance_registry::{Docker, Pull, Registries};
 pub(crate) use registry::pull_policy;
 use registry::{ImagePuller, PullResult};
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};

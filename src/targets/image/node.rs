@@ -2,7 +2,7 @@
 //! and every program of this machine that a run may start.
 
 use super::{Image, base_image, haproxy, postgres, redis::RedisServer};
-use crate::targets::image_store::machine_certificates;
+use redis_conformance_registry::machine_certificates;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

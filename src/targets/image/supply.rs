@@ -7,12 +7,12 @@ use super::{
     cache, is_without_registries,
     registry::{Listener, PullFailure, pull_failure},
 };
-use crate::targets::image_store::{
-    DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store,
-};
 use anyhow::{Context as _, anyhow, ensure};
 use redis_conformance_base::host::find_program;
 use redis_conformance_manifest::ImageRef;
+use redis_conformance_registry::{
+    DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store,
+};
 use std::{process::Stdio, sync::Arc, thread};
 use tokio::{process::Command, sync::oneshot};
 
@@ -312,7 +312,7 @@ impl ImageSupplier {
 
         // If there is no `docker` program to ask, Docker is assumed to have the image.
         let name = image.to_owned();
-        let client = find_program("docker").map(crate::targets::image_store::Docker::by);
+        let client = find_program("docker").map(redis_conformance_registry::Docker::by);
         let lookup = on_thread(move || client.is_none_or(|client| client.may_have(&name)));
         let docker_may_have_it = lookup.await.map_err(pull_failure)?;
         if docker_may_have_it {

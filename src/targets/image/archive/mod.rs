@@ -12,8 +12,8 @@ mod program;
 pub(super) mod tools;
 
 use super::{Image, reference};
-use crate::targets::image_store::STANDS_FOR;
 use layer::Layer;
+use redis_conformance_registry::STANDS_FOR;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use std::{

@@ -13,13 +13,13 @@ use crate::targets::{
         archive::{ArchiveContents, Archived, DigestedLayer},
         build::{add_tools, build},
     },
-    image_store::Docker,
     kube::program::QUICK_COMMAND_TIMEOUT,
 };
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
 use redis_conformance_base::build::version;
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
+use redis_conformance_registry::Docker;
 use std::{
     env,
     fs::File,

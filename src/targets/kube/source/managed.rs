@@ -10,7 +10,6 @@ use super::tools::{
 use crate::targets::{
     SMALL_CLUSTER_WORKERS,
     image::{CLIENT_IMAGE, Image, supply::ImageSupplier},
-    image_store::{Docker, STANDS_FOR},
     kube::{
         access::Access,
         cluster::{ClusterInfo, Source},
@@ -26,6 +25,7 @@ use redis_conformance_base::{
     host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
     wait::pause,
 };
+use redis_conformance_registry::{Docker, STANDS_FOR};
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},

@@ -24,12 +24,13 @@ use super::{
 use crate::targets::{
     Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss,
     Order, Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
-    image::CLIENT_IMAGE, image_store::Pull, permanent_obstacle, schedulable,
+    image::CLIENT_IMAGE, permanent_obstacle, schedulable,
 };
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_registry::Pull;
 use serde_json::{Value, json};
 use std::{
     io,

@@ -195,7 +195,7 @@ fn wrong_platform(reference: &CheckedImageRef, available: Vec<String>) -> ImageE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::fake::FakeRegistry;
+    use crate::fake::FakeRegistry;
     use serde_json::json;
     use std::path::Path;
 
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn an_index_may_lead_to_another_index() {
         let (fake, cache) = (FakeRegistry::start(), tempfile::tempdir().unwrap());
-        crate::targets::image_store::Store::open(cache.path()).unwrap();
+        crate::Store::open(cache.path()).unwrap();
         let image = fake.push("x", "image", &[]);
         let inner =
             fake.push_manifest("x", "inner", &json!({"manifests": [{"digest": image, "size": 1}]}));

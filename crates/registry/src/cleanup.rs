@@ -222,7 +222,7 @@ fn list_folder(folder: &Path) -> io::Result<Vec<DirEntry>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{Image, Pull, Registries, fake::layer};
+    use crate::{Image, Pull, Registries, fake::layer};
     use redis_conformance_testing::registry::Registry;
     use tar::EntryType::Regular;
     use tempfile::TempDir;

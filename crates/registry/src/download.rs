@@ -100,7 +100,7 @@ impl Read for Download<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{
+    use crate::{
         Registries,
         digest::Digest,
         fake::{FakeRegistry, RecordedRequest},

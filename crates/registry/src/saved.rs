@@ -211,7 +211,7 @@ fn descriptor(files: &ArchiveFiles, path: &Path) -> io::Result<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{Pull, Registries, fake::layer};
+    use crate::{Pull, Registries, fake::layer};
     use rstest::rstest;
     use tar::EntryType::{Regular, Symlink};
     use tempfile::TempDir;

@@ -8,7 +8,7 @@ use super::{
 use std::{io, iter, path::PathBuf};
 
 /// An image whose blobs are in the cache and intact.
-pub(crate) struct DownloadedImage {
+pub struct DownloadedImage {
     store: Store,
     record: ImageRecord,
     manifest: Manifest,
@@ -18,7 +18,7 @@ pub(crate) struct DownloadedImage {
 
 impl Store {
     /// Like [`Store::image`], but does not unpack the image.
-    pub(crate) fn download(
+    pub fn download(
         &self,
         reference: &str,
         policy: Pull,
@@ -54,12 +54,12 @@ impl DownloadedImage {
     }
 
     /// Whether the image came from Docker or an archive.
-    pub(crate) fn is_saved(&self) -> bool {
+    pub fn is_saved(&self) -> bool {
         self.record.is_saved
     }
 
     /// Returns the files that another cache at the same path needs to have this image.
-    pub(crate) fn files(&self) -> Vec<PathBuf> {
+    pub fn files(&self) -> Vec<PathBuf> {
         let mut files: Vec<PathBuf> = self.blob_paths().collect();
         files.push(self.store.blobs().path(&self.record.manifest));
         files.push(self.store.record_file(&self.record.reference));
@@ -67,7 +67,7 @@ impl DownloadedImage {
     }
 
     /// Writes an archive for `docker load`.
-    pub(crate) fn save(&self, file: impl io::Write) -> io::Result<()> {
+    pub fn save(&self, file: impl io::Write) -> io::Result<()> {
         // Add the configuration and the layers.
         let mut archive = tar::Builder::new(file);
         let mut entry_names = Vec::new();
@@ -98,7 +98,7 @@ impl DownloadedImage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{digest::Digest, fake::layer};
+    use crate::{digest::Digest, fake::layer};
     use redis_conformance_testing::registry::Registry;
     use std::process::Command;
 

@@ -207,7 +207,7 @@ impl<R: Read> Read for MeteredReader<'_, R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::fake::layer;
+    use crate::fake::layer;
     use rstest::rstest;
     use std::{collections::BTreeMap, fs};
     use tar::EntryType::{Char, Directory, Fifo, Link, Regular, Symlink};

@@ -41,7 +41,7 @@ pub struct Docker {
 
 /// The result of asking Docker for an image.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum DockerLookup {
+pub enum DockerLookup {
     /// The cache now has Docker's image.
     Copied,
     /// Docker has no such image.
@@ -86,7 +86,7 @@ impl Docker {
     }
 
     /// Whether an error message of the client says that Docker has no such image.
-    pub(crate) fn lacks_image(message: &str) -> bool {
+    pub fn lacks_image(message: &str) -> bool {
         NO_IMAGE_TEXTS.iter().any(|text| message.to_lowercase().contains(text))
     }
 
@@ -94,7 +94,7 @@ impl Docker {
     ///
     /// If Docker gives no clear answer, this is true. Otherwise the caller would pull the image,
     /// which could replace one that the user has built under that name.
-    pub(crate) fn may_have(&self, image: &str) -> bool {
+    pub fn may_have(&self, image: &str) -> bool {
         match self.inspect(image, INSPECT_TIMEOUT) {
             Ok(description) => !Self::describes_stand_in(image, &description),
             Err(DockerCommandError::Failed(message)) => !Self::lacks_image(&message),
@@ -103,7 +103,7 @@ impl Docker {
     }
 
     /// Returns the id of the image that Docker has under this name, unless that is a stand-in.
-    pub(crate) fn id_of(&self, image: &str) -> Option<String> {
+    pub fn id_of(&self, image: &str) -> Option<String> {
         let name = CheckedImageRef::parse(image).ok()?.to_string();
         let description = self.inspect(&name, INSPECT_TIMEOUT).ok()?;
         if Self::describes_stand_in(&name, &description) {
@@ -121,7 +121,7 @@ impl Docker {
 
     /// Whether `image` is a stand-in, given the value of its label [`STANDS_FOR`]. Having the label
     /// is not enough: an image that is built from a stand-in inherits it.
-    pub(crate) fn is_stand_in(image: &str, label: &str) -> bool {
+    pub fn is_stand_in(image: &str, label: &str) -> bool {
         match (CheckedImageRef::parse(label), CheckedImageRef::parse(image)) {
             (Ok(label), Ok(image)) => image == label,
             _ => false,
@@ -223,7 +223,7 @@ impl Store {
 
     /// Copies an image from Docker into the cache, like [`Store::take_from`]. If Docker's image is
     /// not used, the result also says why.
-    pub(crate) fn import_from_docker(
+    pub fn import_from_docker(
         &self,
         docker: &Docker,
         reference: &str,

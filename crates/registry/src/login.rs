@@ -269,7 +269,7 @@ fn find_credential(host: &str) -> Result<Option<DockerCredential>, ImageError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::{
+    use crate::{
         fake::{FakeRegistry, FakeResponse, RecordedRequest},
         reference::CheckedImageRef,
         registries::Registries,
@@ -361,7 +361,7 @@ mod tests {
     #[test]
     fn a_password_is_sent_only_when_asked_for_and_never_to_where_a_redirect_leads() {
         let (fake, storage) = (FakeRegistry::start(), FakeRegistry::start());
-        let blob = crate::targets::image_store::digest::Digest::from_content(b"content");
+        let blob = crate::digest::Digest::from_content(b"content");
         storage.serve("/signed", b"content");
         let (place, wanted) = (
             format!("http://{}/signed", storage.host),

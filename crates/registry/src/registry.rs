@@ -226,7 +226,7 @@ fn retry_if_interrupted<T>(request: impl Fn() -> Result<T, ImageError>) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::fake::FakeRegistry;
+    use crate::fake::FakeRegistry;
     use rstest::rstest;
     use std::time::Duration;
 

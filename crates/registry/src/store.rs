@@ -71,14 +71,14 @@ pub struct Image {
     /// The original mode, uid and gid of some directories, which a container must restore. In
     /// `tree`, these directories were made writable for the current user, or `rm -r` could not
     /// remove the cache.
-    pub(crate) directories: Directories,
+    pub directories: Directories,
     /// Keeps other processes from removing the image.
     _in_use_lock: Arc<lock::Lock>,
 }
 
 impl Image {
     /// Returns the mode, uid and gid that a container sees at this path, if the image has it.
-    pub(crate) fn attributes(&self, path: &Path) -> Option<(u32, u32, u32)> {
+    pub fn attributes(&self, path: &Path) -> Option<(u32, u32, u32)> {
         if let Some(attributes) = self.directories.get(path) {
             return Some(*attributes);
         }
@@ -388,7 +388,7 @@ fn mark_as_used(record_file: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::fake::{FakeRegistry, layer};
+    use crate::fake::{FakeRegistry, layer};
     use redis_conformance_testing::registry::Registry;
     use serde_json::json;
     use std::{sync::Barrier, thread};

@@ -316,7 +316,7 @@ static MACHINE_CERTIFICATES: LazyLock<Vec<Certificate<'static>>> = LazyLock::new
 });
 
 /// Returns the CA certificates that this machine trusts, in PEM format.
-pub(crate) fn machine_certificates() -> String {
+pub fn machine_certificates() -> String {
     let mut pem = String::new();
     for certificate in MACHINE_CERTIFICATES.iter() {
         let lines: Vec<String> = certificate
