@@ -77,8 +77,6 @@ use scenario::steps::codegen;
 pub mod cli;
 mod compare;
 mod compat;
-mod config_file;
-mod plan;
 #[doc(hidden)]
 pub mod report;
 mod rules;

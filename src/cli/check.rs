@@ -13,7 +13,6 @@ use super::{
     report_file::{ReportFile, report_parser},
 };
 use crate::{
-    config_file::Config,
     report::{ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line},
     rules,
     scenario::selection::{manifest_problem, similar_names},
@@ -36,6 +35,7 @@ use redis_conformance_manifest::{
     roles::Redis,
     unanalyzable_servers,
 };
+use redis_conformance_plan::config_file::Config;
 use std::{
     collections::BTreeSet,
     io,

@@ -12,7 +12,6 @@ use super::{
     session::RunSession,
 };
 use crate::{
-    config_file::Systems,
     report::{
         Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, RunReport, Style, Tour,
         capitalize, nearby, shell_words, show,
@@ -25,6 +24,7 @@ use crate::{
 use anyhow::Context as _;
 use clap::Args;
 use redis_conformance_base::wait::{at_most, pause};
+use redis_conformance_plan::config_file::Systems;
 use std::{
     collections::BTreeSet,
     env,

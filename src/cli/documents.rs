@@ -1,11 +1,11 @@
 //! `--document`: the Markdown files in which the systems of a run state their guarantees.
 
 use super::{CommandError, headings, session::RunSession};
-use crate::{
-    config_file::Config,
-    plan::spec::{Coverage, Markdown},
-};
 use clap::Args;
+use redis_conformance_plan::{
+    config_file::Config,
+    spec::{Coverage, Markdown},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

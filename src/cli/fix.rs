@@ -9,13 +9,13 @@ use super::{
 };
 use crate::{
     compare::fix::FixRequest,
-    config_file::Config,
     report::{FIXED_FORMATS, Style, WholeReport},
     scenario::selection::EventChoice,
     verdicts::{Exit, survival::Event},
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_plan::config_file::Config;
 use std::io;
 
 /// Find changes that make the manifests pass, test each one, and print a diff.

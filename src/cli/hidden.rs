@@ -3,12 +3,12 @@
 
 use crate::{
     cli::this_build,
-    plan::example_server,
     scenario::runbook::kubectl,
     survival::traffic::agent,
     systems::BUILT_INS,
     targets::{image, local::node},
 };
+use redis_conformance_plan::example_server;
 use std::{env, process::ExitCode};
 
 /// Runs the internal command that this process was started for. Returns `None` if there is none.

@@ -10,7 +10,6 @@ use super::{
     target::with_registries,
 };
 use crate::{
-    config_file::Config,
     report::{Event, size},
     scenario::selection::Selection,
     targets::image::{Programs, cache, is_without_registries},
@@ -20,6 +19,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use redis_conformance_base::{time::written, trust::Trust};
+use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Pull, Removal, Store};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -288,8 +288,9 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{config_file::Config, scenario::selection::Selection, systems::BUILT_INS};
+    use crate::{scenario::selection::Selection, systems::BUILT_INS};
     use redis_conformance_base::trust::Trust;
+    use redis_conformance_plan::config_file::Config;
 
     #[tokio::test]
     async fn a_guarantee_without_an_event_needs_the_image_of_redis() {

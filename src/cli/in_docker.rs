@@ -9,8 +9,6 @@ use super::{
     target::{check_docker_host, supplier},
 };
 use crate::{
-    config_file,
-    config_file::Config,
     report::{ColorWhen, Event, Style},
     scenario::{
         named_files::named_files,
@@ -29,6 +27,7 @@ use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;
+use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_registry::Pull;
 use std::{
     env, fs, io,

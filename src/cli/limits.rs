@@ -6,12 +6,12 @@
 
 use super::{CommandError, headings, session::RunSession};
 use crate::{
-    config_file::{Config, PathLimits},
     report::RunReport,
     verdicts::{SurvivalLimits, survival::Event},
 };
 use clap::Args;
 use redis_conformance_base::time::duration;
+use redis_conformance_plan::config_file::{Config, PathLimits};
 use std::{path::Path, time::Duration};
 
 #[derive(Debug, Args)]

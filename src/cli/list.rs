@@ -2,7 +2,6 @@
 
 use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
 use crate::{
-    config_file::Config,
     report::{DeploymentList, LIST_FORMATS, Style},
     scenario::selection::manifest_problem,
     verdicts::Exit,
@@ -14,6 +13,7 @@ use redis_conformance_manifest::{
     LoadOptions, STANDARD_INPUT,
     inventory::{Inventory, OnBuildError},
 };
+use redis_conformance_plan::config_file::Config;
 use std::{io, path::PathBuf};
 
 /// List the deployments that have a Redis, each with the command that tests it.

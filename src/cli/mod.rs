@@ -54,7 +54,6 @@ mod whole_report;
 mod without_pods;
 
 use crate::{
-    config_file::Config,
     report::{ColorWhen, Style},
     scenario::{
         problem::CommandError,
@@ -67,6 +66,7 @@ use crate::{
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
 use redis_conformance_base::{build, open_files, root::BaseFolder};
+use redis_conformance_plan::config_file::Config;
 use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
 use tracing::Level;

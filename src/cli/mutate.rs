@@ -21,12 +21,6 @@ use super::{
     session::RunSession,
 };
 use crate::{
-    config_file::Config,
-    plan::{
-        built_in::{BuiltIn, GenericMutants},
-        mutants,
-        mutants::mistakes::{GeneralMistake, MISTAKES},
-    },
     report::{Style, mutation_run_json, mutation_run_text, nearby},
     scenario::{
         case::{Case, Subject},
@@ -44,6 +38,12 @@ use crate::{
     },
 };
 use clap::{Args, ValueEnum};
+use redis_conformance_plan::{
+    built_in::{BuiltIn, GenericMutants},
+    config_file::Config,
+    mutants,
+    mutants::mistakes::{GeneralMistake, MISTAKES},
+};
 use std::{io, sync::Arc, time::Duration};
 
 /// How often each scenario runs.

@@ -2,11 +2,9 @@
 //! The current version passes a `RunRequest` instead, and this file converts the flags to its
 //! parts.
 
-use crate::{
-    config_file::Use,
-    scenario::protocol::{CompareOptions, TestFilter},
-};
+use crate::scenario::protocol::{CompareOptions, TestFilter};
 use clap::Args;
+use redis_conformance_plan::config_file::Use;
 use std::collections::BTreeMap;
 
 // Each flag means the same as the matching field of a `RunRequest`.

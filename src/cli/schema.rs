@@ -13,6 +13,6 @@ pub(super) struct SchemaArgs {}
 
 impl SchemaArgs {
     pub(super) fn run(&self) -> Result<(), CommandError> {
-        print(&crate::config_file::schema())
+        print(&redis_conformance_plan::config_file::schema())
     }
 }

@@ -6,8 +6,6 @@
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use crate::{
-    config_file::Config,
-    plan::built_in::{BuiltIn, GenericMutants},
     report::evidence::{Clock, EvidenceContents, Store, replacement_for, reserve_run},
     scenario::{
         case::OldManifests,
@@ -20,6 +18,10 @@ use crate::{
 use clap::Args;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{STANDARD_INPUT, inventory::OnBuildError};
+use redis_conformance_plan::{
+    built_in::{BuiltIn, GenericMutants},
+    config_file::Config,
+};
 use std::{
     collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,
 };

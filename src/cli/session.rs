@@ -15,7 +15,6 @@ use super::{
     target,
 };
 use crate::{
-    config_file::Config,
     report::{
         Event, Purpose, RunReport, SystemOrigin,
         evidence::{Clock, EvidenceContents},
@@ -36,6 +35,7 @@ use crate::{
 use anyhow::Context as _;
 use redis_conformance_base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339};
 use redis_conformance_manifest::LoadOptions;
+use redis_conformance_plan::config_file::Config;
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},

@@ -226,8 +226,9 @@ fn assign<U: Ord>(loads: BTreeMap<U, ShardLoad>, count: usize) -> BTreeMap<U, us
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{plan::spec::System, scenario::case::Subject};
+    use crate::scenario::case::Subject;
     use proptest::{collection::vec, prelude::*};
+    use redis_conformance_plan::spec::System;
 
     /// The names of the scenarios of each shard.
     fn shards(planned: &[Case], found: &[Case], count: usize) -> Vec<Vec<String>> {

@@ -6,7 +6,6 @@
 
 use super::{CliArguments, CommandError, output::print};
 use crate::{
-    plan::spec::{Document, definitions},
     report::{Paint, Style},
     scenario::steps::{
         DocumentedStep,
@@ -19,6 +18,7 @@ use crate::{
 };
 use clap::{Args, ValueEnum};
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_plan::spec::{Document, definitions};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt::Write as _};
 

@@ -6,11 +6,11 @@ use super::{
     selection_args::SelectionArgs, target,
 };
 use crate::{
-    config_file::Config,
     report::{Style, predictions},
     scenario::selection::{Selection, manifest_problem},
 };
 use redis_conformance_manifest::inventory::{Inventory, OnBuildError};
+use redis_conformance_plan::config_file::Config;
 use std::path::PathBuf;
 
 /// Points to `check` if a command failed because this machine cannot run pods. It prints to

@@ -1,10 +1,10 @@
 //! Released functions that use the built-in systems without being given them.
 
 use crate::{
-    plan::mutants::Mutant,
-    scenario::steps::{self, DocumentedStep},
+    scenario::{steps, steps::DocumentedStep},
     systems::BUILT_INS,
 };
+use redis_conformance_plan::mutants::Mutant;
 
 // For such methods of lower crates, as `System::find`.
 inventory::submit!(BUILT_INS);

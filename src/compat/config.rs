@@ -3,11 +3,11 @@
 //! It is converted from the current type in `config_file`, here called the engine's. Keys that were
 //! added later are accepted in the file, and dropped by the conversion.
 
-pub use crate::config_file::{
-    Acceptance, ConfigError, FILE, PathLimits, RegistryConfig, SystemPaths, Use,
-};
 use bytesize::ByteSize;
 use redis_conformance_base::root::BaseFolder;
+pub use redis_conformance_plan::config_file::{
+    Acceptance, ConfigError, FILE, PathLimits, RegistryConfig, SystemPaths, Use,
+};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -15,18 +15,18 @@ use std::{
 };
 
 pub mod login {
-    pub use crate::config_file::login::ClientConfig;
+    pub use redis_conformance_plan::config_file::login::ClientConfig;
 }
 
 pub mod mcp {
-    pub use crate::config_file::mcp::{
+    pub use redis_conformance_plan::config_file::mcp::{
         McpConfig, PLACEHOLDERS, ServerConfig, ServerKind, ToolConfig,
     };
 }
 
 /// The contents of the config file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "crate::config_file::Config")]
+#[serde(from = "redis_conformance_plan::config_file::Config")]
 #[expect(missing_docs, reason = "the engine's type describes the fields")]
 pub struct Config {
     pub accept: Vec<Acceptance>,
@@ -43,7 +43,7 @@ pub struct Config {
     pub real_time: bool,
 }
 
-type EngineConfig = crate::config_file::Config;
+type EngineConfig = redis_conformance_plan::config_file::Config;
 
 impl From<EngineConfig> for Config {
     fn from(config: EngineConfig) -> Self {

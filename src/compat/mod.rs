@@ -56,9 +56,9 @@ pub mod monitoring {
 pub mod mutants {
     pub use crate::{
         compat::built_in::mutants as all,
-        plan::mutants::{Change, Killer, Mutant},
         scenario::run::{NOTHING_TO_CHANGE, Trial},
     };
+    pub use redis_conformance_plan::mutants::{Change, Killer, Mutant};
 }
 
 pub mod redact {
@@ -84,10 +84,8 @@ pub mod runbook {
 }
 
 pub mod servers {
-    use crate::{
-        plan::example_server,
-        systems::{BUILT_INS, agentsmith, aikernel, mcp},
-    };
+    use crate::systems::{BUILT_INS, agentsmith, aikernel, mcp};
+    use redis_conformance_plan::example_server;
     use std::process::ExitCode;
 
     /// The MCP servers.
@@ -110,10 +108,10 @@ pub mod spec {
     use crate::systems::BUILT_INS;
     pub use crate::{
         compat::built_in::phrases,
-        plan::spec::{
-            Document, Guarantee, Scenario, SpecError, StepList, System, SystemError, Tags,
-        },
         scenario::steps::{DocumentedStep, Phrase},
+    };
+    pub use redis_conformance_plan::spec::{
+        Document, Guarantee, Scenario, SpecError, StepList, System, SystemError, Tags,
     };
 
     /// The name of each built-in system, and the kustomization that its document applies.

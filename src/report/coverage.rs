@@ -2,7 +2,7 @@
 //! as JSON. A guarantee is a promise about a system that scenarios test.
 
 use super::style::plural;
-use crate::plan::spec::{Coverage, Markdown, Section};
+use redis_conformance_plan::spec::{Coverage, Markdown, Section};
 use serde_json::{Value, json};
 
 /// Counts the sections of a document, such as `12 sections, 3 without a guarantee`.

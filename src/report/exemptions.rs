@@ -2,8 +2,8 @@
 //! terminal and for HTML.
 
 use super::style::{Paint, Style, strip_control_chars};
-use crate::config_file::Exemption;
 use maud::Markup;
+use redis_conformance_plan::config_file::Exemption;
 
 const TITLE: &str = "Not tested: exempt";
 

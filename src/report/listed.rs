@@ -5,7 +5,7 @@
 //! Kubernetes kind of that name.
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
-use crate::{config_file::Config, verdicts::outlook::Outlook};
+use crate::verdicts::outlook::Outlook;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
     ObjectIndex, Roles,
@@ -13,6 +13,7 @@ use redis_conformance_manifest::{
     compose::Development,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
 };
+use redis_conformance_plan::config_file::Config;
 use serde::Serialize;
 use std::fmt::Write as _;
 

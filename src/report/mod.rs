@@ -235,7 +235,7 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
 pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
     /// The sections of the specification documents that the guarantees cite.
-    pub(crate) coverage: &'a [crate::plan::spec::Coverage],
+    pub(crate) coverage: &'a [redis_conformance_plan::spec::Coverage],
     /// The cited documents and the git revision of each set of manifests, for the header of the
     /// HTML page.
     pub(crate) origins: &'a [SystemOrigin],

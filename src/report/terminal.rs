@@ -19,13 +19,11 @@ use super::{
     style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
-use crate::{
-    plan::spec::Coverage,
-    verdicts::{
-        DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
-        sorted_ids,
-    },
+use crate::verdicts::{
+    DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
+    sorted_ids,
 };
+use redis_conformance_plan::spec::Coverage;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,

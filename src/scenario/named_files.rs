@@ -4,12 +4,12 @@
 //! A step can name a path in a file parameter, after `$REPOSITORY_ROOT` in a script, or as a word
 //! of a command.
 
-use crate::{
-    config_file::Config,
-    plan::spec::{Document, Property, has_step_function},
-    scenario::steps::phrase::files_read_by,
-};
+use crate::scenario::steps::phrase::files_read_by;
 use cucumber::gherkin::Step;
+use redis_conformance_plan::{
+    config_file::Config,
+    spec::{Document, Property, has_step_function},
+};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

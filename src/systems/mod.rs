@@ -22,7 +22,7 @@ pub(crate) mod mcp;
 #[cfg(test)]
 mod tests;
 
-use crate::plan::built_in::BuiltIns;
+use redis_conformance_plan::built_in::BuiltIns;
 
 /// The built-in systems, in the order in which reports and `demo --tour` show them.
 pub(crate) const BUILT_INS: BuiltIns =

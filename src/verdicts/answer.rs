@@ -9,8 +9,8 @@ use super::{
     Reported, ScenarioResult, Verdict,
     finding::{Finding, Fix, Severity},
 };
-use crate::plan::spec::{Citation, CitationMismatch, Coverage};
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::{Citation, CitationMismatch, Coverage};
 
 impl Fix {
     /// Creates a fix that no run has verified.

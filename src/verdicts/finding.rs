@@ -70,7 +70,7 @@ pub struct Finding {
     /// The section of the design document that states the guarantee, if the finding is about a
     /// guarantee.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) citation: Option<Box<crate::plan::spec::Citation>>,
+    pub(crate) citation: Option<Box<redis_conformance_plan::spec::Citation>>,
     /// Whether the finding is a build error that was fixed in a copy of the manifests. All other
     /// results then come from that copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -41,7 +41,7 @@ pub(crate) mod title;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{config_file::Exemption, plan::spec::StepLine, targets::Capability};
+use crate::targets::Capability;
 use cause::BLOCKED_PREFIX;
 pub use cause::Cause;
 pub(crate) use cause::{CauseKey, mask_numbered_words, step_and_message};
@@ -58,6 +58,7 @@ pub use mutation::{Fate, MutantResult, Mutation};
 pub(crate) use qualifier::Qualifier;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
 use serde::{Deserialize, Serialize};
 pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};

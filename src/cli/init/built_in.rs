@@ -5,19 +5,17 @@
 //! and then the manifests that they describe.
 
 use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
-use crate::{
-    plan::{
-        built_in::{BuiltIn, BuiltIns},
-        spec::{Document, Markdown},
-    },
-    scenario::selection::home::locate_built_ins,
-};
+use crate::scenario::selection::home::locate_built_ins;
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{
     guard::canonical_path,
     inventory::{CandidateKind, markdown_files},
     kustomization_in, kustomize_root_under, normalize_path, relative,
+};
+use redis_conformance_plan::{
+    built_in::{BuiltIn, BuiltIns},
+    spec::{Document, Markdown},
 };
 use std::{
     cmp::Reverse,

@@ -11,8 +11,8 @@ use super::{
     statements::{DocumentStatement, statements},
     words::{NEGATIONS, Words},
 };
-use crate::plan::spec::Markdown;
 use redis_conformance_base::products::mentions_redis;
+use redis_conformance_plan::spec::Markdown;
 
 /// Headings of sections that guarantee nothing.
 const IGNORED_HEADINGS: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see \

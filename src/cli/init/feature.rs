@@ -7,9 +7,9 @@ use super::{
     draft::{DraftedRule, RuleBody, rules},
     recognize::{ExampleTopology, RecognizedRule},
 };
-use crate::{config_file::Use, plan::spec::Markdown};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::applications::RedisUsage;
+use redis_conformance_plan::{config_file::Use, spec::Markdown};
 use std::fmt::Write as _;
 
 const FEATURE_HEADER: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \

@@ -1,9 +1,9 @@
 //! Finds the manifests that a Markdown document links or names. `init` uses them to tell which
 //! deployment the document describes.
 
-use crate::plan::spec::Markdown;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{guard::canonical_path, is_manifest_name};
+use redis_conformance_plan::spec::Markdown;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -26,8 +26,6 @@ use super::{
     output::print,
 };
 use crate::{
-    config_file::{Config, FILE},
-    plan::spec::Markdown,
     report::{command_line, escape_ci_commands},
     survival::run::peers,
     systems::BUILT_INS,
@@ -47,6 +45,10 @@ use redis_conformance_manifest::{
     guard::canonical_path,
     inventory::{DeploymentCandidate, DiscoveredDeployment, OnBuildError},
     normalize_path, relative,
+};
+use redis_conformance_plan::{
+    config_file::{Config, FILE},
+    spec::Markdown,
 };
 use serde_json::Value;
 use std::{

@@ -13,11 +13,6 @@ use crate::{
         selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
         session::RunSession,
     },
-    config_file::Config,
-    plan::{
-        spec,
-        spec::{definitions, expand},
-    },
     report::{Event, Purpose},
     scenario::{
         case::{Case, DEPLOYS_TAG, DISRUPTIVE},
@@ -30,6 +25,11 @@ use crate::{
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{Place, inventory::OnBuildError};
+use redis_conformance_plan::{
+    config_file::Config,
+    spec,
+    spec::{definitions, expand},
+};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{
     Mutex,

@@ -6,7 +6,6 @@
 
 use super::TargetArgs;
 use crate::{
-    config_file::Config,
     scenario::case::Provider,
     targets::{
         Target, TargetError,
@@ -20,6 +19,7 @@ use crate::{
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use redis_conformance_manifest::Object;
+use redis_conformance_plan::config_file::Config;
 use std::{
     env,
     path::{Path, PathBuf},

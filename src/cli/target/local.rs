@@ -5,7 +5,6 @@
 
 use super::super::{CommandError, progress::send};
 use crate::{
-    config_file::Config,
     report::Event,
     scenario::case::Provider,
     targets::{
@@ -15,6 +14,7 @@ use crate::{
     },
 };
 use async_trait::async_trait;
+use redis_conformance_plan::config_file::Config;
 use std::{
     sync::{
         Arc,

@@ -27,8 +27,6 @@ use super::{
     shard::{ShardNumber, ShardSplit},
 };
 use crate::{
-    config_file::{Config, Exemption},
-    plan::spec::{Coverage, Scenario, Tags},
     report::{FORMATS, RunReport, escape_ci_commands, plural},
     scenario::{
         case::{Case, OldManifests},
@@ -43,6 +41,10 @@ use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{compose, inventory::OnBuildError};
+use redis_conformance_plan::{
+    config_file::{Config, Exemption},
+    spec::{Coverage, Scenario, Tags},
+};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.

@@ -20,8 +20,6 @@ use crate::{
         shard::ShardSplit,
         whole_report,
     },
-    config_file::Config,
-    plan::spec::Coverage,
     report,
     report::{Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby},
     rules,
@@ -35,6 +33,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_manifest::applications::likely_workers;
+use redis_conformance_plan::{config_file::Config, spec::Coverage};
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 

@@ -16,8 +16,6 @@ mod tree;
 mod trial;
 
 use crate::{
-    config_file,
-    config_file::Config,
     report::FixReport,
     scenario::{
         problem::CommandError,
@@ -33,6 +31,7 @@ use redis_conformance_manifest::{
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
     relative,
 };
+use redis_conformance_plan::{config_file, config_file::Config};
 pub(crate) use request::FixRequest;
 use search::{FixSearch, FixTarget};
 use std::{

@@ -9,7 +9,6 @@
 
 use super::tree::FileTree;
 use crate::{
-    config_file::Config,
     rules,
     rules::{guard, guard::AcceptedRepair},
     scenario::problem::CommandError,
@@ -22,6 +21,7 @@ use redis_conformance_manifest::{
     normalize_path, relative,
     roles::Redis,
 };
+use redis_conformance_plan::config_file::Config;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

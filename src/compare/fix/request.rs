@@ -4,10 +4,10 @@
 //! manual steps that a fix needs so that its rollout does not endanger existing data.
 
 use crate::{
-    config_file::{Config, PathLimits},
     scenario::selection::{EventChoice, Selection},
     verdicts::survival::Event,
 };
+use redis_conformance_plan::config_file::{Config, PathLimits};
 use std::{path::Path, time::Duration};
 
 /// The command line and the config file of one `fix` command.

@@ -15,15 +15,12 @@ use super::{
     set::ComparedSet,
     version::{Side, VersionCheckout},
 };
-use crate::{
-    config_file::{Acceptance, Config, FILE},
-    scenario::problem::CommandError,
-    verdicts::change::Changes,
-};
+use crate::{scenario::problem::CommandError, verdicts::change::Changes};
 use anyhow::Context as _;
 use redis_conformance_manifest::{
     RedisContent, embedded, inventory::is_example, is_manifest_name, relative,
 };
+use redis_conformance_plan::config_file::{Acceptance, Config, FILE};
 use serde_json::{Map, Value, json};
 use std::{
     collections::BTreeSet,

@@ -12,7 +12,6 @@ use super::{
     version::Side,
 };
 use crate::{
-    config_file::{Acceptance, Config},
     scenario::problem::CommandError,
     verdicts::{
         Reported,
@@ -24,6 +23,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, Place, ReleaseSummary, Untested, is_kustomization_file, normalize_path,
     operator::referenced_objects, significant_content,
 };
+use redis_conformance_plan::config_file::{Acceptance, Config};
 use sha2::{Digest as _, Sha256};
 use std::{
     collections::BTreeSet,

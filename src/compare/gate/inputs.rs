@@ -6,13 +6,10 @@
 //! steps can run. Built-in systems come with this program.
 
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
-use crate::{
-    plan::spec::Property,
-    scenario::{
-        case::{Subject, Variant},
-        monitoring::Dashboard,
-        named_files::{named_files, named_folders},
-    },
+use crate::scenario::{
+    case::{Subject, Variant},
+    monitoring::Dashboard,
+    named_files::{named_files, named_folders},
 };
 use redis_conformance_manifest::{
     LoadOptions, compose, folders_near,
@@ -20,6 +17,7 @@ use redis_conformance_manifest::{
     inventory::DeploymentCandidate,
     is_manifest_name, kustomize_root_under, normalize_path, significant_content,
 };
+use redis_conformance_plan::spec::Property;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

@@ -20,7 +20,6 @@ use super::{
     version::Side,
 };
 use crate::{
-    config_file::Config,
     rules::{Category, category},
     scenario::{
         case::Case,
@@ -38,6 +37,7 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
+use redis_conformance_plan::config_file::Config;
 use std::path::{Path, PathBuf};
 
 /// Turns results into [`Changes`]. It runs nothing.

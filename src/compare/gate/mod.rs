@@ -53,8 +53,6 @@ mod version;
 
 use crate::{
     compare::versions::{Repository, VersionError},
-    config_file,
-    config_file::Config,
     report::Compared,
     scenario::problem::CommandError,
     targets::local::node::Scratch,
@@ -62,6 +60,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_manifest::normalize_path;
+use redis_conformance_plan::{config_file, config_file::Config};
 pub(crate) use request::GateRequest;
 use set::ComparedSet;
 use std::{

@@ -4,8 +4,6 @@
 //! deployment with guarantees, written in Gherkin.
 
 use crate::{
-    config_file::{Config, FILE, ManifestArguments},
-    plan::built_in::BuiltIns,
     scenario::{
         problem::CommandError,
         selection::{EventChoice, Selection, home::is_checkout},
@@ -13,6 +11,10 @@ use crate::{
     verdicts::Exit,
 };
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_plan::{
+    built_in::BuiltIns,
+    config_file::{Config, FILE, ManifestArguments},
+};
 use std::path::{Path, PathBuf};
 
 /// The command line of `gate`, and the callbacks that the command provides.

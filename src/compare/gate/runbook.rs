@@ -9,13 +9,10 @@ use super::{
     used_files::{UsedFiles, used_by},
     version::VersionCheckout,
 };
-use crate::{
-    plan::spec::{GherkinStep, Property, System},
-    scenario::{
-        case::Subject,
-        runbook::Document,
-        steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
-    },
+use crate::scenario::{
+    case::Subject,
+    runbook::Document,
+    steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
 };
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::{
@@ -24,6 +21,7 @@ use redis_conformance_manifest::{
     inventory::DeploymentCandidate,
     normalize_path,
 };
+use redis_conformance_plan::spec::{GherkinStep, Property, System};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -18,7 +18,6 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use crate::{
-    config_file::Config,
     scenario::{
         case::{EVENT_PODS_PER_JOB, order},
         problem::CommandError,
@@ -30,6 +29,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use redis_conformance_manifest::normalize_path;
+use redis_conformance_plan::config_file::Config;
 use serde_json::Value;
 use std::{fs, hash::Hash};
 use tempfile::TempPath;

@@ -18,15 +18,11 @@ use super::{
     runbook::{procedures, steps_of},
     version::VersionCheckout,
 };
-use crate::{
-    config_file::Config,
-    plan::spec::{Property, System},
-    scenario::{
-        case::{Subject, Variant},
-        named_files::{named_files, paths_of_command},
-        problem::CommandError,
-        selection::Selection,
-    },
+use crate::scenario::{
+    case::{Subject, Variant},
+    named_files::{named_files, paths_of_command},
+    problem::CommandError,
+    selection::Selection,
 };
 use redis_conformance_base::{products::mentions_redis, root::Under as _, trust::Trust};
 use redis_conformance_manifest::{
@@ -34,6 +30,10 @@ use redis_conformance_manifest::{
     inputs::{InputGraph, RenderInputs},
     inventory::{CandidateKind, DeploymentCandidate, Survey},
     normalize_path,
+};
+use redis_conformance_plan::{
+    config_file::Config,
+    spec::{Property, System},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

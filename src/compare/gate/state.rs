@@ -16,7 +16,6 @@ use super::{
     version::VersionCheckout,
 };
 use crate::{
-    plan::spec::{Document, Guarantee, Scenario},
     scenario::{
         case::{Case, Subject},
         selection::Selection,
@@ -33,6 +32,7 @@ use redis_conformance_manifest::{
     inventory::{CandidateKind, DeploymentCandidate},
     operator, pointer,
 };
+use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

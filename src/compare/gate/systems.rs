@@ -18,13 +18,15 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use crate::{
-    config_file::Config,
-    plan::spec::{Document, Markdown},
     scenario::{problem::CommandError, run::shadowing_definition_errors, selection::Selection},
     verdicts::{change::Changes, is_generic},
 };
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::is_manifest_name;
+use redis_conformance_plan::{
+    config_file::Config,
+    spec::{Document, Markdown},
+};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

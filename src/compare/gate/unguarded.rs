@@ -12,7 +12,6 @@ use super::{
     state::{DeploymentState, without_tag},
 };
 use crate::{
-    plan::spec::Property,
     scenario::{
         case::Case,
         monitoring::{Dashboard, has_rules},
@@ -24,6 +23,7 @@ use crate::{
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
+use redis_conformance_plan::spec::Property;
 use std::path::Path;
 
 /// A part of the manifests that a scenario checks.

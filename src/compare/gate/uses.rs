@@ -5,8 +5,8 @@
 //! is the one that the base states, or else the stricter one.
 
 use super::set::ComparedSet;
-use crate::config_file::{Config, Use};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Roles};
+use redis_conformance_plan::config_file::{Config, Use};
 use std::collections::BTreeMap;
 
 /// The uses under which the Redis workloads of one compared deployment are judged.

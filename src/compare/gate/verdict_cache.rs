@@ -6,7 +6,6 @@
 
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use crate::{
-    config_file::Config,
     scenario::protocol::{RemarkKind, RunResults},
     targets::image::{NODE_PROGRAMS, cache, is_without_registries},
     verdicts::{Outcome, ScenarioResult, survival::Fate},
@@ -15,6 +14,7 @@ use redis_conformance_base::root::Under as _;
 use redis_conformance_manifest::{
     ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path,
 };
+use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Docker, Store};
 use std::{
     cell::RefCell,

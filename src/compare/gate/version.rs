@@ -7,7 +7,6 @@
 use super::request::GateRequest;
 use crate::{
     compare::versions::{LeftOut, Repository, VersionError},
-    config_file::Config,
     scenario::{
         problem::CommandError,
         selection::{Selection, home::locate_built_ins},
@@ -15,6 +14,7 @@ use crate::{
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{compose, normalize_path};
+use redis_conformance_plan::config_file::Config;
 use std::{
     collections::BTreeSet,
     ops::{Index, IndexMut},

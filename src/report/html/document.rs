@@ -6,11 +6,9 @@ use super::{
     row::PageRow,
     text::{plain, prose},
 };
-use crate::{
-    plan::spec::{Coverage, Markdown},
-    report::{coverage::summary, nearby},
-};
+use crate::report::{coverage::summary, nearby};
 use maud::{Markup, html};
+use redis_conformance_plan::spec::{Coverage, Markdown};
 
 /// Returns every document of the run as (element id, system, document).
 pub(super) fn with_ids(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str, &Markdown)> {

@@ -7,7 +7,6 @@ use super::{
     text::{prose, sentence},
 };
 use crate::{
-    plan::spec::System,
     report::{
         Extras, capitalize,
         mark::OutcomeMark,
@@ -18,6 +17,7 @@ use crate::{
 };
 use maud::{Markup, html};
 use redis_conformance_manifest::{GitRevision, LoadOptions, sources};
+use redis_conformance_plan::spec::System;
 use std::path::PathBuf;
 
 /// The most names that are listed. If there are more, only their number is shown.

@@ -15,7 +15,6 @@ use super::{
     },
 };
 use crate::{
-    config_file::Config,
     rules::{Category, ManifestFacts, category, check, priority},
     verdicts::finding::{Finding, Fix, Severity},
 };
@@ -26,6 +25,7 @@ use redis_conformance_manifest::{
     normalize_path, parallel_map, pointer,
     roles::Redis,
 };
+use redis_conformance_plan::config_file::Config;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

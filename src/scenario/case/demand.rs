@@ -5,9 +5,10 @@
 //! a run can do without the other nodes. In doubt, a case counts as needing all nodes.
 
 use super::{Case, sharing::EVENT_PODS_PER_JOB};
-use crate::{plan::spec::Property, targets::SMALL_CLUSTER_WORKERS};
+use crate::targets::SMALL_CLUSTER_WORKERS;
 use cucumber::gherkin::StepType;
 use redis_conformance_manifest::{Container, ManifestSet, Quantity, Workload};
+use redis_conformance_plan::spec::Property;
 use std::collections::BTreeSet;
 
 /// The number of Redis and Sentinel pods that fit on a small cluster at once, if each requests
@@ -164,7 +165,8 @@ impl NodeDemand {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{plan::spec::System, scenario::case::Subject};
+    use crate::scenario::case::Subject;
+    use redis_conformance_plan::spec::System;
     use rstest::rstest;
     use std::path::Path;
 

@@ -5,12 +5,12 @@
 
 use super::Case;
 use crate::{
-    plan::spec::Property,
     survival::{Event, events::PodReplacement},
     targets::Manner,
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_base::time::duration;
+use redis_conformance_plan::spec::Property;
 use std::time::Duration;
 
 /// The base time that every step takes.
@@ -89,7 +89,7 @@ fn stated_wait(step: &Step) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::spec::Scenario;
+    use redis_conformance_plan::spec::Scenario;
     use std::sync::Arc;
 
     fn step(ty: StepType, text: &str) -> Step {

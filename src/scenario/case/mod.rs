@@ -20,11 +20,6 @@ mod subject;
 mod workloads;
 
 use crate::{
-    plan::{
-        built_in::BuiltIn,
-        mutants::Mutant,
-        spec::{Property, Scenario},
-    },
     report::evidence::slug,
     survival::{events::EventNeeds, run::why_event_cannot_happen},
     targets::{Target, TargetError, image::Replacement},
@@ -34,6 +29,11 @@ use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
 use redis_conformance_manifest::{Object, ObjectIndex, Roles, roles::ContainerId};
+use redis_conformance_plan::{
+    built_in::BuiltIn,
+    mutants::Mutant,
+    spec::{Property, Scenario},
+};
 pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
 pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS_TAG, order_for_cluster};
 pub(crate) use starts::{FailedStart, StartKey};

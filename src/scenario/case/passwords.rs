@@ -2,8 +2,8 @@
 //! after them. A [`Case`] is one Gherkin scenario on one system under test.
 
 use super::Case;
-use crate::plan::spec::Scenario;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_plan::spec::Scenario;
 use std::sync::Arc;
 
 /// Words that steps use as passwords that must be refused. They are not redacted, because removing

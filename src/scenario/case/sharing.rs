@@ -8,11 +8,11 @@
 
 use super::{Case, Provider, expected_time};
 use crate::{
-    plan::spec::Property,
     survival::run::SharedInterventions,
     targets::{Applied, Manner, Target, TargetError},
 };
 use redis_conformance_manifest::Object;
+use redis_conformance_plan::spec::Property;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -355,7 +355,7 @@ impl Case {
             };
             Step::builder().keyword(format!("{keyword} ")).ty(ty).value(text.into()).build()
         };
-        let scenario = crate::plan::spec::Scenario {
+        let scenario = redis_conformance_plan::spec::Scenario {
             steps: steps.iter().map(step).collect(),
             ..self.scenario.as_ref().clone()
         };
@@ -364,11 +364,9 @@ impl Case {
 
     /// A case for tests, of a scenario without steps.
     pub(crate) fn sample(scenario: &str, tags: &[&str]) -> Self {
-        use crate::{
-            plan::spec::{Scenario, System},
-            scenario::case::Subject,
-        };
+        use crate::scenario::case::Subject;
         use redis_conformance_manifest::Place;
+        use redis_conformance_plan::spec::{Scenario, System};
         let system = System {
             name: "shop".into(),
             documents: Vec::new(),
@@ -397,8 +395,9 @@ impl Case {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{plan::spec::System, scenario::case::Subject, targets::fake::FakeTarget};
+    use crate::{scenario::case::Subject, targets::fake::FakeTarget};
     use async_trait::async_trait;
+    use redis_conformance_plan::spec::System;
 
     /// Counts what it gives.
     #[derive(Default)]

@@ -9,8 +9,6 @@
 
 use super::{sets::SetRepresentatives, starts::StartHistory};
 use crate::{
-    config_file::Config,
-    plan::spec::System,
     rules,
     targets::WithoutProgram,
     verdicts::{Cause, finding::Finding, survival::Survival},
@@ -24,6 +22,7 @@ use redis_conformance_manifest::{
     inventory::{CandidateKind, DeploymentCandidate, OnBuildError},
     roles::ContainerId,
 };
+use redis_conformance_plan::{config_file::Config, spec::System};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

@@ -2,7 +2,7 @@
 //! They stand here because only the crate of a type can give it methods.
 
 use super::{AlertSimulation, Labels, Measure, SimulatedFailure};
-use crate::plan::built_in::BuiltIns;
+use redis_conformance_plan::built_in::BuiltIns;
 
 impl AlertSimulation {
     /// Simulates a measure that has this value from the beginning.

@@ -3,9 +3,9 @@
 //! Rules are in PrometheusRule objects, or in rule files for Prometheus that ConfigMaps hold.
 
 use super::{AlertSimulation, Sample, Selector};
-use crate::plan::built_in::BuiltIns;
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::{ManifestSet, Object, Place, json::list, pointer};
+use redis_conformance_plan::built_in::BuiltIns;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -8,7 +8,7 @@
 //! the example systems that come with this program; they name the metrics of the cache's client.
 
 use super::{Sample, query::Labels};
-use crate::plan::built_in::BuiltIns;
+use redis_conformance_plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
 const OTHER_METRIC_HINT: &str = "For any other metric write `When the metric \"NAME\" is 600` and \

@@ -7,7 +7,7 @@
 //! deleted pod.
 
 use super::{DecodeError, decode, encode};
-use crate::config_file::Use;
+use redis_conformance_plan::config_file::Use;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,16 +8,15 @@ use super::{
     run::{Runner, Trial},
     steps::World,
 };
-use crate::{
-    config_file::Config,
-    plan::{built_in::BuiltIns, mutants::Mutant, spec::System},
-    verdicts::{
-        MutantResult, SurvivalLimits,
-        released::{ScenarioResult, survival::Event},
-        survival::Survival,
-    },
+use crate::verdicts::{
+    MutantResult, SurvivalLimits,
+    released::{ScenarioResult, survival::Event},
+    survival::Survival,
 };
 use redis_conformance_manifest::LoadOptions;
+use redis_conformance_plan::{
+    built_in::BuiltIns, config_file::Config, mutants::Mutant, spec::System,
+};
 use std::{path::PathBuf, sync::Arc};
 
 impl Subject {

@@ -6,10 +6,6 @@
 //! definition that leads to the step.
 
 use crate::{
-    plan::{
-        built_in::BuiltIns,
-        spec::{SpecError, StepLine, System, definitions, definitions::Definition},
-    },
     scenario::{
         case::Case,
         steps::{BoundStep, inspect, nearest_step, own::registration_errors},
@@ -18,6 +14,10 @@ use crate::{
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_plan::{
+    built_in::BuiltIns,
+    spec::{SpecError, StepLine, System, definitions, definitions::Definition},
+};
 
 /// Returns the function of each step, or else an outcome that names every step that cannot run.
 pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {

@@ -9,11 +9,11 @@
 
 use super::side_checks::ScenarioDepth;
 use crate::{
-    plan::spec::Property,
     scenario::case::{Case, DEPLOYS_TAG, METRICS_TAG},
     verdicts::{Outcome, ScenarioResult, mask_numbered_words, step_and_message},
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_plan::spec::Property;
 
 /// A case that has failed, with its result.
 struct FailedCase<'a> {
@@ -200,10 +200,8 @@ pub(super) fn ended_in_precondition(case: &Case, result: &ScenarioResult) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::spec::Scenario,
-        verdicts::{StepResult, finding::Finding},
-    };
+    use crate::verdicts::{StepResult, finding::Finding};
+    use redis_conformance_plan::spec::Scenario;
     use std::{sync::Arc, time::Duration};
 
     fn failed(

@@ -15,7 +15,6 @@ use super::{
     release_unused_environment, violations,
 };
 use crate::{
-    plan::spec::Guarantee,
     report::{
         Event,
         evidence::{Evidence, EvidenceError},
@@ -31,6 +30,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{pause, watched},
 };
+use redis_conformance_plan::spec::Guarantee;
 use std::{
     cell::RefCell,
     slice,

@@ -11,23 +11,23 @@ use super::{
     binding::{NeededObjects, format_problem, needed_objects, shadowing_definition_errors},
     refusals::refusals,
 };
-use crate::{
-    config_file::not_started_message,
-    plan::spec::{
-        Coverage, Property, SpecError, StepLine, definitions, definitions::Definition,
-        normalize_steps,
-    },
-    scenario::{
-        case::{Case, Subject, Variant},
-        steps::{
-            resolve,
-            stage::{services::services, variants::derivable},
-        },
+use crate::scenario::{
+    case::{Case, Subject, Variant},
+    steps::{
+        resolve,
+        stage::{services::services, variants::derivable},
     },
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{ManifestSet, Place, Workload};
+use redis_conformance_plan::{
+    config_file::not_started_message,
+    spec::{
+        Coverage, Property, SpecError, StepLine, definitions, definitions::Definition,
+        normalize_steps,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},
     sync::Arc,

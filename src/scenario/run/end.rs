@@ -8,10 +8,10 @@
 
 use super::final_checks::QualifiedPass;
 use crate::{
-    plan::spec::{Scenario, StepLine},
     scenario::steps::{Circumstance, Failure},
     verdicts::{Outcome, PassedCheck, ScenarioResult, StepResult, finding::Finding},
 };
+use redis_conformance_plan::spec::{Scenario, StepLine};
 use std::time::Duration;
 
 /// The outcome of a scenario so far, with the steps that led to it.

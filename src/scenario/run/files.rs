@@ -4,7 +4,6 @@
 
 use super::{end::ScenarioEnd, steps::explain_failure};
 use crate::{
-    plan::spec::Scenario,
     rules,
     scenario::{
         case::Case,
@@ -13,6 +12,7 @@ use crate::{
     verdicts::{Outcome, step_and_message},
 };
 use cucumber::gherkin::StepType;
+use redis_conformance_plan::spec::Scenario;
 use std::time::Duration;
 
 /// After a failed start, runs the checks that follow the start, on the manifest files alone. If the

@@ -152,11 +152,9 @@ impl KeptScenario {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::spec::{Scenario, System},
-        scenario::case::Subject,
-    };
+    use crate::scenario::case::Subject;
     use redis_conformance_manifest::Place;
+    use redis_conformance_plan::spec::{Scenario, System};
 
     fn case(guarantee: &str, repetition: usize) -> Case {
         let system = System {

@@ -18,10 +18,6 @@ use super::{
     targeted::{self, TargetedMutant},
 };
 use crate::{
-    plan::{
-        mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
-        spec::Scenario,
-    },
     scenario::case::{Case, Subject},
     survival::run::peers,
     verdicts::{
@@ -35,6 +31,10 @@ use crate::{
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_manifest::{ManifestSet, Roles};
+use redis_conformance_plan::{
+    mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
+    spec::Scenario,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The reason why a general mistake is not made on a cluster that others use.
@@ -717,11 +717,11 @@ fn final_fate(
 mod tests {
     use super::*;
     use crate::{
-        plan::mutants::mistakes::MISTAKES,
         report::Purpose,
         scenario::run::{Executor, Experiments},
         verdicts::mistakes::Proof,
     };
+    use redis_conformance_plan::mutants::mistakes::MISTAKES;
     use rstest::rstest;
     use std::cell::RefCell;
 

@@ -4,15 +4,13 @@
 //! It finds only the reasons that follow from the text of the scenario and of its runbook, the
 //! shell blocks in the README of the manifests. A [`Property`] classifies a step by its text.
 
-use crate::{
-    plan::spec::Property,
-    scenario::{
-        case::Case,
-        runbook::{Document, ScriptCalls},
-        steps::{requests::form, runbook::runbook_root, stage::file_near, words::unescaped},
-    },
+use crate::scenario::{
+    case::Case,
+    runbook::{Document, ScriptCalls},
+    steps::{requests::form, runbook::runbook_root, stage::file_near, words::unescaped},
 };
 use cucumber::gherkin::Step;
+use redis_conformance_plan::spec::Property;
 use std::fs;
 
 /// Returns the reasons why a run would refuse the step at `step_index`. For each thing that only a

@@ -6,12 +6,12 @@
 //! as not tested, even if its side checks pass.
 
 use crate::{
-    plan::spec::Property,
     scenario::case::{Case, METRICS_TAG, VARIANT_TAG},
     targets::Capability,
     verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap},
 };
 use cucumber::gherkin::StepType;
+use redis_conformance_plan::spec::Property;
 use std::collections::BTreeMap;
 
 /// The tag for a side check that cannot be recognised by its steps.
@@ -99,11 +99,9 @@ impl GuaranteeKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::spec::Scenario,
-        verdicts::{Standing, Verdict},
-    };
+    use crate::verdicts::{Standing, Verdict};
     use cucumber::gherkin::Step;
+    use redis_conformance_plan::spec::Scenario;
     use std::sync::Arc;
 
     fn scenario((depth, tag): (ScenarioDepth, &str)) -> Case {

@@ -7,7 +7,6 @@
 
 use super::{Runner, binding, end::ScenarioEnd};
 use crate::{
-    plan::spec::{Property, Scenario},
     report::Event,
     scenario::{
         case::Case,
@@ -20,6 +19,7 @@ use crate::{
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::wait::{pause, watched};
+use redis_conformance_plan::spec::{Property, Scenario};
 use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};
 

@@ -8,10 +8,6 @@
 //! such as those that lose data, the scenario should notice.
 
 use crate::{
-    plan::{
-        mutants::{Change, Killer, Mutant},
-        spec::{Property, Scenario},
-    },
     report::evidence::slug,
     scenario::{
         case::{Case, DEPLOYS_TAG},
@@ -20,6 +16,10 @@ use crate::{
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_manifest::{ManifestSet, Roles};
+use redis_conformance_plan::{
+    mutants::{Change, Killer, Mutant},
+    spec::{Property, Scenario},
+};
 use std::sync::Arc;
 
 /// The prefix of the name of a mutant that changes a Redis setting.

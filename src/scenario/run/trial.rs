@@ -8,7 +8,6 @@
 
 use super::experiment::{Experiment, ExperimentResults};
 use crate::{
-    plan::{built_in::BuiltIns, mutants::Mutant, spec::Scenario},
     scenario::case::{Case, Subject},
     targets::Manner,
     verdicts::{
@@ -17,6 +16,7 @@ use crate::{
         mistakes::MutationRun,
     },
 };
+use redis_conformance_plan::{built_in::BuiltIns, mutants::Mutant, spec::Scenario};
 use std::{sync::Arc, time::Duration};
 
 /// The message of a case whose mutant did not find the thing that it changes.

@@ -1,7 +1,8 @@
 //! The Helm settings that apply to every chart of a run, such as `--set` and `--release-name`.
 
-use crate::{config_file::Config, targets::image::cache};
+use crate::targets::image::cache;
 use redis_conformance_manifest::{ChartOptions, GivenSecrets};
+use redis_conformance_plan::config_file::Config;
 use std::path::PathBuf;
 
 /// The Helm settings that the user gave, as flags or in the config file.

@@ -6,8 +6,6 @@
 
 use super::{ChartSettings, Selection};
 use crate::{
-    config_file::Config,
-    plan::spec::Property,
     scenario::{
         case::{Case, Subject, Variant},
         problem::CommandError,
@@ -20,6 +18,7 @@ use redis_conformance_base::trust::Trust;
 use redis_conformance_manifest::{
     ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError,
 };
+use redis_conformance_plan::{config_file::Config, spec::Property};
 use redis_conformance_registry::Pull;
 use std::{
     collections::{BTreeMap, BTreeSet},

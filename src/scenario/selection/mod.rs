@@ -17,10 +17,7 @@ mod inputs;
 mod subjects;
 mod systems;
 
-use crate::{
-    config_file::{Config, mixed_manifests_problem},
-    scenario::{case::OldManifests, problem::CommandError},
-};
+use crate::scenario::{case::OldManifests, problem::CommandError};
 pub(crate) use charts::ChartSettings;
 pub(crate) use choice::EventChoice;
 pub(crate) use home::similar_names;
@@ -32,6 +29,7 @@ use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::{
     LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
 };
+use redis_conformance_plan::config_file::{Config, mixed_manifests_problem};
 use std::path::{Path, PathBuf};
 pub(crate) use subjects::{Subjects, manifest_problem};
 

@@ -16,18 +16,18 @@ use super::{
     home::{is_checkout, locate_built_ins},
     similar_names,
 };
-use crate::{
-    config_file::{Config, Exemption, SystemPaths},
-    plan::spec::{Document, SpecError, System, SystemError},
-    scenario::{
-        case::{Subject, SubjectParts},
-        problem::CommandError,
-    },
+use crate::scenario::{
+    case::{Subject, SubjectParts},
+    problem::CommandError,
 };
 use redis_conformance_base::root::Under as _;
 use redis_conformance_manifest::{
     LoadOptions, ManifestError,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory, OnBuildError},
+};
+use redis_conformance_plan::{
+    config_file::{Config, Exemption, SystemPaths},
+    spec::{Document, SpecError, System, SystemError},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@
 //! the merge, the system's manifests are read like any path on the command line.
 
 use super::{ChartSettings, Selection};
-use crate::config_file::{Config, ManifestArguments};
+use redis_conformance_plan::config_file::{Config, ManifestArguments};
 use std::path::{Path, PathBuf};
 
 impl Selection {

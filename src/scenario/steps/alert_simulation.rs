@@ -8,17 +8,15 @@
 //! difference between the test and production. A failure that such a difference explains counts as
 //! skipped.
 
-use crate::{
-    plan::built_in::BuiltIns,
-    scenario::{
-        monitoring::{
-            AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule,
-            Selector, explain_silence, monitored, with_worst_case_delays,
-        },
-        steps::{Failure, StepResult, stage::ScenarioStage},
+use crate::scenario::{
+    monitoring::{
+        AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule, Selector,
+        explain_silence, monitored, with_worst_case_delays,
     },
+    steps::{Failure, StepResult, stage::ScenarioStage},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_plan::built_in::BuiltIns;
 use std::time::Duration;
 
 /// Prometheus evaluates rules once a minute by default.

@@ -1,14 +1,14 @@
 //! Gherkin steps from earlier releases that mean nearly the same as a more general step. The doc
 //! comment of each names that general step.
 //!
-//! Exact aliases are defined in `src/plan/spec/aliases.feature`.
+//! Exact aliases are defined in `crates/plan/src/spec/aliases.feature`.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Premise, StepResult, World, data, faults},
     survival::run::ClientData,
 };
 use cucumber::{given, then};
+use redis_conformance_plan::spec::declare;
 use std::time::Duration;
 
 /// Same as `clients have written keys`, and stream entries too.

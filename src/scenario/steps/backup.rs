@@ -8,7 +8,6 @@
 //! beside a passed check, which says that the check has proven less than its text claims.
 
 use crate::{
-    plan::spec::Property,
     scenario::steps::{
         StepResult, World,
         faults::{fault_caveats, save_snapshot},
@@ -16,6 +15,7 @@ use crate::{
     survival::traffic::{Answer, Endpoint, Limits},
     targets::ContainerRef,
 };
+use redis_conformance_plan::spec::Property;
 use serde_json::json;
 
 /// How long a background snapshot takes once it is slowed down.

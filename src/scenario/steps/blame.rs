@@ -4,9 +4,10 @@
 //! A procedure is a list of commands from the user's runbook, such as those of a restore, that a
 //! Gherkin step runs against the test deployment.
 
-use crate::{plan::spec::Property, scenario::steps::World};
+use crate::scenario::steps::World;
 use cucumber::gherkin::StepType;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::Property;
 
 /// A runbook procedure that has succeeded.
 pub(super) struct CompletedProcedure {

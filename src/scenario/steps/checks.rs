@@ -5,7 +5,6 @@
 //! deployment is wrong, and `broken` that the step could not decide.
 
 use crate::{
-    plan::spec::declare,
     rules,
     scenario::steps::{
         Failure, StepResult, World,
@@ -20,6 +19,7 @@ use cucumber::{
     given, then,
 };
 use redis_conformance_manifest::ObjectIndex;
+use redis_conformance_plan::spec::declare;
 
 declare!(redis_answers: MayWrite);
 /// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an

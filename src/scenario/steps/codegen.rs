@@ -74,7 +74,7 @@ macro_rules! register_step {
     ) => {
         const _: () = {
             static PATTERN: ::std::sync::LazyLock<::cucumber::codegen::Regex> = ::std::sync::LazyLock::new($regex);
-            ::inventory::submit!($crate::plan::spec::StepWording {
+            ::inventory::submit!(::redis_conformance_plan::spec::StepWording {
                 function: concat!(module_path!(), "::", stringify!($function)),
                 keyword: ::cucumber::gherkin::StepType::$keyword,
                 pattern: &PATTERN,

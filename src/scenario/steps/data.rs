@@ -10,7 +10,6 @@
 //! `broken` that the step could not decide.
 
 use crate::{
-    plan::spec::{Property, declare},
     scenario::steps::{
         Failure, Premise, StepResult, World, backup, blame,
         client_pods::client_or_new,
@@ -38,6 +37,7 @@ use redis_conformance_base::{
     assumption::{Assumption, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_plan::spec::{Property, declare};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

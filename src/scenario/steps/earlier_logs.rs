@@ -5,7 +5,6 @@
 //! cluster or machine on which the pods run.
 
 use crate::{
-    plan::spec::Property,
     scenario::steps::{
         StepResult, World,
         stage::live::container_in,
@@ -15,6 +14,7 @@ use crate::{
 };
 use cucumber::gherkin;
 use redis_conformance_manifest::{ObjectKey, json::text};
+use redis_conformance_plan::spec::Property;
 use serde_json::Value;
 use std::{
     pin::Pin,

@@ -15,15 +15,14 @@ use super::{
     requests::placeholders,
     rust_steps,
 };
-use crate::plan::spec::{
-    definitions::{self, Definition},
-    expand, has_step_function,
-};
 use cucumber::{
     gherkin::{self, StepType},
     step::{AmbiguousMatchError, Context, Location},
 };
 use futures::{FutureExt as _, future::LocalBoxFuture};
+use redis_conformance_plan::spec::{
+    definitions, definitions::Definition, expand, has_step_function,
+};
 use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
 
 /// A step function with one keyword and pattern. A Rust function with several attributes appears

@@ -13,7 +13,6 @@
 //! application in such a deployment that publishes metrics of its own, such as its hit rate.
 
 use crate::{
-    plan::{built_in::BuiltIns, spec::declare},
     scenario::{
         monitoring::{
             AlertExpectation, AlertSimulation, Dashboard, Labels, Measure, Promtool, Rule, Sample,
@@ -43,6 +42,7 @@ use redis_conformance_manifest::{
     ManifestSet, Place, Roles,
     roles::{Exporter, Server},
 };
+use redis_conformance_plan::{built_in::BuiltIns, spec::declare};
 use serde_json::Value;
 use std::time::Duration;
 

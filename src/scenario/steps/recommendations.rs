@@ -5,11 +5,11 @@
 //! scenario passes with a warning.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Circumstance, Failure, StepResult, World},
     verdicts::{Outcome, finding::Finding, title::not_met_title},
 };
 use cucumber::{gherkin::StepType, given, then};
+use redis_conformance_plan::spec::declare;
 
 /// Whether a scenario has reached its recommendations, and the warnings that it has collected.
 #[derive(Debug, Default)]

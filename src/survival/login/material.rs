@@ -10,7 +10,6 @@ use super::{
     credentials::{Credentials, distinct},
 };
 use crate::{
-    config_file::login::ClientConfig,
     survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification},
     targets::{ContainerRef, Target, TargetError},
 };
@@ -20,6 +19,7 @@ use redis_conformance_manifest::{
     Container, ManifestSet, ObjectKey, Roles, Workload,
     roles::{Config, ContainerId, Server},
 };
+use redis_conformance_plan::config_file::login::ClientConfig;
 use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, env, fs, path::Path};
 

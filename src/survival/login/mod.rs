@@ -16,7 +16,6 @@ pub(crate) mod passwordless;
 mod probe;
 
 use crate::{
-    config_file::Config,
     survival::traffic::{Client, Endpoint, Limits, TrafficError},
     targets::{ContainerRef, Target},
 };
@@ -27,6 +26,7 @@ use material::LoginMaterial;
 use probe::{GrantedLogin, LoginFailure};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, Roles, roles::Server};
+use redis_conformance_plan::config_file::Config;
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,

@@ -58,7 +58,6 @@ use super::{
     view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
 use crate::{
-    config_file::Config,
     survival::{
         traffic,
         traffic::{Client, Comparison, Observing},
@@ -74,6 +73,7 @@ use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles,
 };
+use redis_conformance_plan::config_file::Config;
 pub(crate) use scenario::WaitGoal;
 pub(crate) use setup::cluster_setups;
 pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};

@@ -8,7 +8,7 @@ mod dispatcher;
 mod mutants;
 mod steps;
 
-use crate::plan::{
+use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},
     example_server::ExampleServer,
 };

@@ -8,14 +8,14 @@
 //! `Change::Objects` edits the manifests with a function, which returns `false` if it finds nothing
 //! to change. `Change::Instead` applies another overlay.
 
-use crate::plan::mutants::{
+use redis_conformance_manifest::ManifestSet;
+use redis_conformance_plan::mutants::{
     Change, Killer, Mutant,
     change::{
         add_object, object, redis_workload, remove_in_redis, remove_object, replace_option, set,
         set_in_redis,
     },
 };
-use redis_conformance_manifest::ManifestSet;
 use serde_json::{Value, json};
 
 /// A dispatcher that never replaces its first connection to Redis. Two mutants use it, because a

@@ -8,7 +8,7 @@ mod cache_client;
 mod mutants;
 mod steps;
 
-use crate::plan::{
+use redis_conformance_plan::{
     built_in::{BuiltIn, ClientMetrics, GenericMutants},
     example_server::ExampleServer,
 };

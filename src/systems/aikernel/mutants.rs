@@ -9,14 +9,14 @@
 //! to change. `Change::Instead` applies another overlay, or the base for `.`. `Change::Runbook`
 //! removes lines from a block of shell commands in the system's README.
 
-use crate::plan::mutants::{
+use redis_conformance_manifest::ManifestSet;
+use redis_conformance_plan::mutants::{
     Change, Killer, Mutant,
     change::{
         FIRST_CONTAINER, add_variable, object, push, remove, remove_object, replace_in_config_file,
         replace_option, replace_text, set, set_in_redis,
     },
 };
-use redis_conformance_manifest::ManifestSet;
 use serde_json::{Value, json};
 
 pub(super) const MUTANTS: &[Mutant] = &[

@@ -14,7 +14,7 @@ mod servers;
 mod steps;
 mod workloads;
 
-use crate::plan::{
+use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},
     example_server::ExampleServer,
 };

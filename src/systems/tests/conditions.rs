@@ -1,10 +1,8 @@
 //! Which scenarios of the built-in systems a tree of manifests gets.
 
-use crate::{
-    plan::spec::{Guarantee, System},
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_plan::spec::{Guarantee, System};
 use redis_conformance_testing::checkout;
 use std::path::Path;
 

@@ -1,7 +1,6 @@
 //! The `Fix` lines in the doc comments of all steps.
 
 use crate::{
-    plan::spec::Document,
     scenario::steps::{
         BoundStep,
         advice::{OTHERWISE, fixes_from_doc_comment},
@@ -14,6 +13,7 @@ use crate::{
 };
 use cucumber::step::Location;
 use redis_conformance_manifest::{ManifestSet, Roles};
+use redis_conformance_plan::spec::Document;
 
 /// A change must not speak of these unless its step needs them, or a condition asks for them.
 const OPTIONAL: [&str; 3] = ["the probes", "down-after-milliseconds", "cluster-node-timeout"];

@@ -5,8 +5,9 @@ mod fixes;
 mod steps;
 
 use super::BUILT_INS;
-use crate::{plan::mutants::mistakes::MISTAKES, scenario::monitoring::Rule};
+use crate::scenario::monitoring::Rule;
 use redis_conformance_manifest::ManifestSet;
+use redis_conformance_plan::mutants::mistakes::MISTAKES;
 use serde_json::json;
 use std::collections::BTreeSet;
 

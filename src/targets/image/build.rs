@@ -4,8 +4,8 @@
 //! is built from the crate's Dockerfile.
 
 use super::{Image, NODE_IMAGE, Programs, archive};
-use crate::plan::built_in::BuiltIns;
 use anyhow::{Context as _, ensure};
+use redis_conformance_plan::built_in::BuiltIns;
 use std::{
     ffi::OsStr,
     io::{self, Write as _},

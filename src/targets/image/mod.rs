@@ -30,10 +30,7 @@ pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;
 pub(crate) mod supply;
 
-use crate::{
-    plan::{built_in::BuiltIns, example_server::ExampleServer},
-    targets::{Capability, Unsupported},
-};
+use crate::targets::{Capability, Unsupported};
 pub(crate) use canary::POLICY_DELAY;
 pub use canary::{GREETED, GREETER_PORT};
 pub(crate) use multicall::ADMISSION_COMMAND;
@@ -43,6 +40,7 @@ pub(crate) use node::NODE_PROGRAMS;
 use redis::RedisServer;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
+use redis_conformance_plan::{built_in::BuiltIns, example_server::ExampleServer};
 use redis_conformance_registry::{Docker, Pull, Registries};
 pub(crate) use registry::pull_policy;
 use registry::{ImagePuller, PullResult};
@@ -605,7 +603,7 @@ pub(crate) fn is_without_registries() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::built_in::BuiltIn;
+    use redis_conformance_plan::built_in::BuiltIn;
     use rstest::rstest;
 
     const WITH_EXAMPLE_SERVER: BuiltIn = BuiltIn {

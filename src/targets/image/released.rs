@@ -2,8 +2,8 @@
 //! They stand here because only the crate of a type can give it methods.
 
 use super::{Image, Programs};
-use crate::plan::built_in::BuiltIns;
 use redis_conformance_manifest::ImageRef;
+use redis_conformance_plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, path::PathBuf};
 
 impl Image {

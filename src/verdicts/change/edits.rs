@@ -6,10 +6,8 @@
 //! or worse.
 
 use super::{Change, Changes, Found, Turn};
-use crate::{
-    config_file::{Exemption, Systems},
-    verdicts::Standing,
-};
+use crate::verdicts::Standing;
+use redis_conformance_plan::config_file::{Exemption, Systems};
 use serde::Serialize;
 
 /// The difference in one Rule between the base and the change.

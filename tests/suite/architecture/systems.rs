@@ -4,8 +4,11 @@ use super::{imports::imports, read, root, sources};
 use std::{collections::BTreeSet, fs};
 
 /// In these files `mcp` is the protocol or the released key of the config file.
-const OF_THE_PROTOCOL: [&str; 3] =
-    ["src/config_file/mod.rs", "src/survival/traffic/mcp.rs", "src/survival/traffic/mod.rs"];
+const OF_THE_PROTOCOL: [&str; 3] = [
+    "crates/plan/src/config_file/mod.rs",
+    "src/survival/traffic/mcp.rs",
+    "src/survival/traffic/mod.rs",
+];
 
 fn folders(parent: &str) -> BTreeSet<String> {
     let entries =

@@ -4,15 +4,15 @@
 //! `gate` compares two versions of a repository: the base (`old`) and the change (`new`). The
 //! checks in the parent module use these views to find what the change takes away.
 
-use crate::{
-    compare::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState},
-    config_file::Config,
+use crate::compare::gate::{
+    applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState,
 };
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,
     applications::RedisUsage,
     roles::{HostCall, Proxy, Redis},
 };
+use redis_conformance_plan::config_file::Config;
 use std::cell::OnceCell;
 
 /// One version of a deployment, with lookups for all its objects.

@@ -9,7 +9,6 @@
 //! file, and a caveat is a limitation that the report shows beside a passed scenario.
 
 use crate::{
-    plan::spec::declare,
     rules::ManifestFacts,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,
@@ -28,6 +27,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Place, Workload, applications::RedisUsage, json,
     roles::Password,
 };
+use redis_conformance_plan::spec::declare;
 use serde_json::{Value, json};
 
 /// A password with the punctuation of base64, and with characters that are special to a shell or a

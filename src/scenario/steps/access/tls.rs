@@ -5,7 +5,6 @@
 //! folder in which a scenario keeps its logs and files for the report.
 
 use crate::{
-    plan::spec::declare,
     scenario::{
         runbook::Block,
         steps::{
@@ -27,6 +26,7 @@ use crate::{
 use cucumber::{given, then, when};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::declare;
 use std::collections::BTreeSet;
 use tempfile::TempPath;
 

@@ -5,7 +5,6 @@
 //! was skipped or could not decide.
 
 use crate::{
-    plan::spec::Property,
     scenario::steps::{
         Circumstance, Failure, StepResult, World, needs_applications,
         stage::{
@@ -23,6 +22,7 @@ use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
     ManifestSet, Object, Workload, json::every_text, roles::has_words,
 };
+use redis_conformance_plan::spec::Property;
 use serde_json::{Value, json};
 
 /// Adds the cause to the failure of a step, if one is found.

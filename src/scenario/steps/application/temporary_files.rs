@@ -4,12 +4,12 @@
 //! The step that kills a workload calls this before the kill.
 
 use crate::{
-    plan::spec::Property,
     scenario::steps::{StepResult, World, caveat},
     targets::{ContainerRef, Target, TargetError},
 };
 use cucumber::gherkin;
 use redis_conformance_manifest::{Workload, json::text};
+use redis_conformance_plan::spec::Property;
 use serde_json::Value;
 
 /// Lists the files in the folders given as arguments, except for those that hold no data.

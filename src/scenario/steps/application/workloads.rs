@@ -5,7 +5,6 @@
 
 use super::temporary_files;
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         StepResult, World, earlier_logs, faults,
         stage::{
@@ -23,6 +22,7 @@ use crate::{
 use cucumber::{given, then, when};
 use futures::future::try_join_all;
 use redis_conformance_manifest::{ObjectKey, Workload};
+use redis_conformance_plan::spec::declare;
 use serde_json::{Value, json};
 
 declare!(the_workload_is_ready: NeedsApplications, Names(1, "workload"));

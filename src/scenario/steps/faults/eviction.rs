@@ -9,7 +9,6 @@
 
 use super::node::last_victim;
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, Premise, StepResult, World, stage::ScenarioStage},
     survival::{
         Event,
@@ -21,6 +20,7 @@ use crate::{
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ObjectKey, Place, json::holds};
+use redis_conformance_plan::spec::declare;
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;

@@ -10,7 +10,6 @@
 //! failed step, in which `{1}` stands for the step's first argument.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World,
         faults::{
@@ -31,6 +30,7 @@ use crate::{
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until, pause};
+use redis_conformance_plan::spec::declare;
 use std::{
     cell::OnceCell,
     collections::BTreeSet,

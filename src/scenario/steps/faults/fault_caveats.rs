@@ -14,7 +14,6 @@ use super::{
     watch::poll_for_unfinished_rollout,
 };
 use crate::{
-    plan::spec::Property,
     scenario::steps::{Failure, StepResult, World},
     survival::{
         Event,
@@ -27,6 +26,7 @@ use crate::{
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{Object, ObjectKey, Workload};
+use redis_conformance_plan::spec::Property;
 use std::collections::BTreeSet;
 
 /// Adds a caveat that leaves the pass valid. `summary` is the short text on the line of the

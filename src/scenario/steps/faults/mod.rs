@@ -26,7 +26,6 @@ pub(super) mod watch;
 mod workload;
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, StepResult, World, survival::workers, words},
     survival,
     survival::{
@@ -44,6 +43,7 @@ pub(crate) use record::{
 pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::declare;
 use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {

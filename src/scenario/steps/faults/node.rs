@@ -5,7 +5,6 @@
 //! states the properties of a step, so that other code can tell what the step does before it runs.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World, faults::inject_fault, redis::sentinels,
         stage::workload::RedisUnderTest, words,
@@ -22,6 +21,7 @@ use crate::{
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::json;
+use redis_conformance_plan::spec::declare;
 use std::time::Duration;
 
 /// How long the process of Redis may outlive the restart of the whole cluster.

@@ -8,7 +8,6 @@
 
 use super::failover::{finish_role_history, max_unreplicated_time, old_master};
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
         faults::{last_fault_or_healing_time, record_healing_step},
@@ -24,6 +23,7 @@ use crate::{
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_plan::spec::declare;
 use std::{
     num::NonZeroU16,
     time::{Duration, Instant},

@@ -9,7 +9,6 @@
 
 use super::separation::PodSeparation;
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat,
         stage::{
@@ -30,6 +29,7 @@ use redis_conformance_manifest::{
     Object, ObjectKey, Place, Quantity, json,
     selector::{spreading_terms, spreads_its_pods},
 };
+use redis_conformance_plan::spec::declare;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

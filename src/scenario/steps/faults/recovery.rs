@@ -16,7 +16,6 @@ use super::{
     watch::run_with_updated_records,
 };
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Circumstance, Failure, Premise, StepResult, World, faults::set_recovery_limit,
         survival::unless_stalled, words,
@@ -29,6 +28,7 @@ use crate::{
 };
 use cucumber::then;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_plan::spec::declare;
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

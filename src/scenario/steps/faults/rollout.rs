@@ -6,7 +6,6 @@
 //! "Fix …:" is the advice that users get if the step fails.
 
 use crate::{
-    plan::spec::declare,
     rules::logs,
     scenario::steps::{
         Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,
@@ -15,6 +14,7 @@ use crate::{
 };
 use cucumber::{then, when};
 use redis_conformance_base::assumption::VerdictTopic;
+use redis_conformance_plan::spec::declare;
 
 declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.

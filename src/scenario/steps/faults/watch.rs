@@ -13,7 +13,6 @@ use super::{
     record::{self, RedisImpact},
 };
 use crate::{
-    plan::spec::{Property, has_step_function},
     report::evidence::Evidence,
     scenario::steps::{
         StepResult, World,
@@ -30,6 +29,7 @@ use crate::{
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::wait::{Poll, pause, poll, watched};
 use redis_conformance_manifest::{ObjectKey, Workload};
+use redis_conformance_plan::spec::{Property, has_step_function};
 use serde_json::json;
 use std::{
     convert::Infallible,

@@ -2,7 +2,6 @@
 //! starts the workload again when the fault is healed.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
         faults::record_fault_start,
@@ -13,6 +12,7 @@ use crate::{
 use cucumber::when;
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_plan::spec::declare;
 use serde_json::json;
 
 /// Scales each stopped workload up again, and waits until it is ready.

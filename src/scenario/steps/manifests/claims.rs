@@ -9,7 +9,6 @@
 //! timeout.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
         stage::{live::last_event, variants::enable_persistence_as_documented},
@@ -19,6 +18,7 @@ use crate::{
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::{Object, ObjectKey, Quantity, json};
+use redis_conformance_plan::spec::declare;
 use serde_json::{Value, json};
 use std::time::Duration;
 

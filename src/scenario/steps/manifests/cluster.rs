@@ -5,12 +5,12 @@
 //! fails if the target lacks a capability, and the scenario then counts as not tested.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, StepResult, World},
     targets::{Capability, DEFAULT_CLASS},
 };
 use cucumber::{given, when};
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_plan::spec::declare;
 use serde_json::{Value, json};
 
 declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);

@@ -17,7 +17,6 @@ pub(crate) mod pods;
 mod secrets;
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
         stage::{names::claim_template, workload::RedisUnderTest},
@@ -29,6 +28,7 @@ use cucumber::then;
 use redis_conformance_manifest::{
     ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume,
 };
+use redis_conformance_plan::spec::declare;
 use serde_json::Value;
 
 /// Returns the workload that runs the Redis under test, and the Redis in it. A step here checks

@@ -6,7 +6,6 @@
 
 use super::register::RustStep;
 use crate::{
-    plan::spec::{definitions, definitions::Definition, expand},
     scenario::{
         protocol::{ParsedStep, ScenarioRequestError},
         steps::{
@@ -18,6 +17,7 @@ use crate::{
 };
 use cucumber::gherkin::{self, Feature, GherkinEnv};
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_plan::spec::{definitions, definitions::Definition, expand};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The advice for a text that is no step.

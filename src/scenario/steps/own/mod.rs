@@ -16,7 +16,6 @@ mod register;
 mod worker;
 
 use crate::{
-    plan::spec::{Property, StepLine},
     scenario::{
         protocol::{
             Hidden, ParsedStep, PendingRequest, ScenarioReply, ScenarioRequest,
@@ -32,6 +31,7 @@ use futures::future::LocalBoxFuture;
 pub(crate) use gherkin::StepType as Keyword;
 pub(crate) use inner::{STEP_SYNTAX_ADVICE, parse_steps};
 use redis_conformance_base::wait::at_most;
+use redis_conformance_plan::spec::{Property, StepLine};
 pub(crate) use register::{
     RustStep, RustStepFunction, StepInvocation, register, registration_errors, rust_steps,
 };

@@ -4,16 +4,14 @@
 //! This file also matches the steps of a feature against the registered ones, and reports the
 //! registered steps that cannot run.
 
-use crate::{
-    plan::spec::{SpecError, System},
-    scenario::{protocol::PendingRequest, steps::StepResult},
-};
+use crate::scenario::{protocol::PendingRequest, steps::StepResult};
 use cucumber::{
     codegen::Regex,
     gherkin::{self, StepType},
 };
 use futures::future::LocalBoxFuture;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::{SpecError, System};
 use std::{any::Any, panic::Location, sync::OnceLock, time::Duration};
 use tokio::sync::mpsc::UnboundedSender;
 

@@ -7,14 +7,12 @@
 //! `a Sentinel`. The hint shows the form that is closest to the undefined step.
 
 use super::documented_steps;
-use crate::{
-    plan::{
-        built_in::BuiltIns,
-        spec::definitions::{self, Definition},
-    },
-    scenario::steps::{own::rust_steps, words::GRAMMAR},
-};
+use crate::scenario::steps::{own::rust_steps, words::GRAMMAR};
 use cucumber::gherkin::Step;
+use redis_conformance_plan::{
+    built_in::BuiltIns,
+    spec::{definitions, definitions::Definition},
+};
 
 /// How many of the most similar steps are compared by edit distance.
 const SHORTLIST_SIZE: usize = 12;

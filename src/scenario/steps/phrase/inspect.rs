@@ -8,7 +8,6 @@
 
 use super::expression_of_pattern;
 use crate::{
-    plan::spec::Property,
     rules,
     scenario::steps::{
         StepFunction,
@@ -16,6 +15,7 @@ use crate::{
     },
 };
 use cucumber::gherkin::Step;
+use redis_conformance_plan::spec::Property;
 
 /// Returns the kind and the name of each object that a form of a parameter names, such as the
 /// recipient of a request.

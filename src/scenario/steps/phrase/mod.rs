@@ -11,10 +11,6 @@ mod inspect;
 mod topics;
 
 use crate::{
-    plan::{
-        built_in::BuiltIns,
-        spec::{definitions, definitions::Definition},
-    },
     scenario::steps::{Failure, StepFunction, StepResult, codegen::PARAMETER_PATTERNS},
     verdicts::finding::Fix,
 };
@@ -22,6 +18,10 @@ use cucumber::gherkin;
 pub(crate) use hint::nearest_step;
 pub(crate) use inspect::{files_read_by, inspect, named_by, needs_applications};
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::{
+    built_in::BuiltIns,
+    spec::{definitions, definitions::Definition},
+};
 use std::{path::PathBuf, sync::Arc};
 
 /// For each step function of a crate: the file and the line of its attribute, and its doc comment.

@@ -1,7 +1,7 @@
 //! Groups the built-in steps into topics, in the order in which the author of a feature needs them.
 //! The topics are the headings in the list of steps that the command line and the manual show.
 
-use crate::plan::built_in::{BuiltIns, StepTopic};
+use redis_conformance_plan::built_in::{BuiltIns, StepTopic};
 use std::path::Path;
 
 /// The topics that belong to no particular example deployment. Each is a pair of its title and its

@@ -12,7 +12,6 @@ pub(super) mod sentinels;
 pub(super) mod settings;
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World, caveat,
         stage::{
@@ -34,6 +33,7 @@ use redis_conformance_base::{
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
+use redis_conformance_plan::spec::declare;
 use serde_json::Value;
 use std::time::Duration;
 

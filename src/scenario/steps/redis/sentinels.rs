@@ -8,7 +8,6 @@
 //! its design document. Some steps are stricter for such a scenario than for a user's own.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, later_loss, stage::obstacles::missing_image,
         survival::diagnose,
@@ -26,6 +25,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_plan::spec::declare;
 use std::{rc::Rc, time::Duration};
 
 const NO_SENTINEL: &str = "no container runs Sentinel";

@@ -9,7 +9,6 @@
 //! it runs.
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat,
         redis::{BASE_MANIFESTS, TIMEOUT_FROM_MANIFESTS, check_setting_of_masters},
@@ -28,6 +27,7 @@ use redis_conformance_base::{
     wait::Look,
 };
 use redis_conformance_manifest::{ManifestSet, Place, Quantity, Roles, roles};
+use redis_conformance_plan::spec::declare;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

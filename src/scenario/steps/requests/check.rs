@@ -18,20 +18,18 @@ use super::{
     send::{RequestAction, StepRequest},
     timeout_for_connection,
 };
-use crate::{
-    plan::spec::declare,
-    scenario::steps::{
-        Failure, StepResult, World,
-        faults::{Downtime, watch},
-        survival::unless_stalled,
-        words::{
-            AnswerPart, AnswerSelection, CheckComparison, CheckSubject, Reading, Repetition,
-            StepCheck, Wait,
-        },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    faults::{Downtime, watch},
+    survival::unless_stalled,
+    words::{
+        AnswerPart, AnswerSelection, CheckComparison, CheckSubject, Reading, Repetition, StepCheck,
+        Wait,
     },
 };
 use cucumber::{gherkin::StepType, given, then};
 use redis_conformance_base::wait::{Poll, poll};
+use redis_conformance_plan::spec::declare;
 use std::time::{Duration, Instant};
 
 /// The shortest time between two repetitions of a request.

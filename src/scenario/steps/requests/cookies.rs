@@ -4,7 +4,6 @@
 //! that a refused request can be traced to a cookie that was not sent. Such a cookie is "withheld".
 
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, StepResult, World, caveat},
     survival::traffic::{HttpAnswer, HttpRequest},
 };
@@ -15,6 +14,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     time,
 };
+use redis_conformance_plan::spec::declare;
 use std::{
     cmp::Reverse,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

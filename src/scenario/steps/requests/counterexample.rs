@@ -10,22 +10,20 @@ use super::{
     readings::answer_for_object,
     wrong_values,
 };
-use crate::{
-    plan::{
-        mutants::{change::configure, sentinels::configure_sentinels},
-        spec::Property,
-    },
-    scenario::steps::{
-        StepResult,
-        words::{
-            Addressee, AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck, StepCommand,
-            unescaped,
-        },
+use crate::scenario::steps::{
+    StepResult,
+    words::{
+        Addressee, AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck, StepCommand,
+        unescaped,
     },
 };
 use cucumber::gherkin::Step;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, Object, Roles, pointer, schema};
+use redis_conformance_plan::{
+    mutants::{change::configure, sentinels::configure_sentinels},
+    spec::Property,
+};
 
 /// A change to the manifests under which one step must fail.
 #[derive(Debug)]

@@ -9,18 +9,15 @@
 //! is "broken": it says nothing about the deployment.
 
 use super::placeholders;
-use crate::{
-    plan::spec::Property,
-    scenario::steps::{
-        Failure, StepResult,
-        own::RustStep,
-        words::{
-            AnswerSelection, CheckSubject, CommandScope, Repetition, StepCheck, StepCommand,
-            unescaped,
-        },
+use crate::scenario::steps::{
+    Failure, StepResult,
+    own::RustStep,
+    words::{
+        AnswerSelection, CheckSubject, CommandScope, Repetition, StepCheck, StepCommand, unescaped,
     },
 };
 use cucumber::gherkin::{self, StepType};
+use redis_conformance_plan::spec::Property;
 
 /// The placeholder for the key in a command that is sent `for each key`.
 pub(super) const KEY_PLACEHOLDER: &str = "$KEY";

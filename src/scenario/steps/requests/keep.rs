@@ -13,15 +13,13 @@ use super::{
     placeholders::{KeptValues, require_name},
     typed::Shape,
 };
-use crate::{
-    plan::spec::declare,
-    scenario::steps::{
-        Failure, StepResult, World,
-        words::{AnswerPart, AnswerSelection, CheckComparison, unescaped},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    words::{AnswerPart, AnswerSelection, CheckComparison, unescaped},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_plan::spec::declare;
 
 declare!(the_answer_is_kept: KeepsAnswer);
 /// Later paths, headers, bodies, commands and checks of the scenario can use it: `${order}` for the

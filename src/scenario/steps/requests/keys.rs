@@ -10,11 +10,9 @@ use super::{
     answer::{AnswerKind, RequestAnswer},
     typed::Shape,
 };
-use crate::{
-    plan::spec::Property,
-    scenario::steps::{World, words::StepCommand},
-};
+use crate::scenario::steps::{World, words::StepCommand};
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_plan::spec::Property;
 use std::collections::HashSet;
 
 /// The keys that the scenario has seen so far.

@@ -53,7 +53,6 @@ mod wrong_values;
 
 use self::redis::{RedisRequest, forget_last_write};
 use crate::{
-    plan::spec::declare,
     scenario::{
         protocol::{Hidden, RecordedAnswer},
         steps::{
@@ -80,6 +79,7 @@ use cookies::Cookies;
 use cucumber::{gherkin, given, when};
 use job_commands::JobCommands;
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload};
+use redis_conformance_plan::spec::declare;
 use send::{RequestAction, RequestCall, StepRequest};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

@@ -3,14 +3,12 @@
 //!
 //! The value is escaped for the position where it lands, or refused if it would change a command.
 
-use crate::{
-    plan::spec::Property,
-    scenario::steps::{
-        Failure, StepResult, World,
-        words::{CheckComparison, StepCheck},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    words::{CheckComparison, StepCheck},
 };
 use cucumber::gherkin;
+use redis_conformance_plan::spec::Property;
 use std::{collections::BTreeMap, fmt::Write as _, iter};
 
 /// The values that the scenario has kept so far, by name.

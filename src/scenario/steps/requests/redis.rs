@@ -14,7 +14,6 @@ use super::{
     form::{KEY_PLACEHOLDER, no_write_before, require_key},
 };
 use crate::{
-    plan::spec::Property,
     scenario::steps::{
         Failure, StepResult, World,
         words::{
@@ -34,6 +33,7 @@ use crate::{
 use cucumber::gherkin;
 use futures::future::try_join_all;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::Property;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -17,7 +17,6 @@ use super::{
     typed::TypedValue,
 };
 use crate::{
-    plan::spec::Property,
     scenario::steps::{
         Failure, StepResult, World,
         application::workloads,
@@ -33,6 +32,7 @@ use crate::{
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ObjectKey, Place};
+use redis_conformance_plan::spec::Property;
 use serde_json::Value;
 use std::{
     sync::Arc,

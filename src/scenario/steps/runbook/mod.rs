@@ -13,7 +13,6 @@ mod procedure;
 mod restore;
 
 use crate::{
-    plan::{mutants::Change, spec::declare},
     scenario::{
         runbook::{Block, Document, MarkdownError},
         steps::{Failure, StepResult, World, backup, blame, data},
@@ -23,6 +22,7 @@ use crate::{
 use cucumber::{gherkin, given, when};
 pub(super) use execution::run_block;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::{mutants::Change, spec::declare};
 use std::path::{Path, PathBuf};
 
 /// The name of the runbook's block that creates the TLS certificates.

@@ -9,7 +9,6 @@
 //! that Redis holds.
 
 use crate::{
-    plan::spec::{Property, declare},
     scenario::{
         runbook::Block,
         steps::{
@@ -30,6 +29,7 @@ use crate::{
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::roles::Server;
+use redis_conformance_plan::spec::{Property, declare};
 use serde_json::json;
 
 /// The user ID of the separate Redis that is started to load a backup.

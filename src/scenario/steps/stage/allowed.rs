@@ -5,11 +5,9 @@
 //! step that needs one of them gives no verdict. These methods extend [`ScenarioStage`], which
 //! holds the manifests of a scenario and the environment that runs them.
 
-use crate::{
-    config_file::not_started_message,
-    scenario::steps::{Failure, StepResult, stage::ScenarioStage},
-};
+use crate::scenario::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey};
+use redis_conformance_plan::config_file::not_started_message;
 use std::{collections::BTreeSet, sync::Arc};
 
 impl ScenarioStage {

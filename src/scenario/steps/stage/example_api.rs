@@ -10,11 +10,11 @@ use super::{
     services::{container_ports_behind, first_service_port, services},
 };
 use crate::{
-    config_file::FILE,
     scenario::steps::{Failure, StepResult},
     targets::{Capability, WithoutProgram},
 };
 use redis_conformance_manifest::{Container, ManifestSet, Workload, roles::ContainerId};
+use redis_conformance_plan::config_file::FILE;
 
 /// The port of an example server, unless `HTTP_PORT` names another.
 const DEFAULT_PORT: u64 = 8080;

@@ -6,7 +6,6 @@
 
 use super::late_policies;
 use crate::{
-    plan::spec::Property,
     scenario::steps::{
         Failure, StepResult, World,
         stage::{
@@ -27,6 +26,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer,
 };
+use redis_conformance_plan::spec::Property;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

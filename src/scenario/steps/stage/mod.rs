@@ -37,7 +37,6 @@ mod start;
 mod tools;
 
 use crate::{
-    plan::built_in::BuiltIns,
     report::evidence::{Evidence, Recorded, diagnose},
     scenario::{
         case::{Case, Environments},
@@ -53,6 +52,7 @@ use redis_conformance_manifest::{
     applications::{ApplicationAnalysis, RedisUsage, Use},
     roles::Redis,
 };
+use redis_conformance_plan::built_in::BuiltIns;
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};

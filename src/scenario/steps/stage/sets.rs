@@ -10,7 +10,6 @@
 //! sentence that the report shows beside the results.
 
 use crate::{
-    plan::mutants::Change,
     scenario::{
         case::{Rendered, Subject, Variant},
         steps::{
@@ -25,6 +24,7 @@ use redis_conformance_manifest::{
     Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
     compose, folders_near, home,
 };
+use redis_conformance_plan::mutants::Change;
 use serde_json::json;
 use std::{
     collections::BTreeMap,

@@ -9,7 +9,6 @@
 //! explains its cause. A stand-in is a program of this machine that runs in place of an image.
 
 use crate::{
-    plan::spec::Property,
     rules,
     scenario::{
         case::{Case, DEPLOYS_TAG},
@@ -26,6 +25,7 @@ use crate::{
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::roles::has_words;
+use redis_conformance_plan::spec::Property;
 
 /// Redis commands and `INFO` fields that show how a Cluster was formed.
 const LAYOUT_REQUESTS: [&str; 10] = [

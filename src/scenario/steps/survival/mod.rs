@@ -16,7 +16,6 @@ pub(crate) mod whole_run;
 pub(crate) mod workers;
 
 use crate::{
-    plan::spec::declare,
     report::evidence::Evidence,
     scenario::steps::{Failure, StepResult, World, later_loss},
     survival,
@@ -31,6 +30,7 @@ use crate::{
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_manifest::{Object, roles};
+use redis_conformance_plan::spec::declare;
 use std::rc::Rc;
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";

@@ -8,7 +8,6 @@
 //! Gherkin step does. A bound is the time span of writes that may be lost.
 
 use crate::{
-    plan::spec::{Property, has_step_function},
     rules,
     scenario::steps::{StepResult, World, survival::judge, words},
     survival::{
@@ -25,6 +24,7 @@ use crate::{
 };
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_plan::spec::{Property, has_step_function};
 use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are

@@ -11,7 +11,6 @@
 
 use super::unless_stalled;
 use crate::{
-    plan::spec::{Property, declare},
     rules,
     rules::ManifestFacts,
     scenario::steps::{
@@ -32,6 +31,7 @@ use crate::{
 use cucumber::{given, then};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, ObjectKey, Workload};
+use redis_conformance_plan::spec::{Property, declare};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The maximum number of pods of one Deployment. More would show nothing new.

@@ -12,7 +12,6 @@ mod settings;
 mod state;
 
 use crate::{
-    plan::spec::Property,
     report::evidence::Evidence,
     scenario::{
         case::{Case, Environments},
@@ -31,6 +30,7 @@ use crate::{
     targets::{ContainerRef, Target},
     verdicts::Outcome,
 };
+use redis_conformance_plan::spec::Property;
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 

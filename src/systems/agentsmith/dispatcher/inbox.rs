@@ -2,8 +2,8 @@
 //! example application of the built-in system `agentsmith`.
 
 use super::{jobs::Jobs, settings::DispatcherSettings};
-use crate::plan::example_server::{error_with_causes, ticker};
 use redis::{AsyncConnectionConfig, Client};
+use redis_conformance_plan::example_server::{error_with_causes, ticker};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 /// How long one `BLPOP` waits for an entry.

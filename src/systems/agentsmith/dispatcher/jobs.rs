@@ -5,7 +5,7 @@
 //! stream at the end. If the stream disappears before that, the job is lost.
 
 use super::bus::Bus;
-use crate::plan::example_server::{error_with_causes, ticker};
+use redis_conformance_plan::example_server::{error_with_causes, ticker};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,

@@ -23,5 +23,5 @@ pub(super) async fn serve() -> anyhow::Result<()> {
 
     tokio::spawn(inbox::listen(Arc::clone(&jobs), settings));
     tokio::spawn(jobs::detect_lost_jobs(Arc::clone(&jobs)));
-    crate::plan::example_server::serve_routes(port, web::routes(jobs)).await
+    redis_conformance_plan::example_server::serve_routes(port, web::routes(jobs)).await
 }

@@ -1,8 +1,8 @@
 //! Reads the settings of the dispatcher, the example application of the built-in system
 //! `agentsmith`, from environment variables.
 
-use crate::plan::example_server::env_or_default;
 use anyhow::{Context as _, bail};
+use redis_conformance_plan::example_server::env_or_default;
 use std::time::Duration;
 
 #[derive(Clone, Debug)]

@@ -2,13 +2,13 @@
 //! `agentsmith`. Steps submit jobs through it and ask for their state.
 
 use super::jobs::{DispatchedJob, Jobs};
-use crate::plan::example_server::error_with_causes;
 use axum::{
     Json, Router,
     extract::{Path, State},
     http::StatusCode,
     routing::{get, post},
 };
+use redis_conformance_plan::example_server::error_with_causes;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 

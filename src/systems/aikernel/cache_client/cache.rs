@@ -13,9 +13,9 @@ use super::{
     settings::CacheClientSettings,
     statistics::Statistics,
 };
-use crate::plan::example_server::error_with_causes;
 use anyhow::Context as _;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use redis_conformance_plan::example_server::error_with_causes;
 use std::{
     borrow::Cow,
     io::{Read as _, Write as _},

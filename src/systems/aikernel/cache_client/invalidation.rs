@@ -5,7 +5,7 @@
 //! is repeated until neither can happen any more.
 
 use super::master::MasterConnection;
-use crate::plan::example_server::ticker;
+use redis_conformance_plan::example_server::ticker;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},

@@ -5,12 +5,12 @@
 //! or times out, the connection is dropped, and a background task connects again.
 
 use super::connection_string::Servers;
-use crate::plan::example_server::{error_with_causes, ticker};
 use anyhow::{Context as _, anyhow, bail};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo as _,
     RedisConnectionInfo, aio::MultiplexedConnection,
 };
+use redis_conformance_plan::example_server::{error_with_causes, ticker};
 use serde::Serialize;
 use serde_json::json;
 use std::{

@@ -30,7 +30,7 @@ pub(super) async fn serve() -> anyhow::Result<()> {
     let routes = web::routes(Arc::clone(&cache));
 
     tokio::select! {
-        result = crate::plan::example_server::serve_routes(port, routes) => result,
+        result = redis_conformance_plan::example_server::serve_routes(port, routes) => result,
         error = cache.master.stay_connected() => {
             Err(error.context("there is no Redis, and abortConnect is true"))
         }

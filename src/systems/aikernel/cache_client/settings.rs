@@ -4,8 +4,8 @@
 //! document defines the layout of that file.
 
 use super::{catalogue::ItemKind, connection_string::Servers};
-use crate::plan::example_server::env_or_default;
 use anyhow::{Context as _, bail};
+use redis_conformance_plan::example_server::env_or_default;
 use serde::Deserialize;
 use std::fs;
 

@@ -10,7 +10,7 @@ use super::{
     catalogue::{CatalogueItem, FIRST_CHANGING_ID, ItemKind, parse_version, since_epoch},
     workload::WorkShare,
 };
-use crate::plan::example_server::ticker;
+use redis_conformance_plan::example_server::ticker;
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -13,14 +13,14 @@
 //! A function that changes the manifests returns `false` if it finds nothing to change. `set` sets
 //! the field at a JSON pointer, and `push` appends to the list there.
 
-use crate::plan::mutants::{
+use redis_conformance_manifest::ManifestSet;
+use redis_conformance_plan::mutants::{
     Change, Killer, Mutant,
     change::{
         FIRST_CONTAINER, add_object, append_options, claim_becomes_empty_dir, object, push,
         redis_workload, remove_object, replace_option, set, set_in_redis,
     },
 };
-use redis_conformance_manifest::ManifestSet;
 use serde_json::{Value, json};
 
 const CLAIM_NAME: &str = "redis-data-pvc";

@@ -14,14 +14,14 @@
 //! Most mutants here call `set_mistake`, which switches on a bug in the example server that plays
 //! an MCP server. `servers/mistake.rs` describes each bug.
 
-use crate::plan::mutants::{
+use redis_conformance_manifest::{ManifestSet, Object};
+use redis_conformance_plan::mutants::{
     Change, Killer, Mutant,
     change::{
         FIRST_CONTAINER, add_variable, claim_becomes_empty_dir, object, redis_workload,
         replace_option, replace_text, set,
     },
 };
-use redis_conformance_manifest::{ManifestSet, Object};
 use serde_json::json;
 
 pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[

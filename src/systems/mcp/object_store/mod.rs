@@ -49,7 +49,11 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
         let store = Arc::clone(&store);
         async move { store.respond(&request) }
     };
-    crate::plan::example_server::serve_routes(port, axum::Router::new().fallback(handler)).await
+    redis_conformance_plan::example_server::serve_routes(
+        port,
+        axum::Router::new().fallback(handler),
+    )
+    .await
 }
 
 fn required_variable(name: &str) -> anyhow::Result<String> {

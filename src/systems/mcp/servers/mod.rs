@@ -69,5 +69,5 @@ async fn serve_http(default_port: u16, server: McpHandler) -> anyhow::Result<()>
     let routes = axum::Router::new()
         .route("/healthz", axum::routing::get(async || "alive"))
         .route_service("/mcp", mcp);
-    crate::plan::example_server::serve_routes(port, routes).await
+    redis_conformance_plan::example_server::serve_routes(port, routes).await
 }

@@ -5,8 +5,8 @@
 //! store or template that the server uses for it.
 
 use super::{backends::Backend, tenants::Tenants};
-use crate::plan::example_server::error_with_causes;
 use async_trait::async_trait;
+use redis_conformance_plan::example_server::error_with_causes;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
     handler::server::tool::schema_for_input,

@@ -13,8 +13,8 @@ use super::{
     settings::McpServerSettings,
     store::{TenantStore, TenantStoreError},
 };
-use crate::plan::example_server::ticker;
 use anyhow::{Context as _, anyhow, bail};
+use redis_conformance_plan::example_server::ticker;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 use std::{

@@ -7,12 +7,12 @@
 
 use super::tenants::TenantsState;
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, StepResult, World},
     systems::mcp::{workloads, workloads::configured_servers},
 };
 use cucumber::when;
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, words};
+use redis_conformance_plan::spec::declare;
 use serde_json::json;
 use std::{path::Path, sync::Arc};
 

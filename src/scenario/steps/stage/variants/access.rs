@@ -5,18 +5,16 @@
 //! comes with the program, and has a document that describes its deployment.
 
 use super::edit::{Program, add_options, field, set_variable, upsert_by_name};
-use crate::{
-    plan::built_in::BuiltIns,
-    scenario::steps::{
-        Failure, StepResult,
-        stage::{services::first_service_port, workload::RedisUnderTest},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult,
+    stage::{services::first_service_port, workload::RedisUnderTest},
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, Roles, Workload,
     network_policy::Direction,
     roles::{ContainerId, Server},
 };
+use redis_conformance_plan::built_in::BuiltIns;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -5,13 +5,11 @@
 //! If an edit does not find its container or field, it returns [`Failure::broken`], which makes the
 //! step inconclusive.
 
-pub(crate) use crate::plan::mutants::change::upsert_by_name;
-use crate::{
-    plan::mutants::change,
-    scenario::steps::{Failure, StepResult},
-};
+use crate::scenario::steps::{Failure, StepResult};
 pub(in crate::scenario::steps) use redis_conformance_manifest::roles::StartedProgram as Program;
 use redis_conformance_manifest::{ManifestSet, roles::ContainerId};
+use redis_conformance_plan::mutants::change;
+pub(crate) use redis_conformance_plan::mutants::change::upsert_by_name;
 use serde_json::Value;
 
 /// Returns a field of the workload that has this container. Fails if there is no such field.

@@ -10,22 +10,20 @@ pub(in crate::scenario::steps) mod access;
 pub(in crate::scenario::steps) mod confirm;
 pub(crate) mod edit;
 
-use crate::{
-    plan::{
-        built_in::BuiltIns,
-        mutants::{
-            change,
-            change::{NO_PERSISTENCE, NO_REPLICAS_REQUIRED},
-        },
-        spec::declare,
-    },
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{ScenarioStage, workload::RedisUnderTest},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::{ScenarioStage, workload::RedisUnderTest},
 };
 use cucumber::given;
 use redis_conformance_manifest::{ManifestSet, Roles, json};
+use redis_conformance_plan::{
+    built_in::BuiltIns,
+    mutants::{
+        change,
+        change::{NO_PERSISTENCE, NO_REPLICAS_REQUIRED},
+    },
+    spec::declare,
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -9,13 +9,13 @@ use super::{
     place_of_cache_client_setting, ready_clients,
 };
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, StepResult, World},
     survival::run::{RedisFaultKind, SurvivalRun},
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
 use redis_conformance_manifest::Place;
+use redis_conformance_plan::spec::declare;
 use std::time::Duration;
 
 /// How much longer than its timeout a client may wait. This allows for a machine with two busy

@@ -8,16 +8,14 @@
 //! that a server can reach the backend.
 
 use super::{BackendKey, TenantKey, TenantServer, TenantsState};
-use crate::{
-    config_file::mcp::ServerKind,
-    scenario::steps::{
-        StepResult, World,
-        manifests::pods::standalone_pod,
-        stage::{ScenarioStage, admission::allow_traffic_to_pod},
-    },
+use crate::scenario::steps::{
+    StepResult, World,
+    manifests::pods::standalone_pod,
+    stage::{ScenarioStage, admission::allow_traffic_to_pod},
 };
 use cucumber::given;
 use redis_conformance_manifest::words;
+use redis_conformance_plan::config_file::mcp::ServerKind;
 use serde_json::{Map, Value, json};
 
 /// The user that backends run as. Any user but root would do.
@@ -291,7 +289,7 @@ async fn the_tenant_has_an_object_store(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config_file::mcp::PLACEHOLDERS;
+    use redis_conformance_plan::config_file::mcp::PLACEHOLDERS;
 
     #[test]
     fn every_placeholder_of_the_config_file_has_a_value() {

@@ -8,7 +8,6 @@
 
 use super::server::start_and_detect_crash;
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World,
         stage::{ScenarioStage, variants::edit::upsert_by_name},
@@ -17,6 +16,7 @@ use crate::{
 };
 use cucumber::{given, then};
 use redis_conformance_manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list};
+use redis_conformance_plan::spec::declare;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -19,12 +19,11 @@ use super::{
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
-    config_file::mcp::ServerKind,
-    plan::spec::declare,
     scenario::steps::{Failure, StepResult, World, phrase::table_rows},
     survival::traffic::ToolCallResult,
 };
 use cucumber::{gherkin, given, then, when};
+use redis_conformance_plan::{config_file::mcp::ServerKind, spec::declare};
 use serde_json::Value;
 
 /// Characters with a meaning in JSON, shells, templates and patterns.

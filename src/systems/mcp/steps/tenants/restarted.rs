@@ -17,7 +17,6 @@ use super::{
     tools::ToolPurpose,
 };
 use crate::{
-    plan::spec::declare,
     scenario::steps::{
         Failure, StepResult, World, faults,
         stage::{live::pods_of, variants::edit::upsert_by_name},
@@ -29,6 +28,7 @@ use crate::{
 use cucumber::when;
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::{Object, ObjectKey, words};
+use redis_conformance_plan::spec::declare;
 use serde_json::{Map, Value, json};
 
 /// A server to restart, and the environment variables to add to it.

@@ -17,10 +17,6 @@ use super::{
     tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover_invocation},
 };
 use crate::{
-    config_file::{
-        FILE,
-        mcp::{ServerConfig, ServerKind},
-    },
     scenario::steps::{
         Failure, StepResult, World,
         stage::{
@@ -38,6 +34,10 @@ use crate::{
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectKey, Place, Workload, json::holds,
+};
+use redis_conformance_plan::config_file::{
+    FILE,
+    mcp::{ServerConfig, ServerKind},
 };
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};

@@ -18,13 +18,13 @@ use super::{
     tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
-    plan::spec::declare,
     scenario::steps::{Failure, Premise, StepResult, World, data},
     survival::traffic::{Client, Endpoint, Load, ToolCallResult},
     systems::mcp::workloads::DOCUMENTED_SERVERS,
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_plan::spec::declare;
 use serde_json::Value;
 use std::{cell::Cell, time::Duration};
 

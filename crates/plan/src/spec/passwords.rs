@@ -8,7 +8,7 @@ use redis_conformance_base::redact::Redactor;
 impl Document {
     /// Makes the passwords in the feature's steps known to a redactor. It also registers the names
     /// in the file's path, which the redactor must leave readable.
-    pub(crate) fn register_secrets(&self, redactor: &Redactor) {
+    pub fn register_secrets(&self, redactor: &Redactor) {
         redactor.learn_names(self.path.iter().filter_map(|part| part.to_str()));
         for scenario in self.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios) {
             for step in &scenario.steps {

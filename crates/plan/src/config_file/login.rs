@@ -13,17 +13,17 @@ pub struct ClientConfig {
     /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME`. Default: every workload.
     pub(crate) workload: Option<String>,
     /// The ACL user. Default: `default`.
-    pub(crate) username: Option<String>,
+    pub username: Option<String>,
     /// The environment variable that holds the password.
-    pub(crate) password_env: Option<String>,
+    pub password_env: Option<String>,
     /// The file that holds the password.
-    pub(crate) password_file: Option<PathBuf>,
+    pub password_file: Option<PathBuf>,
     /// A further CA certificate to trust, as PEM.
-    pub(crate) ca_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// The client certificate, as PEM.
-    pub(crate) cert_file: Option<PathBuf>,
+    pub cert_file: Option<PathBuf>,
     /// The key of the client certificate, as PEM.
-    pub(crate) key_file: Option<PathBuf>,
+    pub key_file: Option<PathBuf>,
 }
 
 impl ClientConfig {
@@ -69,7 +69,7 @@ impl ClientConfig {
     }
 
     /// Whether the entry applies to a workload.
-    pub(crate) fn is_for(&self, kind: &str, namespace: &str, name: &str) -> bool {
+    pub fn is_for(&self, kind: &str, namespace: &str, name: &str) -> bool {
         self.workload.as_deref().is_none_or(|wanted| names_workload(wanted, kind, namespace, name))
     }
 }

@@ -16,19 +16,19 @@ const OUR_EXAMPLE_PREFIX: &str = "Our example:";
 
 /// Where a guarantee comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Citation {
+pub struct Citation {
     /// The document's title.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) document: Option<String>,
-    pub(crate) sections: Vec<CitedSection>,
+    pub document: Option<String>,
+    pub sections: Vec<CitedSection>,
     /// Whether the step that failed is a demand that the feature adds to those of the document.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) added_by_us: bool,
+    pub added_by_us: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CitedSection {
-    pub(crate) heading: String,
+pub struct CitedSection {
+    pub heading: String,
     /// The location of the heading. It is known only if the user names the document's file.
     #[serde(flatten)]
     pub(crate) place: Option<Place>,
@@ -36,7 +36,7 @@ pub(crate) struct CitedSection {
 
 impl Guarantee {
     /// Returns the citation in the Rule's text; `None` if it names no document and no section.
-    pub(crate) fn citation(&self) -> Option<Citation> {
+    pub fn citation(&self) -> Option<Citation> {
         let headings = quoted_after(&self.reasoning, &["section", "sections"]);
         let sections =
             headings.into_iter().map(|heading| CitedSection { heading, place: None }).collect();
@@ -46,13 +46,13 @@ impl Guarantee {
     }
 
     /// Returns the citation for a failure of this step, which may go beyond the document.
-    pub(crate) fn citation_for_step(&self, step: &str) -> Option<Citation> {
+    pub fn citation_for_step(&self, step: &str) -> Option<Citation> {
         Some(Citation { added_by_us: is_added(&self.reasoning, step), ..self.citation()? })
     }
 
     /// Returns the notes on how our example manifests differ from the document, as far as this
     /// guarantee depends on it.
-    pub(crate) fn departures(&self) -> impl Iterator<Item = &str> {
+    pub fn departures(&self) -> impl Iterator<Item = &str> {
         self.reasoning
             .lines()
             .filter_map(|line| line.trim().strip_prefix(OUR_EXAMPLE_PREFIX))

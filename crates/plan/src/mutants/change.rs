@@ -11,23 +11,19 @@ use redis_conformance_manifest::{
 use serde_json::{Value, json};
 
 /// Settings of Redis, each with its value.
-pub(crate) type RedisSettings = &'static [(&'static str, &'static str)];
+pub type RedisSettings = &'static [(&'static str, &'static str)];
 
 /// Lets a master without replicas accept writes.
-pub(crate) const NO_REPLICAS_REQUIRED: RedisSettings = &[("min-replicas-to-write", "0")];
+pub const NO_REPLICAS_REQUIRED: RedisSettings = &[("min-replicas-to-write", "0")];
 /// Turns persistence off.
 ///
 /// Without `rdb-del-sync-files`, a replica would keep the file of its first sync, and load it at
 /// its next start.
-pub(crate) const NO_PERSISTENCE: RedisSettings =
+pub const NO_PERSISTENCE: RedisSettings =
     &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
 
 /// Returns the first object with this kind and name.
-pub(crate) fn object<'set>(
-    set: &'set mut ManifestSet,
-    kind: &str,
-    name: &str,
-) -> Option<&'set mut Value> {
+pub fn object<'set>(set: &'set mut ManifestSet, kind: &str, name: &str) -> Option<&'set mut Value> {
     set.objects
         .iter_mut()
         .map(|object| &mut object.json)
@@ -38,7 +34,7 @@ pub(crate) fn object<'set>(
 ///
 /// `config_map` is a prefix of the ConfigMap's name, because kustomize appends a hash of the
 /// content.
-pub(crate) fn replace_in_config_file(
+pub fn replace_in_config_file(
     set: &mut ManifestSet,
     config_map: &str,
     file_name: &str,
@@ -56,7 +52,7 @@ fn is_config_map_with_prefix(object: &Value, prefix: &str) -> bool {
 }
 
 /// Removes the objects of this kind and name.
-pub(crate) fn remove_object(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
+pub fn remove_object(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
     let count_before = set.objects.len();
     set.objects
         .retain(|object| object.json["kind"] != kind || object.json["metadata"]["name"] != name);
@@ -64,20 +60,20 @@ pub(crate) fn remove_object(set: &mut ManifestSet, kind: &str, name: &str) -> bo
 }
 
 /// Adds an object that is in no file. It always returns `true`, to fit in with the other edits.
-pub(crate) fn add_object(set: &mut ManifestSet, json: Value) -> bool {
+pub fn add_object(set: &mut ManifestSet, json: Value) -> bool {
     set.add(json);
     true
 }
 
 /// Sets a field, which may be new; `false` if its parent is missing or nothing would change.
-pub(crate) fn set(value: Option<&mut Value>, pointer: &str, to: Value) -> bool {
+pub fn set(value: Option<&mut Value>, pointer: &str, to: Value) -> bool {
     let Some(value) = value else { return false };
     let parent = pointer::parent(pointer).and_then(|parent| value.pointer(parent));
     parent.is_some_and(Value::is_object) && pointer::set(value, pointer, to)
 }
 
 /// Appends to a list; `false` if there is none.
-pub(crate) fn push(value: Option<&mut Value>, pointer: &str, item: Value) -> bool {
+pub fn push(value: Option<&mut Value>, pointer: &str, item: Value) -> bool {
     let Some(Value::Array(list)) = value.and_then(|value| value.pointer_mut(pointer)) else {
         return false;
     };
@@ -86,12 +82,7 @@ pub(crate) fn push(value: Option<&mut Value>, pointer: &str, item: Value) -> boo
 }
 
 /// Gives the first container of a Deployment one more variable.
-pub(crate) fn add_variable(
-    set: &mut ManifestSet,
-    deployment: &str,
-    name: &str,
-    value: &str,
-) -> bool {
+pub fn add_variable(set: &mut ManifestSet, deployment: &str, name: &str, value: &str) -> bool {
     push(
         object(set, "Deployment", deployment),
         &format!("{FIRST_CONTAINER}/env"),
@@ -100,7 +91,7 @@ pub(crate) fn add_variable(
 }
 
 /// Replaces a part of a field's text; `false` if that changes nothing.
-pub(crate) fn replace_text(value: Option<&mut Value>, pointer: &str, from: &str, to: &str) -> bool {
+pub fn replace_text(value: Option<&mut Value>, pointer: &str, from: &str, to: &str) -> bool {
     let Some(Value::String(text)) = value.and_then(|value| value.pointer_mut(pointer)) else {
         return false;
     };
@@ -111,12 +102,12 @@ pub(crate) fn replace_text(value: Option<&mut Value>, pointer: &str, from: &str,
 }
 
 /// Removes a field.
-pub(crate) fn remove(value: Option<&mut Value>, pointer: &str) -> bool {
+pub fn remove(value: Option<&mut Value>, pointer: &str) -> bool {
     value.and_then(|value| pointer::remove(value, pointer)).is_some()
 }
 
 /// The workload whose first container is Redis.
-pub(crate) fn redis_workload(set: &mut ManifestSet) -> Option<&mut Value> {
+pub fn redis_workload(set: &mut ManifestSet) -> Option<&mut Value> {
     set.objects.iter_mut().map(|object| &mut object.json).find(|json| runs_redis_first(json))
 }
 
@@ -128,15 +119,15 @@ fn runs_redis_first(workload: &Value) -> bool {
 }
 
 /// The JSON pointer to the Redis container in its workload.
-pub(crate) const FIRST_CONTAINER: &str = "/spec/template/spec/containers/0";
+pub const FIRST_CONTAINER: &str = "/spec/template/spec/containers/0";
 
 /// Sets a field of the Redis container.
-pub(crate) fn set_in_redis(manifests: &mut ManifestSet, pointer: &str, to: Value) -> bool {
+pub fn set_in_redis(manifests: &mut ManifestSet, pointer: &str, to: Value) -> bool {
     set(redis_workload(manifests), &format!("{FIRST_CONTAINER}{pointer}"), to)
 }
 
 /// Removes a field of the Redis container.
-pub(crate) fn remove_in_redis(set: &mut ManifestSet, pointer: &str) -> bool {
+pub fn remove_in_redis(set: &mut ManifestSet, pointer: &str) -> bool {
     remove(redis_workload(set), &format!("{FIRST_CONTAINER}{pointer}"))
 }
 
@@ -147,7 +138,7 @@ fn arguments(set: &mut ManifestSet) -> Option<&mut Vec<Value>> {
 
 /// Replaces an option of Redis and its value by the words in `replacement`. If that is empty, the
 /// option is removed.
-pub(crate) fn replace_option(set: &mut ManifestSet, name: &str, replacement: &[&str]) -> bool {
+pub fn replace_option(set: &mut ManifestSet, name: &str, replacement: &[&str]) -> bool {
     let Some(arguments) = arguments(set) else { return false };
     let Some(position) = arguments.iter().position(|argument| argument == name) else {
         return false;
@@ -157,7 +148,7 @@ pub(crate) fn replace_option(set: &mut ManifestSet, name: &str, replacement: &[&
 }
 
 /// Appends these words to the options of the first Redis, such as `["--dir", "/tmp"]`.
-pub(crate) fn append_options(set: &mut ManifestSet, words: &[&str]) -> bool {
+pub fn append_options(set: &mut ManifestSet, words: &[&str]) -> bool {
     Roles::of(set).redis.first().is_some_and(|redis| {
         set.add_options(&redis.server.id, StartedProgram::Redis, words).is_some()
     })
@@ -165,11 +156,7 @@ pub(crate) fn append_options(set: &mut ManifestSet, words: &[&str]) -> bool {
 
 /// Passes settings to a Redis as its last options, which override its configuration file; `false`
 /// if there are none.
-pub(crate) fn configure(
-    set: &mut ManifestSet,
-    id: &ContainerId,
-    settings: &[(&str, &str)],
-) -> bool {
+pub fn configure(set: &mut ManifestSet, id: &ContainerId, settings: &[(&str, &str)]) -> bool {
     for (name, value) in settings {
         if set.add_options(id, StartedProgram::Redis, &[&format!("--{name}"), value]).is_none() {
             return false;
@@ -179,7 +166,7 @@ pub(crate) fn configure(
 }
 
 /// Adds an entry to a list such as `env` or `volumes`, replacing one of the same name.
-pub(crate) fn upsert_by_name(list: &mut Value, entry: Value) {
+pub fn upsert_by_name(list: &mut Value, entry: Value) {
     let mut entries = json::list(list, "").to_vec();
     match entries.iter_mut().find(|existing| existing["name"] == entry["name"]) {
         Some(existing) => *existing = entry,
@@ -189,12 +176,7 @@ pub(crate) fn upsert_by_name(list: &mut Value, entry: Value) {
 }
 
 /// Sets a variable of a container; `false` if the set does not have the container.
-pub(crate) fn set_variable(
-    set: &mut ManifestSet,
-    id: &ContainerId,
-    name: &str,
-    value: &str,
-) -> bool {
+pub fn set_variable(set: &mut ManifestSet, id: &ContainerId, name: &str, value: &str) -> bool {
     let Some(container) = set.field_mut(id, &id.pointer) else { return false };
     upsert_by_name(&mut container["env"], json!({ "name": name, "value": value }));
     true
@@ -202,7 +184,7 @@ pub(crate) fn set_variable(
 
 /// Replaces the volume that holds the data of this Redis by an emptyDir. Returns `false` if nothing
 /// is mounted there.
-pub(crate) fn move_data_to_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
+pub fn move_data_to_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
     if matches!(redis.data.volume, Volume::Container | Volume::Unknown { .. }) {
         return false;
     }
@@ -229,7 +211,7 @@ pub(crate) fn move_data_to_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bo
 
 /// Moves the data of the first Redis from its PersistentVolumeClaim to an emptyDir. Returns `false`
 /// if it uses no claim.
-pub(crate) fn claim_becomes_empty_dir(set: &mut ManifestSet) -> bool {
+pub fn claim_becomes_empty_dir(set: &mut ManifestSet) -> bool {
     let roles = Roles::of(set);
     let Some(redis) = roles.redis.first() else { return false };
     matches!(redis.data.volume, Volume::Claim { .. }) && move_data_to_empty_dir(set, redis)

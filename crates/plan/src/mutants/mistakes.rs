@@ -24,20 +24,20 @@ use serde_json::json;
 const CLUSTER_MASTERS: u64 = 3;
 
 /// One mistake that a team can make with any Redis.
-pub(crate) struct GeneralMistake {
-    pub(crate) mutant: Mutant,
+pub struct GeneralMistake {
+    pub mutant: Mutant,
     /// The explanation for the report if the manifests have nothing that this mistake could change.
-    pub(crate) not_applicable_reason: &'static str,
+    pub not_applicable_reason: &'static str,
     /// Returns the settings that the mistake changes in one Redis of the unchanged manifests. They
     /// are read back from the running Redis, so none may be a secret.
-    pub(crate) settings: fn(&Roles, &Redis) -> RedisSettings,
+    pub settings: fn(&Roles, &Redis) -> RedisSettings,
     /// Returns why this Redis behaves as before in spite of the change, or `None` if the change
     /// matters.
-    pub(crate) harmless_reason: fn(&Redis) -> Option<&'static str>,
+    pub harmless_reason: fn(&Redis) -> Option<&'static str>,
     /// Whether the mistake lets other workloads or machines reach Redis.
-    pub(crate) exposes_redis: bool,
+    pub exposes_redis: bool,
     /// Whether the mistake makes Redis come back from a fault without its data.
-    pub(crate) loses_data: bool,
+    pub loses_data: bool,
 }
 
 impl GeneralMistake {
@@ -66,7 +66,7 @@ impl GeneralMistake {
     }
 
     /// Returns a copy of the manifests with this mistake, or `None` if it does not apply.
-    pub(crate) fn applied_to(&self, set: &ManifestSet) -> Option<ManifestSet> {
+    pub fn applied_to(&self, set: &ManifestSet) -> Option<ManifestSet> {
         let Change::Objects(change) = self.mutant.change else { return None };
         let mut changed = set.clone();
         change(&mut changed).then_some(changed)
@@ -76,13 +76,13 @@ impl GeneralMistake {
 impl Mutant {
     /// Whether this is a general mistake, which is made in a user's manifests and names no
     /// guarantee.
-    pub(crate) fn is_general(&self) -> bool {
+    pub fn is_general(&self) -> bool {
         self.guarantee.is_empty()
     }
 }
 
 /// Every general mistake that `mutate` can make.
-pub(crate) const MISTAKES: &[GeneralMistake] = &[
+pub const MISTAKES: &[GeneralMistake] = &[
     GeneralMistake {
         harmless_reason: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
         loses_data: true,

@@ -8,7 +8,7 @@ use schemars::{
 use serde_json::json;
 
 /// Returns the schema as JSON in draft 7, which most editors know.
-pub(crate) fn schema() -> String {
+pub fn schema() -> String {
     let settings = SchemaSettings::draft07().with_transform(RecursiveTransform(for_yaml));
     format!("{:#}\n", settings.into_generator().into_root_schema_for::<Config>().as_value())
 }

@@ -22,7 +22,7 @@ const ASSUMED_PODS: u64 = 100;
 const QUORUM_OFFSET: usize = 5;
 
 /// Gives every Sentinel this setting; `false` if there is none to take it.
-pub(crate) fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str) -> bool {
+pub fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str) -> bool {
     if name == "quorum" {
         return set_quorum(set, value);
     }

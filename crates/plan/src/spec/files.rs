@@ -287,7 +287,7 @@ fn decode_text(bytes: Vec<u8>) -> Result<String, u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::spec::Document;
+    use crate::spec::Document;
     use rstest::rstest;
     use std::os::unix::fs::symlink;
     use tempfile::TempDir;

@@ -29,14 +29,14 @@ const MAX_DEPTH: usize = 20;
 
 /// A step as it stands in a file, with the values of its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StepLine {
+pub struct StepLine {
     pub(crate) keyword: String,
-    pub(crate) text: String,
-    pub(crate) place: Place,
+    pub text: String,
+    pub place: Place,
 }
 
 impl StepLine {
-    pub(crate) fn new(step: &Step, file: &Arc<PathBuf>) -> Self {
+    pub fn new(step: &Step, file: &Arc<PathBuf>) -> Self {
         Self {
             keyword: step.keyword.trim().to_owned(),
             text: step.value.clone(),
@@ -45,7 +45,7 @@ impl StepLine {
     }
 
     /// Returns the keyword and the text, such as `Given Redis runs`.
-    pub(crate) fn with_keyword(&self) -> String {
+    pub fn with_keyword(&self) -> String {
         format!("{} {}", self.keyword, self.text)
     }
 }
@@ -82,13 +82,13 @@ impl StepList {
     /// Returns the purpose of a step in its scenario, which may differ from its own keyword. If a
     /// definition is used as a `Given`, all its steps are preconditions. If it is used as a `When`,
     /// none of them is a check of the guarantee.
-    pub(crate) fn role(&self, index: usize) -> StepType {
+    pub fn role(&self, index: usize) -> StepType {
         self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
     }
 
     /// Returns the advice to show if the step fails, from the `Fix:` lines of the definition that
     /// it comes from. Only a `Then` has any.
-    pub(crate) fn fixes(&self, index: usize) -> &[FixLine] {
+    pub fn fixes(&self, index: usize) -> &[FixLine] {
         match self.origins.get(index) {
             Some(Some(origin)) if self.steps[index].ty == StepType::Then => &origin.fixes,
             _ => &[],
@@ -96,28 +96,28 @@ impl StepList {
     }
 
     /// Each step with its [`Self::role`].
-    pub(crate) fn with_roles(
+    pub fn with_roles(
         &self,
     ) -> impl DoubleEndedIterator<Item = (&Step, StepType)> + ExactSizeIterator {
         self.steps.iter().enumerate().map(|(index, step)| (step, self.role(index)))
     }
 
     /// Whether any step has the property.
-    pub(crate) fn any_has(&self, property: Property) -> bool {
+    pub fn any_has(&self, property: Property) -> bool {
         self.steps.iter().any(|step| property.applies_to(step))
     }
 
     /// The first argument of each step that has the property.
-    pub(crate) fn arguments(&self, property: Property) -> impl Iterator<Item = &str> {
+    pub fn arguments(&self, property: Property) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(move |step| property.first_argument(step))
     }
 
-    pub(crate) fn insert(&mut self, index: usize, other: Self) {
+    pub fn insert(&mut self, index: usize, other: Self) {
         self.steps.splice(index..index, other.steps);
         self.origins.splice(index..index, other.origins);
     }
 
-    pub(crate) fn remove(&mut self, range: Range<usize>) {
+    pub fn remove(&mut self, range: Range<usize>) {
         self.steps.drain(range.clone());
         self.origins.drain(range);
     }
@@ -155,7 +155,7 @@ impl<'s> IntoIterator for &'s StepList {
 impl Scenario {
     /// Returns the source lines that lead to the step with this index: the line of the scenario,
     /// then one for each definition on the way. Built-in definitions add none.
-    pub(crate) fn source_lines(&self, index: usize) -> Vec<StepLine> {
+    pub fn source_lines(&self, index: usize) -> Vec<StepLine> {
         match &self.steps.origins[index] {
             Some(origin) => origin.lines.clone(),
             None => vec![StepLine::new(&self.steps[index], &self.place.file)],
@@ -163,13 +163,13 @@ impl Scenario {
     }
 
     /// The step with this index as the scenario has it, with its keyword.
-    pub(crate) fn step_as_written(&self, index: usize) -> String {
+    pub fn step_as_written(&self, index: usize) -> String {
         self.source_lines(index)[0].with_keyword()
     }
 
     /// Whether this step and the one before it were expanded from the same line of the scenario. If
     /// a line expands to three steps, this is true for the second and the third.
-    pub(crate) fn continues_previous_step(&self, index: usize) -> bool {
+    pub fn continues_previous_step(&self, index: usize) -> bool {
         let is_from_definition = self.steps.origins[index].is_some();
         match &self.steps[..=index] {
             [.., previous, step] => is_from_definition && step.position == previous.position,
@@ -180,7 +180,7 @@ impl Scenario {
 
 /// Replaces each use of a definition by its steps. Each resulting step has the position of the
 /// step that it replaces. `user_definitions` are those in the feature files of the system.
-pub(crate) fn expand<'s>(
+pub fn expand<'s>(
     steps: impl IntoIterator<Item = &'s Step>,
     file: &Arc<PathBuf>,
     user_definitions: &[Definition],

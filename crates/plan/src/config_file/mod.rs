@@ -20,9 +20,9 @@ pub mod mcp;
 mod schema;
 mod systems;
 
-use crate::plan::built_in::{BuiltIn, BuiltIns};
+use crate::built_in::{BuiltIn, BuiltIns};
 use bytesize::ByteSize;
-pub(crate) use exemptions::Exemption;
+pub use exemptions::Exemption;
 use redis_conformance_base::root::{BaseFolder, Under as _};
 pub use redis_conformance_manifest::applications::Use;
 use redis_conformance_manifest::{
@@ -31,7 +31,7 @@ use redis_conformance_manifest::{
     roles::Redis,
 };
 use redis_conformance_registry::{ImageError, Registries};
-pub(crate) use schema::schema;
+pub use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::{
@@ -40,9 +40,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-pub(crate) use systems::{
-    ManifestArguments, Systems, mixed_manifests_problem, not_started_message,
-};
+pub use systems::{ManifestArguments, Systems, mixed_manifests_problem, not_started_message};
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
@@ -53,61 +51,61 @@ const MAX_FILE_SIZE: u64 = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(title = "redis-conformance.yaml")]
-pub(crate) struct Config {
+pub struct Config {
     /// Findings that `check` waives, and that `gate` lets pass in the change that adds the entry.
     #[serde(default)]
-    pub(crate) accept: Vec<Acceptance>,
+    pub accept: Vec<Acceptance>,
     /// Logins that the manifests do not hold.
     #[serde(default)]
-    pub(crate) clients: Vec<login::ClientConfig>,
+    pub clients: Vec<login::ClientConfig>,
     /// The memory and disk that the events which fill Redis share. Default: 8 GiB; never more than a third of what is free.
     #[serde(default, rename = "data-budget")]
     #[schemars(schema_with = "schema::size")]
-    pub(crate) data_budget: Option<ByteSize>,
+    pub data_budget: Option<ByteSize>,
     /// The data set of `disk-full` and `restart-at-capacity`. Default: what the manifests allow.
     #[serde(default, rename = "data-size")]
     #[schemars(schema_with = "schema::size")]
-    pub(crate) data_size: Option<ByteSize>,
+    pub data_size: Option<ByteSize>,
     /// Image as the manifests name it → program on this machine that stands for it.
     #[serde(default)]
-    pub(crate) images: BTreeMap<String, PathBuf>,
+    pub images: BTreeMap<String, PathBuf>,
     /// What cannot be discovered about the user's MCP servers.
     #[serde(default)]
     #[schemars(schema_with = "mcp::schema")]
-    pub(crate) mcp: mcp::McpConfig,
+    pub mcp: mcp::McpConfig,
     /// Where images come from.
     #[serde(default)]
-    pub(crate) registries: RegistryConfig,
+    pub registries: RegistryConfig,
     /// The workloads that run beside Redis: `true` for all, or their names.
     // After parsing, `true` is `Some` with an empty list. `false` and `[]` are `None`.
     #[serde(default, rename = "run-applications", deserialize_with = "workloads")]
     #[schemars(with = "Workloads")]
-    pub(crate) run_applications: Option<Vec<String>>,
+    pub run_applications: Option<Vec<String>>,
     /// The user's own systems, and the documents of any system.
     #[serde(default)]
-    pub(crate) systems: Systems,
+    pub systems: Systems,
     /// Path → what `verify` requires of each Redis at or below it.
     #[serde(default)]
-    pub(crate) limits: BTreeMap<PathBuf, PathLimits>,
+    pub limits: BTreeMap<PathBuf, PathLimits>,
     /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME` of a Redis workload → what it is used for.
     #[serde(default, deserialize_with = "uses")]
-    pub(crate) uses: BTreeMap<String, Use>,
+    pub uses: BTreeMap<String, Use>,
     /// Findings are reported even if they do not matter for the use. The command line sets this.
     #[serde(skip)]
-    pub(crate) all_findings: bool,
+    pub all_findings: bool,
     /// No wait is shortened. The command line sets this.
     #[serde(skip)]
-    pub(crate) real_time: bool,
+    pub real_time: bool,
     /// The command line sets this.
     #[serde(skip)]
-    pub(crate) built_ins: BuiltIns,
+    pub built_ins: BuiltIns,
     /// Where the file is.
     #[serde(skip)]
-    pub(crate) folder: PathBuf,
+    pub folder: PathBuf,
     /// Where `folder` and the other paths begin.
     // That is the current folder, or its counterpart in a copy of the repository.
     #[serde(skip)]
-    pub(crate) root_of_paths: BaseFolder,
+    pub root_of_paths: BaseFolder,
 }
 
 /// A finding that the user has dealt with.
@@ -115,13 +113,13 @@ pub(crate) struct Config {
 #[serde(deny_unknown_fields)]
 pub struct Acceptance {
     /// The id of a finding, an event or a guarantee.
-    pub(crate) finding: String,
+    pub finding: String,
     /// Why it is accepted. Reports show this.
     #[serde(deserialize_with = "reason")]
     #[schemars(extend("pattern" = "\\S"))]
-    pub(crate) reason: String,
+    pub reason: String,
     /// Limits it to the manifests at or below this path, as the report names them.
-    pub(crate) path: Option<PathBuf>,
+    pub path: Option<PathBuf>,
 }
 
 /// Reads `uses`. The key may have only comments below it, which YAML reads as null.
@@ -163,15 +161,15 @@ fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PathLimits {
     /// The events that each Redis must survive.
-    pub(crate) require: Vec<String>,
+    pub require: Vec<String>,
     /// The longest time without writes, such as 15s.
     #[serde(deserialize_with = "duration")]
     #[schemars(schema_with = "schema::duration")]
-    pub(crate) max_outage: Option<Duration>,
+    pub max_outage: Option<Duration>,
     /// The longest time whose writes may be lost, such as 1s.
     #[serde(deserialize_with = "duration")]
     #[schemars(schema_with = "schema::duration")]
-    pub(crate) max_loss: Option<Duration>,
+    pub max_loss: Option<Duration>,
     /// How long an operator may take to promote a replica. Default: 60s.
     #[serde(deserialize_with = "duration")]
     #[schemars(schema_with = "schema::duration")]
@@ -281,13 +279,13 @@ pub enum ConfigError {
 
 impl Config {
     /// Adds the systems that come with the program. Only those may lack `features`.
-    pub(crate) fn with_built_ins(self, built_ins: BuiltIns) -> Result<Self, ConfigError> {
+    pub fn with_built_ins(self, built_ins: BuiltIns) -> Result<Self, ConfigError> {
         self.systems.check_built_in(built_ins)?;
         Ok(Self { built_ins, ..self })
     }
 
     /// The built-in system of this name, unless the file replaces its features.
-    pub(crate) fn built_in(&self, name: &str) -> Option<&'static BuiltIn> {
+    pub fn built_in(&self, name: &str) -> Option<&'static BuiltIn> {
         if self.systems.own.contains_key(name) {
             return None;
         }
@@ -296,12 +294,12 @@ impl Config {
 
     /// Returns the sections that change what the steps of a system do, as text. `gate` compares
     /// this text between two versions of the config file.
-    pub(crate) fn step_settings_text(&self, system: &str) -> String {
+    pub fn step_settings_text(&self, system: &str) -> String {
         format!("{:?} {:?}", self.systems.start.get(system), self.mcp)
     }
 
     /// Returns the entry of `accept` that covers the finding with this id in this manifest file.
-    pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
+    pub fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
         let contains_file = |path: &PathBuf| {
             redis_conformance_manifest::normalize_path(file)
                 .starts_with(redis_conformance_manifest::normalize_path(path))
@@ -312,7 +310,7 @@ impl Config {
     }
 
     /// Returns how the applications use a Redis.
-    pub(crate) fn usage(&self, applications: &ApplicationAnalysis, redis: &Redis) -> RedisUsage {
+    pub fn usage(&self, applications: &ApplicationAnalysis, redis: &Redis) -> RedisUsage {
         let stated_use = self.stated_use(&redis.server.id.workload);
         let hides_findings = !self.all_findings;
         applications.usage(redis, stated_use, hides_findings)
@@ -320,7 +318,7 @@ impl Config {
 
     /// Returns the use (cache, queue or store) that `uses` gives a workload. If several keys name
     /// the workload, the longest counts: `shop/redis` wins over `redis`.
-    pub(crate) fn stated_use(&self, workload: &ObjectKey) -> Option<Use> {
+    pub fn stated_use(&self, workload: &ObjectKey) -> Option<Use> {
         self.uses
             .iter()
             .filter(|(name, _)| names_redis(name, workload))
@@ -329,7 +327,7 @@ impl Config {
     }
 
     /// Changes `uses` so that it gives a workload this use, or no use for `None`.
-    pub(crate) fn restate_use(&mut self, workload: &ObjectKey, new_use: Option<Use>) {
+    pub fn restate_use(&mut self, workload: &ObjectKey, new_use: Option<Use>) {
         if self.stated_use(workload) != new_use {
             self.uses.retain(|name, _| !names_redis(name, workload));
             if let Some(new_use) = new_use {
@@ -340,7 +338,7 @@ impl Config {
 
     /// Returns the time that an operator may take to promote a replica, for the manifests at
     /// `paths`. If several entries of `limits` cover these paths, the shortest time counts.
-    pub(crate) fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
+    pub fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
         let mut timeouts = Vec::new();
         for (limited_path, limits) in &self.limits {
             if let Some(timeout) = limits.operator_failover
@@ -361,7 +359,7 @@ impl Config {
 
     /// Returns the top of the Git repository that the config file is in, as an absolute path.
     /// Outside a repository, returns the folder of the config file.
-    pub(crate) fn repository_root(&self) -> PathBuf {
+    pub fn repository_root(&self) -> PathBuf {
         let folder = self.root_of_paths.canonicalize(&self.folder);
         folder
             .ancestors()
@@ -372,13 +370,13 @@ impl Config {
 
     /// Reads the named file, or else the one in the current folder. Without either, the
     /// configuration is empty. Relative paths begin in `base`.
-    pub(crate) fn find(named: Option<&Path>, base: &BaseFolder) -> Result<Self, ConfigError> {
+    pub fn find(named: Option<&Path>, base: &BaseFolder) -> Result<Self, ConfigError> {
         Self::find_with_unwritten_feature(named, None, base)
     }
 
     /// Like [`Self::find`], but the config file may name `unwritten_feature`, a feature file that
     /// does not exist yet. `init` needs this, because it is about to write that file.
-    pub(crate) fn find_with_unwritten_feature(
+    pub fn find_with_unwritten_feature(
         named: Option<&Path>,
         unwritten_feature: Option<&Path>,
         base: &BaseFolder,
@@ -394,7 +392,7 @@ impl Config {
     }
 
     /// Reads a file; its paths are relative to it.
-    pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
         Self::read_with_unwritten_feature(path, None, BaseFolder::CURRENT)
     }
 

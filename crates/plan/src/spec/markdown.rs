@@ -18,30 +18,30 @@ use std::{
 const MAX_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Markdown {
-    pub(crate) path: PathBuf,
+pub struct Markdown {
+    pub path: PathBuf,
     /// The text before the first heading.
-    pub(crate) preamble: String,
-    pub(crate) sections: Vec<Section>,
+    pub preamble: String,
+    pub sections: Vec<Section>,
     /// The indexes of the sections, by their normalized heading.
     by_normalized_heading: HashMap<String, Vec<usize>>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Section {
-    pub(crate) heading: String,
-    pub(crate) level: HeadingLevel,
-    pub(crate) place: Place,
+pub struct Section {
+    pub heading: String,
+    pub level: HeadingLevel,
+    pub place: Place,
     /// The index of the section that it is part of.
     pub(crate) parent: Option<usize>,
     /// The text up to the next heading of any level.
-    pub(crate) body: String,
+    pub body: String,
     /// The ids of the guarantees that cite it.
-    pub(crate) guarantees: Vec<String>,
+    pub guarantees: Vec<String>,
 }
 
 impl Markdown {
-    pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display();
         ensure!(path.exists(), "the document {name} does not exist; name a Markdown file");
         ensure!(path.is_file(), "the document {name} is not a file; name each Markdown file");
@@ -108,13 +108,13 @@ impl Markdown {
 
     /// Returns the index of a section and those of its ancestors, the nearest first. `None` gives
     /// no indexes.
-    pub(crate) fn self_and_ancestors(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
+    pub fn self_and_ancestors(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
 
     /// Whether the section with this index is the document's title: it is the first, and the next
     /// one, if there is one, is a subsection of it.
-    pub(crate) fn is_title(&self, index: usize) -> bool {
+    pub fn is_title(&self, index: usize) -> bool {
         index == 0 && self.sections.get(1).is_none_or(|second| second.parent.is_some())
     }
 
@@ -122,7 +122,7 @@ impl Markdown {
     ///
     /// A first section that contains all others, such as `# Redis` above `## Access`, covers only
     /// its own text. Otherwise one citation of it would cover the whole document.
-    pub(crate) fn covering_section(&self, index: usize) -> Option<&Section> {
+    pub fn covering_section(&self, index: usize) -> Option<&Section> {
         let candidates = self
             .self_and_ancestors(Some(index))
             .filter(|ancestor| *ancestor == index || !self.contains_all_sections(*ancestor));
@@ -136,12 +136,12 @@ impl Markdown {
     }
 
     /// Whether a section has text of its own that no guarantee covers.
-    pub(crate) fn is_uncovered(&self, index: usize) -> bool {
+    pub fn is_uncovered(&self, index: usize) -> bool {
         self.covering_section(index).is_none() && !self.sections[index].body.trim().is_empty()
     }
 
     /// Whether `title` is the end of the document's path or a part of its first heading.
-    pub(crate) fn is_known_as(&self, title: &str) -> bool {
+    pub fn is_known_as(&self, title: &str) -> bool {
         self.path.ends_with(title)
             || self
                 .sections
@@ -154,7 +154,7 @@ impl Markdown {
     ///
     /// Headings are compared without their number, case and punctuation, so `Backup` also finds
     /// `1. Backup`. But if some headings match exactly, only those are returned.
-    pub(crate) fn find(&self, cited: &str) -> Vec<usize> {
+    pub fn find(&self, cited: &str) -> Vec<usize> {
         let mut heading = cited;
         let mut similar = self.sections_named_like(cited);
         // A heading may itself contain ` > `, so the citation is split only if the whole is not

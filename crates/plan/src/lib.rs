@@ -14,8 +14,9 @@
 //! names no particular system. `example_server.rs` runs this program in the place of an
 //! application.
 
-pub(crate) mod built_in;
-pub(crate) mod example_server;
-pub(crate) mod mutants;
+pub mod built_in;
+pub mod config_file;
+pub mod example_server;
+pub mod mutants;
 mod released;
-pub(crate) mod spec;
+pub mod spec;

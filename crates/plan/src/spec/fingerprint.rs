@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 impl Scenario {
     /// Returns a hash that is equal for two scenarios with the same expanded steps and tags.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let mut hash = Sha256::new_with_prefix(json!(self.effective_tags()).to_string());
         for (step, role) in self.steps.with_roles() {
             let rows = step.table.as_ref().map(|table| &table.rows);
@@ -24,7 +24,7 @@ impl Scenario {
 
     /// Returns the scenario as lines of Gherkin for display, with the Background and the steps of
     /// the user's definitions.
-    pub(crate) fn expanded_text(&self) -> Vec<String> {
+    pub fn expanded_text(&self) -> Vec<String> {
         let mut text: Vec<String> =
             self.effective_tags().iter().map(|tag| format!("@{tag}")).collect();
         text.push(format!("Scenario: {}", self.name));

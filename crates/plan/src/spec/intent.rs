@@ -21,7 +21,7 @@ const ZERO_WIDTH_SPACE: char = '\u{200b}';
 /// - A step that sends a request or waits is an action, so it becomes a `When` even if it is
 ///   written as an `And` between two checks.
 /// - Typographic quotes and spaces in pasted text become plain ones.
-pub(crate) fn normalize_steps(
+pub fn normalize_steps(
     steps: impl IntoIterator<Item = Step>,
     definitions: &[Definition],
 ) -> Vec<Step> {

@@ -12,27 +12,27 @@ const MAX_LISTED_PLACES: usize = 3;
 
 /// The sections of a system's documents that its guarantees cite.
 #[derive(Debug)]
-pub(crate) struct Coverage {
-    pub(crate) system: String,
-    pub(crate) documents: Vec<Markdown>,
+pub struct Coverage {
+    pub system: String,
+    pub documents: Vec<Markdown>,
     /// The citation of each guarantee, by its id, with the line of each section that was found.
-    pub(crate) citations: BTreeMap<String, Citation>,
+    pub citations: BTreeMap<String, Citation>,
     /// The cited headings that are missing or ambiguous, by the id of the guarantee.
-    pub(crate) mismatches: BTreeMap<String, Vec<CitationMismatch>>,
+    pub mismatches: BTreeMap<String, Vec<CitationMismatch>>,
 }
 
 /// A cited heading that the documents do not have exactly once.
 #[derive(Debug)]
-pub(crate) struct CitationMismatch {
+pub struct CitationMismatch {
     /// The id of the warning that reports it, such as `section-not-found`.
-    pub(crate) id: &'static str,
-    pub(crate) text: String,
-    pub(crate) place: Place,
-    pub(crate) fix: String,
+    pub id: &'static str,
+    pub text: String,
+    pub place: Place,
+    pub fix: String,
 }
 
 impl Coverage {
-    pub(crate) fn new(system: &System, documents: Vec<Markdown>) -> Self {
+    pub fn new(system: &System, documents: Vec<Markdown>) -> Self {
         // The `documents` of a system are its feature files, not the Markdown documents.
         let guarantees = system.documents.iter().flat_map(|feature| &feature.guarantees);
         let cited: Vec<(&String, Citation)> = guarantees

@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The file of the built-in definitions.
-pub(crate) const BUILT_IN_FILE: &str = "src/plan/spec/aliases.feature";
+pub const BUILT_IN_FILE: &str = "crates/plan/src/spec/aliases.feature";
 
 /// `<name>`, or in the name of a definition also `<name:int>`.
 static PARAMETER: LazyLock<Regex> =
@@ -46,10 +46,10 @@ struct StepParameter {
 /// Advice for when a check of a definition fails: a line `Fix: …` or `Unsafe fix: …` below the
 /// definition's name.
 #[derive(Clone, Debug)]
-pub(crate) struct FixLine {
-    pub(crate) text: String,
+pub struct FixLine {
+    pub text: String,
     /// Whether the fix can be rolled out without the risk of losing data.
-    pub(crate) is_safe: bool,
+    pub is_safe: bool,
 }
 
 /// Splits the text below a name into the explanation and the fixes. A fix goes on until the next
@@ -78,27 +78,27 @@ fn parse_description(description: &str) -> (String, Vec<FixLine>) {
 
 /// A step that stands for other steps.
 #[derive(Clone, Debug)]
-pub(crate) struct Definition {
+pub struct Definition {
     /// The name as it is written: `the basket "<id>" holds <count> items`.
-    pub(crate) name: String,
+    pub name: String,
     /// The name as a Cucumber expression: `the basket {string} holds {word} items`.
-    pub(crate) expression: String,
+    pub expression: String,
     /// The text below the name, on one line and without its fixes.
-    pub(crate) explanation: String,
+    pub explanation: String,
     fixes: Vec<FixLine>,
-    pub(crate) place: Place,
+    pub place: Place,
     /// The keywords that it can be used with. The keyword of its first step comes first.
-    pub(crate) keywords: Vec<&'static str>,
+    pub keywords: Vec<&'static str>,
     /// The steps that it stands for, with the parameters not yet filled in.
-    pub(crate) steps: Vec<gherkin::Step>,
+    pub steps: Vec<gherkin::Step>,
     /// Matches a use of the definition, with a group for each parameter.
-    pub(crate) pattern: Regex,
+    pub pattern: Regex,
     parameters: Vec<StepParameter>,
 }
 
 /// Returns the built-in definitions. Earlier releases had special steps that more general ones can
 /// now express. These definitions keep the old steps working.
-pub(crate) fn built_in() -> &'static [Definition] {
+pub fn built_in() -> &'static [Definition] {
     static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         let feature =
             parse(include_str!("aliases.feature")).expect("the built-in definitions are Gherkin");
@@ -118,7 +118,7 @@ pub(crate) fn built_in() -> &'static [Definition] {
 ///
 /// # Errors
 /// A file has changed since it was read, and cannot be used any more.
-pub(crate) fn read_definitions(
+pub fn read_definitions(
     documents: &[Document],
     root: &BaseFolder,
 ) -> Result<Vec<Definition>, SpecError> {
@@ -135,7 +135,7 @@ pub(super) fn is_definition(scenario: &gherkin::Scenario) -> bool {
     scenario.tags.iter().any(|tag| tag == STEP_TAG)
 }
 
-pub(crate) fn keyword(step_type: StepType) -> &'static str {
+pub fn keyword(step_type: StepType) -> &'static str {
     match step_type {
         StepType::Given => "Given",
         StepType::When => "When",
@@ -208,12 +208,12 @@ impl Definition {
         })
     }
 
-    pub(crate) fn matches(&self, step: &gherkin::Step) -> bool {
+    pub fn matches(&self, step: &gherkin::Step) -> bool {
         self.keywords.contains(&keyword(step.ty)) && self.pattern.is_match(&step.value)
     }
 
     /// Returns an example use, with `1` for each parameter, placed on the line of the definition.
-    pub(crate) fn sample(&self) -> gherkin::Step {
+    pub fn sample(&self) -> gherkin::Step {
         let line = usize::try_from(self.place.line).unwrap_or_default();
         let col = usize::try_from(self.place.column).unwrap_or_default();
         let ty = self.steps[0].ty;
@@ -228,7 +228,7 @@ impl Definition {
     }
 
     /// Whether this step of a definition is the same in every use.
-    pub(crate) fn is_constant(step: &gherkin::Step) -> bool {
+    pub fn is_constant(step: &gherkin::Step) -> bool {
         !PARAMETER.is_match(&step.value)
     }
 

@@ -6,7 +6,7 @@
 //! the guarantees.
 
 use super::{ConfigError, Exemption, SystemPaths, existing_path};
-use crate::plan::built_in::BuiltIns;
+use crate::built_in::BuiltIns;
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::{
     Place, compose::is_compose_file, is_chart_reference, normalize_path, plain_files,
@@ -21,39 +21,39 @@ use std::{
 
 /// The entries below `systems`, split into maps by the name of the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Systems {
+pub struct Systems {
     /// The systems with their own features. [`SystemPaths`] has room for one path of manifests, so
     /// it gets the last one of a list. `sources` has them all.
-    pub(crate) own: BTreeMap<String, SystemPaths>,
+    pub own: BTreeMap<String, SystemPaths>,
     /// The systems that have manifests and no features, each with its line in the config file.
     built_in: BTreeMap<String, Place>,
     /// The manifests of each system in `own` and in `built_in`, with their Helm values and other
     /// arguments.
-    pub(crate) sources: BTreeMap<String, ManifestArguments>,
+    pub sources: BTreeMap<String, ManifestArguments>,
     /// The variants, by system and name. A variant without manifests uses those of its system.
-    pub(crate) variants: BTreeMap<String, BTreeMap<String, ManifestArguments>>,
+    pub variants: BTreeMap<String, BTreeMap<String, ManifestArguments>>,
     /// The Markdown files of each system that has an entry.
-    pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
+    pub documents: BTreeMap<String, Vec<PathBuf>>,
     /// The only workloads that start beside Redis, for each system that names them.
-    pub(crate) start: BTreeMap<String, Vec<String>>,
+    pub start: BTreeMap<String, Vec<String>>,
     /// The guarantees that the key `exempt` excludes from testing.
-    pub(crate) exemptions: Vec<Exemption>,
+    pub exemptions: Vec<Exemption>,
     /// The features that `gate` runs in place of those of a built-in system. The command line fills
     /// this map; the config file has no key for it.
-    pub(crate) features_of_base: BTreeMap<String, PathBuf>,
+    pub features_of_base: BTreeMap<String, PathBuf>,
 }
 
 /// The arguments with which `verify PATH` would test the same manifests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ManifestArguments {
-    pub(crate) manifests: Vec<PathBuf>,
-    pub(crate) with: Vec<PathBuf>,
-    pub(crate) values: Vec<PathBuf>,
-    pub(crate) set: Vec<String>,
-    pub(crate) version: Option<String>,
-    pub(crate) release_name: Option<String>,
-    pub(crate) release_namespace: Option<String>,
-    pub(crate) releases: Vec<String>,
+pub struct ManifestArguments {
+    pub manifests: Vec<PathBuf>,
+    pub with: Vec<PathBuf>,
+    pub values: Vec<PathBuf>,
+    pub set: Vec<String>,
+    pub version: Option<String>,
+    pub release_name: Option<String>,
+    pub release_namespace: Option<String>,
+    pub releases: Vec<String>,
 }
 
 // The value of a key that takes one string or a list of them.
@@ -245,18 +245,18 @@ impl Systems {
     }
 
     /// The built-in systems that have manifests here.
-    pub(crate) fn built_in_names(&self) -> impl Iterator<Item = &String> {
+    pub fn built_in_names(&self) -> impl Iterator<Item = &String> {
         self.built_in.keys()
     }
 
-    pub(crate) fn exemption(&self, system: &str, guarantee: &str) -> Option<&Exemption> {
+    pub fn exemption(&self, system: &str, guarantee: &str) -> Option<&Exemption> {
         self.exemptions
             .iter()
             .find(|exemption| exemption.system == system && exemption.guarantee == guarantee)
     }
 
     /// The paths that the entry of a system names for its scenarios.
-    pub(crate) fn files(&self, name: &str) -> Vec<&PathBuf> {
+    pub fn files(&self, name: &str) -> Vec<&PathBuf> {
         let mut sources: Vec<&ManifestArguments> = Vec::new();
         if let Some(source) = self.sources.get(name) {
             sources.push(source);
@@ -322,7 +322,7 @@ impl Systems {
 
 impl ManifestArguments {
     /// Whether these arguments are a single path of manifests and nothing else.
-    pub(crate) fn is_one_path(&self) -> bool {
+    pub fn is_one_path(&self) -> bool {
         let first_path = self.manifests.iter().take(1).cloned().collect();
         *self == Self { manifests: first_path, ..Self::default() }
     }
@@ -372,7 +372,7 @@ impl ManifestArguments {
 
 /// Returns the reason why these paths cannot be the manifests of one system, or `None` if they can.
 /// `with_option` is the config key or the flag that the message suggests for further manifests.
-pub(crate) fn mixed_manifests_problem(
+pub fn mixed_manifests_problem(
     paths: &[PathBuf],
     with_option: &str,
     base_folder: &BaseFolder,
@@ -392,6 +392,6 @@ pub(crate) fn mixed_manifests_problem(
 }
 
 /// The message for a step or a command that needs a workload which may not start.
-pub(crate) fn not_started_message(workload: &str) -> String {
+pub fn not_started_message(workload: &str) -> String {
     format!("{workload} is not started; add it to `start` of this system in the config file")
 }

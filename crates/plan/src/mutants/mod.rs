@@ -8,10 +8,10 @@
 //! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set
 //! still becomes ready and acknowledges writes.
 
-pub(crate) mod change;
+pub mod change;
 pub(crate) mod generic;
-pub(crate) mod mistakes;
-pub(crate) mod sentinels;
+pub mod mistakes;
+pub mod sentinels;
 #[cfg(test)]
 mod tests;
 

@@ -5,7 +5,7 @@
 //! path gets the generic features, which apply to any Redis.
 
 use super::{Document, SpecError, conditions::Conditions};
-use crate::plan::built_in::{BuiltIn, BuiltIns};
+use crate::built_in::{BuiltIn, BuiltIns};
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::kustomization_in;
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ impl System {
     ///
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
-    pub(crate) fn resolve(
+    pub fn resolve(
         built_ins: BuiltIns,
         name: &str,
         home: &Path,
@@ -81,7 +81,7 @@ impl System {
 impl BuiltIn {
     /// Returns the kustomization that the system's documentation says to apply, if these manifests
     /// have it. Manifests with another layout are applied as a whole.
-    pub(crate) fn path_to_apply(&self, manifests: &Path, root: &BaseFolder) -> PathBuf {
+    pub fn path_to_apply(&self, manifests: &Path, root: &BaseFolder) -> PathBuf {
         let tree = tree_at(manifests, root);
         let entry = tree.join(self.entry_kustomization);
         if self.entry_kustomization != "." && entry.under(root).is_dir() { entry } else { tree }

@@ -9,12 +9,12 @@ use std::{fmt, path::Path};
 
 /// A guarantee that does not run, and that every report names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Exemption {
-    pub(crate) system: String,
-    pub(crate) guarantee: String,
+pub struct Exemption {
+    pub system: String,
+    pub guarantee: String,
     pub(crate) reason: String,
     /// Its line in the config file.
-    pub(crate) place: Place,
+    pub place: Place,
 }
 
 impl Exemption {
@@ -25,7 +25,7 @@ impl Exemption {
         Self { system: system.to_owned(), guarantee, reason: words.join(" "), place }
     }
 
-    pub(crate) fn covers(&self, system: &str, guarantee: &str) -> bool {
+    pub fn covers(&self, system: &str, guarantee: &str) -> bool {
         self.system == system && self.guarantee == guarantee
     }
 

@@ -15,25 +15,25 @@ use tokio::{
 };
 
 /// A server that stands in for the image of an application.
-pub(crate) struct ExampleServer {
+pub struct ExampleServer {
     /// Its name in reports.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// This program becomes the server when it is started under this name.
-    pub(crate) program: &'static str,
+    pub program: &'static str,
     /// The repository of the image that it replaces. The text that a `*` matches becomes the
     /// server's argument.
-    pub(crate) repository: &'static str,
+    pub repository: &'static str,
     /// Whether it always replaces the image, whatever the registry and tag. Otherwise that is
     /// certain only for `REPOSITORY:1.0` on Docker Hub, which is never pulled.
-    pub(crate) replaces_any_tag: bool,
+    pub replaces_any_tag: bool,
     /// Runs the server with its command-line arguments.
-    pub(crate) serve: fn(Vec<String>) -> LocalBoxFuture<'static, anyhow::Result<()>>,
+    pub serve: fn(Vec<String>) -> LocalBoxFuture<'static, anyhow::Result<()>>,
 }
 
 impl ExampleServer {
     /// Returns the server's arguments, or `None` if it does not replace the images of this
     /// repository.
-    pub(crate) fn arguments_for(&self, repository: &str) -> Option<Vec<String>> {
+    pub fn arguments_for(&self, repository: &str) -> Option<Vec<String>> {
         match self.repository.split_once('*') {
             Some((prefix, suffix)) => {
                 Some(vec![repository.strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned()])
@@ -45,7 +45,7 @@ impl ExampleServer {
 
 /// Runs the server under whose name this program was started, and returns its exit code. `None` if
 /// the program was not started as a server.
-pub(crate) fn run_if_invoked_as_server(
+pub fn run_if_invoked_as_server(
     mut servers: impl Iterator<Item = &'static ExampleServer>,
 ) -> Option<ExitCode> {
     let program = env::args_os().next()?;
@@ -77,7 +77,7 @@ fn run_until_terminated(server: impl Future<Output = anyhow::Result<()>>) -> any
 }
 
 /// Serves the routes over HTTP on this port of all IPv4 addresses.
-pub(crate) async fn serve_routes(port: u16, routes: axum::Router) -> anyhow::Result<()> {
+pub async fn serve_routes(port: u16, routes: axum::Router) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
         .await
         .with_context(|| format!("cannot listen on port {port}"))?;
@@ -85,20 +85,20 @@ pub(crate) async fn serve_routes(port: u16, routes: axum::Router) -> anyhow::Res
 }
 
 /// Returns a timer that ticks once per `period`, and does not catch up after a late tick.
-pub(crate) fn ticker(period: Duration) -> Interval {
+pub fn ticker(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
 
 /// Returns an environment variable, or `default` if it is not set.
-pub(crate) fn env_or_default(name: &str, default: &str) -> String {
+pub fn env_or_default(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
 /// Formats an error with its causes, and leaves repeated ones out. The Redis client gives an I/O
 /// error both as its message and as its source.
-pub(crate) fn error_with_causes(error: &anyhow::Error) -> String {
+pub fn error_with_causes(error: &anyhow::Error) -> String {
     let mut causes: Vec<String> = error.chain().map(ToString::to_string).collect();
     causes.dedup_by(|cause, before| before.ends_with(cause.as_str()));
     causes.join(": ")

@@ -5,7 +5,7 @@
 //! guarantee must notice. The "generic features" are those that apply to any Redis. The
 //! descriptions are in `src/systems/`, and the command line passes their list down.
 
-use crate::plan::{
+use crate::{
     example_server::ExampleServer,
     mutants::{Mutant, generic},
 };
@@ -13,46 +13,46 @@ use redis_conformance_manifest::{ManifestSet, ObjectKey, Roles};
 use std::fmt;
 
 /// A heading in the list of steps, and the steps, files or folders below it.
-pub(crate) type StepTopic = (&'static str, &'static [&'static str]);
+pub type StepTopic = (&'static str, &'static [&'static str]);
 /// Chooses workloads of a manifest set.
-type WorkloadSelector = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
+pub type WorkloadSelector = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
 
 /// A system that comes with the program.
-pub(crate) struct BuiltIn {
+pub struct BuiltIn {
     /// Its folder in `features/`, `k8s/` and `src/systems/`.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The prefix of the ids of its guarantees.
-    pub(crate) id_prefix: &'static str,
+    pub id_prefix: &'static str,
     /// The kustomization that the system's document tells users to apply, relative to its
     /// manifests.
-    pub(crate) entry_kustomization: &'static str,
+    pub entry_kustomization: &'static str,
     /// The files that its steps look for in and above the folder of its manifests.
-    pub(crate) files: &'static [&'static str],
+    pub files: &'static [&'static str],
     /// The topics of its steps, with paths below `src/systems/`.
-    pub(crate) topics: &'static [StepTopic],
+    pub topics: &'static [StepTopic],
     /// The small servers that run in place of the images of its applications.
-    pub(crate) servers: &'static [ExampleServer],
+    pub servers: &'static [ExampleServer],
     /// The published images that its steps start beside the manifests.
-    pub(crate) backend_images: &'static [&'static str],
+    pub backend_images: &'static [&'static str],
     /// The mutants of its own guarantees, in several lists.
-    pub(crate) mutants: &'static [&'static [Mutant]],
+    pub mutants: &'static [&'static [Mutant]],
     /// Which mutants of the generic features `mutate` tries on its manifests by default.
-    pub(crate) generic_mutants: GenericMutants,
+    pub generic_mutants: GenericMutants,
     /// The guarantees that `demo --tour` shows, each with a title.
-    pub(crate) tour: &'static [(&'static str, &'static str)],
+    pub tour: &'static [(&'static str, &'static str)],
     /// Selects the workloads that belong to the system even if their manifests do not mention
     /// Redis.
-    pub(crate) related_workloads: WorkloadSelector,
+    pub related_workloads: WorkloadSelector,
     /// Selects the workloads that are applied without pods, until one of its steps starts them.
-    pub(crate) started_on_demand: WorkloadSelector,
+    pub started_on_demand: WorkloadSelector,
     /// The Service ports of applications that find Redis without being configured for it.
-    pub(crate) client_ports: &'static [u64],
-    pub(crate) client_metrics: Option<ClientMetrics>,
+    pub client_ports: &'static [u64],
+    pub client_metrics: Option<ClientMetrics>,
 }
 
 /// A selection of the mutants of the generic features.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum GenericMutants {
+pub enum GenericMutants {
     None,
     All,
     /// Only the mutants about failover and about uses of Redis, such as a cache. It leaves out
@@ -63,25 +63,25 @@ pub(crate) enum GenericMutants {
 }
 
 /// The metrics that the client of a cache exports itself.
-pub(crate) struct ClientMetrics {
+pub struct ClientMetrics {
     /// The `job` label of its series.
-    pub(crate) job: &'static str,
+    pub job: &'static str,
     /// The prefix of the names of all its metrics.
-    pub(crate) prefix: &'static str,
-    pub(crate) hit_rate: &'static str,
-    pub(crate) hits: &'static str,
-    pub(crate) misses: &'static str,
+    pub prefix: &'static str,
+    pub hit_rate: &'static str,
+    pub hits: &'static str,
+    pub misses: &'static str,
 }
 
 impl ClientMetrics {
-    pub(crate) const fn names(&self) -> [&'static str; 3] {
+    pub const fn names(&self) -> [&'static str; 3] {
         [self.hit_rate, self.hits, self.misses]
     }
 }
 
 impl BuiltIn {
     /// A system that has only features and manifests.
-    pub(crate) const fn new(name: &'static str, id_prefix: &'static str) -> Self {
+    pub const fn new(name: &'static str, id_prefix: &'static str) -> Self {
         Self {
             name,
             id_prefix,
@@ -101,7 +101,7 @@ impl BuiltIn {
     }
 
     /// Returns the path of the manifests that generic mutants change.
-    pub(crate) fn generic_manifests(&self) -> String {
+    pub fn generic_manifests(&self) -> String {
         if self.worker().is_some() {
             format!("{}/{}", self.manifests_folder(), self.entry_kustomization)
         } else {
@@ -110,51 +110,51 @@ impl BuiltIn {
     }
 
     /// The name of the example server that generic mutants use as the worker, if there is one.
-    pub(crate) fn worker(&self) -> Option<&'static str> {
+    pub fn worker(&self) -> Option<&'static str> {
         if let GenericMutants::OfWorker(name) = self.generic_mutants { Some(name) } else { None }
     }
 
     /// The folder of its manifests in a checkout.
-    pub(crate) fn manifests_folder(&self) -> String {
+    pub fn manifests_folder(&self) -> String {
         format!("k8s/{}", self.name)
     }
 }
 
 /// The systems that come with the program.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct BuiltIns(pub(crate) &'static [BuiltIn]);
+pub struct BuiltIns(pub &'static [BuiltIn]);
 
 inventory::collect!(BuiltIns);
 
 impl BuiltIns {
     /// The systems that the root crate has registered. Only for released methods, which cannot take
     /// them as an argument. The unit tests of a lower crate get none.
-    pub(crate) fn of_program() -> Self {
+    pub fn of_program() -> Self {
         inventory::iter::<Self>.into_iter().next().copied().unwrap_or_default()
     }
 
-    pub(crate) fn systems(self) -> impl Iterator<Item = &'static BuiltIn> {
+    pub fn systems(self) -> impl Iterator<Item = &'static BuiltIn> {
         self.0.iter()
     }
 
-    pub(crate) fn find(self, name: &str) -> Option<&'static BuiltIn> {
+    pub fn find(self, name: &str) -> Option<&'static BuiltIn> {
         self.systems().find(|system| system.name == name)
     }
 
-    pub(crate) fn names<'a>(self) -> impl Iterator<Item = &'a str> {
+    pub fn names<'a>(self) -> impl Iterator<Item = &'a str> {
         self.systems().map(|system| system.name)
     }
 
-    pub(crate) fn servers(self) -> impl Iterator<Item = &'static ExampleServer> {
+    pub fn servers(self) -> impl Iterator<Item = &'static ExampleServer> {
         self.systems().flat_map(|system| system.servers)
     }
 
-    pub(crate) fn client_metrics(self) -> impl Iterator<Item = &'static ClientMetrics> {
+    pub fn client_metrics(self) -> impl Iterator<Item = &'static ClientMetrics> {
         self.systems().filter_map(|system| system.client_metrics.as_ref())
     }
 
     /// The mutants of all systems, then those of the generic features.
-    pub(crate) fn mutants(self) -> impl Iterator<Item = &'static Mutant> {
+    pub fn mutants(self) -> impl Iterator<Item = &'static Mutant> {
         self.systems().flat_map(|system| system.mutants).copied().flatten().chain(generic::MUTANTS)
     }
 }

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 ///
 /// A `Given` or `When` step without any property may change its own deployment, and nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Property {
+pub enum Property {
     /// It deploys the manifests and waits for Redis.
     StartsRedis,
     /// It reads or deploys the manifests without changing them, as `Given Redis runs` does. If it
@@ -116,33 +116,34 @@ pub(crate) enum Property {
 
 /// States the properties of a step function of this module:
 /// `declare!(redis_is_rolled_out: InjectsFault);`.
+#[macro_export]
 macro_rules! declare {
     ($function:ident: $($property:ident $(($($detail:literal),+))?),+) => {
         ::inventory::submit!({
             // This makes a misspelt function name a compile error.
             let _must_exist = $function;
-            $crate::plan::spec::Declaration {
+            $crate::spec::Declaration {
                 function: concat!(module_path!(), "::", stringify!($function)),
-                properties: &[$($crate::plan::spec::Property::$property $(($($detail),+))?),+],
+                properties: &[$($crate::spec::Property::$property $(($($detail),+))?),+],
             }
         });
     };
 }
-pub(crate) use declare;
+pub use declare;
 
 /// The properties of one step function, registered by `declare!`.
-pub(crate) struct Declaration {
+pub struct Declaration {
     /// The path of the step function.
-    pub(crate) function: &'static str,
-    pub(crate) properties: &'static [Property],
+    pub function: &'static str,
+    pub properties: &'static [Property],
 }
 
 /// The keyword and pattern of a step function, registered by `#[given]`, `#[when]` or `#[then]`.
-pub(crate) struct StepWording {
+pub struct StepWording {
     /// The path of the step function.
-    pub(crate) function: &'static str,
-    pub(crate) keyword: StepType,
-    pub(crate) pattern: &'static LazyLock<Regex>,
+    pub function: &'static str,
+    pub keyword: StepType,
+    pub pattern: &'static LazyLock<Regex>,
 }
 
 impl StepWording {
@@ -178,29 +179,29 @@ fn wordings_by_property() -> BTreeMap<Property, Vec<&'static StepWording>> {
 }
 
 /// Whether a built-in function has this step's keyword and text.
-pub(crate) fn has_step_function(step: &Step) -> bool {
+pub fn has_step_function(step: &Step) -> bool {
     inventory::iter::<StepWording>.into_iter().any(|wording| wording.matches(step))
 }
 
 impl Property {
     /// Whether the step has this property.
-    pub(crate) fn applies_to(self, step: &Step) -> bool {
+    pub fn applies_to(self, step: &Step) -> bool {
         self.wording(step).is_some()
     }
 
     /// The first argument of a step that has this property. A string is without its quotes.
-    pub(crate) fn first_argument(self, step: &Step) -> Option<&str> {
+    pub fn first_argument(self, step: &Step) -> Option<&str> {
         self.arguments(step)?.first().copied()
     }
 
     /// The last argument of a step that has this property.
-    pub(crate) fn last_argument(self, step: &Step) -> Option<&str> {
+    pub fn last_argument(self, step: &Step) -> Option<&str> {
         self.arguments(step)?.pop()
     }
 
     /// Returns the kind and the name of each thing that the step names, such as
     /// `("workload", "worker")`, in the order of its arguments. See [`Self::Names`].
-    pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, &str)> {
+    pub fn named_by(step: &Step) -> Vec<(&'static str, &str)> {
         let mut named = Vec::new();
         for &property in WORDINGS.keys() {
             if let Self::Names(number, kind) = property
@@ -213,7 +214,7 @@ impl Property {
     }
 
     /// Returns the text of the simpler check that the step implies, if any. See [`Self::Implies`].
-    pub(crate) fn implied_by(step: &Step) -> Option<String> {
+    pub fn implied_by(step: &Step) -> Option<String> {
         WORDINGS.keys().find_map(|&property| match property {
             Self::Implies(check) if property.applies_to(step) => {
                 Some(check.replace("{}", property.first_argument(step).unwrap_or_default()))
@@ -223,7 +224,7 @@ impl Property {
     }
 
     /// All arguments of a step that has this property.
-    pub(crate) fn arguments(self, step: &Step) -> Option<Vec<&str>> {
+    pub fn arguments(self, step: &Step) -> Option<Vec<&str>> {
         let groups = self.wording(step)?.pattern.captures(&step.value)?;
         // The pattern for a string has one group for "double" and one for 'single' quotes. Only one
         // of them matches, and `flatten` drops the other.

@@ -8,7 +8,7 @@
 mod citation;
 mod conditions;
 mod coverage;
-pub(crate) mod definitions;
+pub mod definitions;
 mod expansion;
 mod files;
 mod fingerprint;
@@ -20,16 +20,15 @@ mod syntax;
 mod system;
 mod tags;
 
-pub(crate) use citation::Citation;
-pub(crate) use coverage::{CitationMismatch, Coverage};
-pub(crate) use cucumber::gherkin::Step as GherkinStep;
+pub use citation::Citation;
+pub use coverage::{CitationMismatch, Coverage};
+pub use cucumber::gherkin::Step as GherkinStep;
 use cucumber::{feature::Ext as _, gherkin};
 use definitions::{Definition, is_definition};
-pub use expansion::StepList;
-pub(crate) use expansion::{StepLine, expand};
-pub(crate) use intent::normalize_steps;
-pub(crate) use markdown::{Markdown, Section};
-pub(crate) use properties::{Declaration, Property, StepWording, declare, has_step_function};
+pub use expansion::{StepLine, StepList, expand};
+pub use intent::normalize_steps;
+pub use markdown::{Markdown, Section};
+pub use properties::{Declaration, Property, StepWording, declare, has_step_function};
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::Place;
 use std::{
@@ -277,7 +276,7 @@ impl Document {
     }
 
     /// Like [`Self::read_all`], but also returns a message for each path that was skipped.
-    pub(crate) fn read_all_with_remarks(
+    pub fn read_all_with_remarks(
         path: &Path,
         root: &BaseFolder,
     ) -> Result<(Vec<Self>, Vec<String>), SpecError> {
@@ -292,7 +291,7 @@ impl Document {
     }
 
     /// Reads the file again, and returns the location of the Rule with this id.
-    pub(crate) fn place_of(&self, id: &str, root: &BaseFolder) -> Result<Place, SpecError> {
+    pub fn place_of(&self, id: &str, root: &BaseFolder) -> Result<Place, SpecError> {
         let rules = FeatureFile::read(&self.path, root)?.feature.rules;
         let rule = rules.iter().find(|rule| rule.tags.iter().any(|tag| tag == id));
         Ok(place_in(&self.path, rule.map(|rule| rule.position).unwrap_or_default()))
