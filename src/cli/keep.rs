@@ -5,10 +5,11 @@ use super::{output::print_error, session::RunSession};
 use crate::{
     report::{InspectableScenario, InspectionCommand, KeptScenarios, Style, staying_text},
     scenario::{run::KeptScenario, runbook::Front},
-    targets::{ContainerRef, local::node},
+    targets::local::node,
 };
 use futures::future::join_all;
 use redis_conformance_manifest::LoadOptions;
+use redis_conformance_target::ContainerRef;
 use std::{env, path::Path, sync::Arc};
 
 /// The maximum number of scenarios that stay up. Each has a cluster or namespaces of its own, and a

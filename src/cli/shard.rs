@@ -7,10 +7,10 @@
 use super::CommandError;
 use crate::{
     scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time},
-    targets::Manner,
     verdicts::ShardScope,
 };
 use redis_conformance_manifest::Roles;
+use redis_conformance_target::Manner;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

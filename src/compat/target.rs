@@ -1,6 +1,6 @@
 //! The released paths of the targets.
 
-pub use crate::targets::{
+pub use redis_conformance_target::{
     Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput,
     Fixture, Kill, Link, Loss, Manner, Obstacle, Order, Process, RESTARTS, Skip, Target,
     TargetError, Unsupported, Volume, WithoutProgram, hopeless, permanent_obstacle,

@@ -9,7 +9,6 @@ use super::{
 };
 use crate::{
     survival::wordings::{Logged, refused_lines},
-    targets::{Applied, Obstacle},
     verdicts::Cause,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
@@ -19,6 +18,7 @@ use redis_conformance_manifest::{
     json::{every_text, list, text},
     roles::{Config, Server, Setting},
 };
+use redis_conformance_target::{Applied, Obstacle};
 
 /// How many lines of a log are reported.
 const LOG_LINES: usize = 6;

@@ -12,10 +12,11 @@ use crate::{
         view::{Member, ProblemKind},
         wordings::{Logged, refused_lines},
     },
-    targets::{Applied, image::Programs},
+    targets::image::Programs,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{FactSource, FileCompatibility, ImageRef, Place};
+use redis_conformance_target::Applied;
 
 /// The exit codes of a process that was stopped: by a graceful exit, by SIGKILL and by SIGTERM.
 const STOP_EXIT_CODES: [i32; 3] = [0, 137, 143];

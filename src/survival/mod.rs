@@ -35,10 +35,10 @@ mod deadline;
 mod outage;
 pub(crate) mod replies;
 
-use crate::targets::TargetError;
 pub use capacity::{Capacity, Probe, WhenFull};
 pub(crate) use events::Event;
 use fault::FaultError;
+use redis_conformance_target::TargetError;
 pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 use traffic::TrafficError;
 

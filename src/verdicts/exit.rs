@@ -564,7 +564,7 @@ fn list_required(
 fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
     matches!(
         scenario.outcome,
-        Outcome::Unsupported { capability: crate::targets::Capability::RunAsUser, .. }
+        Outcome::Unsupported { capability: redis_conformance_target::Capability::RunAsUser, .. }
     )
 }
 
@@ -572,8 +572,10 @@ fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
 /// runs in place of an image. Unlike a fault that the target cannot inject, this leaves the
 /// deployment itself untested.
 fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
-    let Outcome::Unsupported { capability: crate::targets::Capability::Program(image), .. } =
-        &scenario.outcome
+    let Outcome::Unsupported {
+        capability: redis_conformance_target::Capability::Program(image),
+        ..
+    } = &scenario.outcome
     else {
         return false;
     };
@@ -671,10 +673,8 @@ fn plural(number: usize, word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        targets::Capability,
-        verdicts::{MutantResult, Outcome, ScenarioResult},
-    };
+    use crate::verdicts::{MutantResult, Outcome, ScenarioResult};
+    use redis_conformance_target::Capability;
     use rstest::rstest;
 
     const PASSED: Outcome = Outcome::Passed;

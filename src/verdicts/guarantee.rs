@@ -241,7 +241,7 @@ impl ScenarioResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::Capability;
+    use redis_conformance_target::Capability;
 
     #[test]
     fn the_worst_scenario_speaks_for_its_guarantee() {

@@ -41,7 +41,6 @@ pub(crate) mod title;
 mod untested;
 pub(crate) mod workers;
 
-use crate::targets::Capability;
 use cause::BLOCKED_PREFIX;
 pub use cause::Cause;
 pub(crate) use cause::{CauseKey, mask_numbered_words, step_and_message};
@@ -59,6 +58,7 @@ pub(crate) use qualifier::Qualifier;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
+use redis_conformance_target::Capability;
 use serde::{Deserialize, Serialize};
 pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};

@@ -9,9 +9,10 @@ use crate::{
     cli::progress::interruption,
     scenario::protocol::{Hidden, RunMessage, ScenarioReply},
     survival::traffic::{Client, Endpoint},
-    targets::{Attached, docker::Conversation},
+    targets::docker::Conversation,
 };
 use futures::FutureExt as _;
+use redis_conformance_target::Attached;
 use std::{
     collections::HashMap,
     io::{self, Write as _},

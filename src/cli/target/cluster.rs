@@ -8,7 +8,6 @@ use super::TargetArgs;
 use crate::{
     scenario::case::Provider,
     targets::{
-        Target, TargetError,
         image::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier},
         kube::{
             Access, Cluster, Journal, source,
@@ -20,6 +19,7 @@ use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use redis_conformance_manifest::Object;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_target::{Target, TargetError};
 use std::{
     env,
     path::{Path, PathBuf},

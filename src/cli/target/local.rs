@@ -8,13 +8,14 @@ use crate::{
     report::Event,
     scenario::case::Provider,
     targets::{
-        Target, TargetError, image,
+        image,
         image::{Programs, Replacement, is_without_registries},
         local::control::{LocalOptions, LocalTarget},
     },
 };
 use async_trait::async_trait;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_target::{Target, TargetError};
 use std::{
     sync::{
         Arc,

@@ -9,8 +9,8 @@ use super::{request::GateRequest, rules::RuleVersions, set::ComparedSet};
 use crate::{
     scenario::{case::Case, selection::EventChoice},
     survival::Event,
-    targets::Manner,
 };
+use redis_conformance_target::Manner;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of jobs, in the order in which they start.

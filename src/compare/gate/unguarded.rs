@@ -17,13 +17,13 @@ use crate::{
         monitoring::{Dashboard, has_rules},
         steps::phrase::{files_read_by, named_by},
     },
-    targets::Capability,
     verdicts::{Outcome, ScenarioResult},
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::Capability;
 use std::path::Path;
 
 /// A part of the manifests that a scenario checks.

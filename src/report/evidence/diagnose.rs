@@ -5,7 +5,7 @@
 //! scenario's evidence folder.
 
 use super::Evidence;
-use crate::targets::{
+use redis_conformance_target::{
     ContainerRef, Target, TargetError,
     status::{ContainerState, ContainerStatus},
 };

@@ -5,10 +5,10 @@
 //! a run can do without the other nodes. In doubt, a case counts as needing all nodes.
 
 use super::{Case, sharing::EVENT_PODS_PER_JOB};
-use crate::targets::SMALL_CLUSTER_WORKERS;
 use cucumber::gherkin::StepType;
 use redis_conformance_manifest::{Container, ManifestSet, Quantity, Workload};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::SMALL_CLUSTER_WORKERS;
 use std::collections::BTreeSet;
 
 /// The number of Redis and Sentinel pods that fit on a small cluster at once, if each requests

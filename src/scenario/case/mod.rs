@@ -22,7 +22,7 @@ mod workloads;
 use crate::{
     report::evidence::slug,
     survival::{events::EventNeeds, run::why_event_cannot_happen},
-    targets::{Target, TargetError, image::Replacement},
+    targets::image::Replacement,
     verdicts::survival,
 };
 use async_trait::async_trait;
@@ -34,6 +34,7 @@ use redis_conformance_plan::{
     mutants::Mutant,
     spec::{Property, Scenario},
 };
+use redis_conformance_target::{Target, TargetError};
 pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
 pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS_TAG, order_for_cluster};
 pub(crate) use starts::{FailedStart, StartKey};

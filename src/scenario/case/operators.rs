@@ -7,7 +7,6 @@
 //! that are [`Untested`] because nothing runs them.
 
 use super::{Provider, Subject};
-use crate::targets::{Target, TargetError};
 use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
@@ -15,6 +14,7 @@ use redis_conformance_manifest::{
     json,
     operator::{export, installation, referenced_objects},
 };
+use redis_conformance_target::{Target, TargetError};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

@@ -7,12 +7,10 @@
 //! last of them ends. A disruptive case needs the cluster for itself ([`Manner::Disturbs`]).
 
 use super::{Case, Provider, expected_time};
-use crate::{
-    survival::run::SharedInterventions,
-    targets::{Applied, Manner, Target, TargetError},
-};
+use crate::survival::run::SharedInterventions;
 use redis_conformance_manifest::Object;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{Applied, Manner, Target, TargetError};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -395,9 +393,10 @@ impl Case {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{scenario::case::Subject, targets::fake::FakeTarget};
+    use crate::scenario::case::Subject;
     use async_trait::async_trait;
     use redis_conformance_plan::spec::System;
+    use redis_conformance_target::fake::FakeTarget;
 
     /// Counts what it gives.
     #[derive(Default)]

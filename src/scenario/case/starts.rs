@@ -7,10 +7,10 @@
 use crate::{
     rules,
     rules::LineShift,
-    targets::WithoutProgram,
     verdicts::{Cause, finding::Finding},
 };
 use redis_conformance_manifest::{ManifestSet, Place};
+use redis_conformance_target::WithoutProgram;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -10,7 +10,6 @@
 use super::{sets::SetRepresentatives, starts::StartHistory};
 use crate::{
     rules,
-    targets::WithoutProgram,
     verdicts::{Cause, finding::Finding, survival::Survival},
 };
 use redis_conformance_base::{redact::Redactor, root::Under as _};
@@ -23,6 +22,7 @@ use redis_conformance_manifest::{
     roles::ContainerId,
 };
 use redis_conformance_plan::{config_file::Config, spec::System};
+use redis_conformance_target::WithoutProgram;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

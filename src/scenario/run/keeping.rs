@@ -10,9 +10,9 @@ use crate::{
         case::Case,
         steps::{StepResult, World},
     },
-    targets::{ContainerRef, Target},
     verdicts::{Outcome, ScenarioResult},
 };
+use redis_conformance_target::{ContainerRef, Target};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeSet,

@@ -355,12 +355,10 @@ fn emit(events: &UnboundedSender<Event>, event: Event) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        report::evidence::Clock,
-        targets::{Target, TargetError},
-    };
+    use crate::report::evidence::Clock;
     use async_trait::async_trait;
     use redis_conformance_base::wait::watched;
+    use redis_conformance_target::{Target, TargetError};
     use tokio::{sync::mpsc::unbounded_channel, time};
 
     struct Nowhere;

@@ -7,11 +7,11 @@
 
 use crate::{
     scenario::case::{Case, METRICS_TAG, VARIANT_TAG},
-    targets::Capability,
     verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap},
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::Capability;
 use std::collections::BTreeMap;
 
 /// The tag for a side check that cannot be recognised by its steps.

@@ -9,7 +9,6 @@
 use super::experiment::{Experiment, ExperimentResults};
 use crate::{
     scenario::case::{Case, Subject},
-    targets::Manner,
     verdicts::{
         Fate, MutantResult, Outcome, ScenarioResult,
         finding::{Finding, Severity},
@@ -17,6 +16,7 @@ use crate::{
     },
 };
 use redis_conformance_plan::{built_in::BuiltIns, mutants::Mutant, spec::Scenario};
+use redis_conformance_target::Manner;
 use std::{sync::Arc, time::Duration};
 
 /// The message of a case whose mutant did not find the thing that it changes.

@@ -5,8 +5,8 @@
 //! in which a scenario's pods run. Otherwise only the shell blocks of runbooks use it.
 
 use super::{RunbookError, scope::ToolScope, server::ToolServer};
-use crate::targets::Target;
 use redis_conformance_manifest::LoadOptions;
+use redis_conformance_target::Target;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,

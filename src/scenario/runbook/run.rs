@@ -13,7 +13,6 @@ use super::{
     server::{KubectlCall, ToolServer, Trouble},
     wire::{SOCKET_FILE, SOCKET_VARIABLE},
 };
-use crate::targets::Target;
 use nix::{
     errno::Errno,
     sys::signal::{Signal, killpg},
@@ -21,6 +20,7 @@ use nix::{
 };
 use redis_conformance_base::wait::at_most;
 use redis_conformance_manifest::LoadOptions;
+use redis_conformance_target::Target;
 use std::{
     collections::BTreeMap,
     ffi::OsString,

@@ -13,7 +13,7 @@ use super::{
     verbs::{self, CallError, ContainerEffects, ToolCall},
     wire::{self, CallHeader, FrameTag, HEAD_LENGTH, MAX_FRAME_LENGTH, SOCKET_FILE},
 };
-use crate::targets::{Applied, Target, TargetError, Unsupported};
+use redis_conformance_target::{Applied, Target, TargetError, Unsupported};
 use std::{
     fmt, fs, io,
     os::unix::{

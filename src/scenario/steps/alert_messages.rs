@@ -8,9 +8,9 @@ use crate::{
         monitoring::{AlertMistake, PromtoolError, Selector},
         steps::Failure,
     },
-    targets::Capability,
     verdicts::finding::Fix,
 };
+use redis_conformance_target::Capability;
 use std::collections::BTreeSet;
 
 impl From<PromtoolError> for Failure {

@@ -13,9 +13,9 @@ use crate::{
         faults::{fault_caveats, save_snapshot},
     },
     survival::traffic::{Answer, Endpoint, Limits},
-    targets::ContainerRef,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::ContainerRef;
 use serde_json::json;
 
 /// How long a background snapshot takes once it is slowed down.

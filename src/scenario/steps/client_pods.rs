@@ -6,8 +6,8 @@
 use crate::{
     scenario::steps::{StepResult, World, stage::admission::admit_clients},
     survival::traffic::Client,
-    targets::Target,
 };
+use redis_conformance_target::Target;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The client pods of a scenario, by namespace.

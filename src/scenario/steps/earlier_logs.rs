@@ -4,17 +4,17 @@
 //! text, must cover that log too, so it is copied while the pod still exists. The [`Target`] is the
 //! cluster or machine on which the pods run.
 
-use crate::{
-    scenario::steps::{
-        StepResult, World,
-        stage::live::container_in,
-        words::{CheckSubject, Reading, StepCheck},
-    },
-    targets::{ContainerRef, Target, TargetError, pod_belongs_to, status::ContainerStatus},
+use crate::scenario::steps::{
+    StepResult, World,
+    stage::live::container_in,
+    words::{CheckSubject, Reading, StepCheck},
 };
 use cucumber::gherkin;
 use redis_conformance_manifest::{ObjectKey, json::text};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{
+    ContainerRef, Target, TargetError, pod_belongs_to, status::ContainerStatus,
+};
 use serde_json::Value;
 use std::{
     pin::Pin,

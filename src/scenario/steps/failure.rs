@@ -10,7 +10,6 @@
 
 use crate::{
     survival::traffic::TrafficError,
-    targets::{Capability, TargetError, Unsupported},
     verdicts::{
         Cause, Outcome,
         finding::{Correction, Finding, Fix},
@@ -19,6 +18,7 @@ use crate::{
 };
 use redis_conformance_base::{assumption::Assumption, wait::TimedOut};
 use redis_conformance_manifest::{ManifestError, Place};
+use redis_conformance_target::{Capability, TargetError, Unsupported};
 use std::fmt;
 
 /// The result of a step, and of the helpers that steps call.

@@ -5,9 +5,11 @@
 //! An [`Order`] overrides the restart policy of a container, and sends no signal.
 
 use super::{FaultError, PROOF_TIMEOUT, kill_container, terminate_container};
-use crate::targets::{ContainerRef, Kill, Order, Target, TargetError, status::ContainerStatus};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_target::{
+    ContainerRef, Kill, Order, Target, TargetError, status::ContainerStatus,
+};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -5,8 +5,8 @@
 //! repeats a poll until it returns [`Look::Ready`], or fails after a timeout.
 
 use super::{FaultError, PROOF_TIMEOUT};
-use crate::targets::{Link, Loss, Target};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_target::{Link, Loss, Target};
 use std::{
     future::Future,
     sync::atomic::{AtomicU32, Ordering},

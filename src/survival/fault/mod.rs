@@ -14,10 +14,7 @@ mod container;
 mod links;
 mod replacement;
 
-use crate::{
-    survival::traffic::TrafficError,
-    targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
-};
+use crate::survival::traffic::TrafficError;
 pub(crate) use container::{
     await_container, restart_after_next_exit, start_container, stop_container,
 };
@@ -27,6 +24,7 @@ use redis_conformance_base::{
     wait::{Look, TimedOut, Until},
 };
 use redis_conformance_manifest::{ObjectKey, json};
+use redis_conformance_target::{Capability, ContainerRef, Kill, Process, Target, TargetError};
 pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
 };

@@ -9,9 +9,9 @@
 //! after a timeout.
 
 use super::{Deletion, FaultError, PROOF_TIMEOUT, delete_pod, key_of};
-use crate::targets::{Target, TargetError, pod_belongs_to};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ObjectKey, json};
+use redis_conformance_target::{Target, TargetError, pod_belongs_to};
 use serde_json::{Value, json};
 
 /// The name of the scheduler that does not exist.

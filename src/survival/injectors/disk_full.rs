@@ -7,17 +7,15 @@
 //! The data budget limits the memory and disk space that the tests may use on this machine. If the
 //! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
 
-use crate::{
-    survival::{
-        Result, SurvivalError, WhenFull,
-        capacity::scale,
-        persistence::PersistenceSetup,
-        run::{FillOutcome, SaveKind, SurvivalRun},
-        view::Member,
-    },
-    targets::Volume,
+use crate::survival::{
+    Result, SurvivalError, WhenFull,
+    capacity::scale,
+    persistence::PersistenceSetup,
+    run::{FillOutcome, SaveKind, SurvivalRun},
+    view::Member,
 };
 use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_target::Volume;
 use std::{cell::Cell, time::Duration};
 
 /// The size of the volume after the space is given back: 1 TiB.

@@ -2,9 +2,9 @@
 //! and files that are generated at the start. Both are needed to log in to the server, and both are
 //! read with shell scripts.
 
-use crate::targets::{ContainerRef, Target};
 use anyhow::Context as _;
 use redis_conformance_base::wait::at_most;
+use redis_conformance_target::{ContainerRef, Target};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::io::AsyncReadExt as _;
 

@@ -9,10 +9,7 @@ use super::{
     container,
     credentials::{Credentials, distinct},
 };
-use crate::{
-    survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification},
-    targets::{ContainerRef, Target, TargetError},
-};
+use crate::survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification};
 use k8s_openapi::api::core::v1;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
@@ -20,6 +17,7 @@ use redis_conformance_manifest::{
     roles::{Config, ContainerId, Server},
 };
 use redis_conformance_plan::config_file::login::ClientConfig;
+use redis_conformance_target::{ContainerRef, Target, TargetError};
 use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, env, fs, path::Path};
 

@@ -9,14 +9,11 @@
 //! run tests.
 
 use super::SurvivalRun;
-use crate::{
-    survival::{
-        Result,
-        observation::{ConnectionAttempt, ConnectionOutcome},
-        traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
-        view::HealthView,
-    },
-    targets::{Capability, ContainerRef, TargetError},
+use crate::survival::{
+    Result,
+    observation::{ConnectionAttempt, ConnectionOutcome},
+    traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
+    view::HealthView,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use redis_conformance_base::{wait, wait::Poll};
@@ -24,6 +21,7 @@ use redis_conformance_manifest::{
     ObjectKey,
     applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
 };
+use redis_conformance_target::{Capability, ContainerRef, TargetError};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in

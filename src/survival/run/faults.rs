@@ -6,20 +6,18 @@
 //! of all members at one poll. The observation is the run's record.
 
 use super::SurvivalRun;
-use crate::{
-    survival::{
-        Result,
-        deadline::Timeouts,
-        fault,
-        fault::Deletion,
-        observation::{Election, InjectedFault},
-        view::{HealthView, Member, MemberState, RedisTopology},
-    },
-    targets::{Kill, Target},
+use crate::survival::{
+    Result,
+    deadline::Timeouts,
+    fault,
+    fault::Deletion,
+    observation::{Election, InjectedFault},
+    view::{HealthView, Member, MemberState, RedisTopology},
 };
 use futures::future::try_join_all;
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::Object;
+use redis_conformance_target::{Kill, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.

@@ -5,10 +5,8 @@
 //! that saw it. Each field that ends in `_ms` holds the time of such a poll.
 
 use super::SurvivalRun;
-use crate::{
-    survival::{fault::grace_period, view::HealthView},
-    targets::status::{ContainerKind, ContainerStatus},
-};
+use crate::survival::{fault::grace_period, view::HealthView};
+use redis_conformance_target::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 

@@ -5,16 +5,14 @@
 //! run writes. If the full data set would be larger, the run writes a smaller sample.
 
 use super::SurvivalRun;
-use crate::{
-    survival::{
-        Capacity, Result, SurvivalError, replies,
-        traffic::{Answer, Limits},
-        view::Member,
-    },
-    targets::status::container_spec,
+use crate::survival::{
+    Capacity, Result, SurvivalError, replies,
+    traffic::{Answer, Limits},
+    view::Member,
 };
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{ObjectIndex, Quantity};
+use redis_conformance_target::status::container_spec;
 use std::time::Duration;
 
 /// The timeouts for `INFO`. Redis answers late while it forks or grows its hash table.

@@ -8,16 +8,14 @@
 //! network between two pods.
 
 use super::SurvivalRun;
-use crate::{
-    survival::{
-        Event, Result, SurvivalError, fault,
-        fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
-        traffic::{Answer, Endpoint, Limits},
-        view::Member,
-    },
-    targets::{Capability, ContainerRef, Link, Loss, Target, TargetError},
+use crate::survival::{
+    Event, Result, SurvivalError, fault,
+    fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
+    traffic::{Answer, Endpoint, Limits},
+    view::Member,
 };
 use futures::future::try_join_all;
+use redis_conformance_target::{Capability, ContainerRef, Link, Loss, Target, TargetError};
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},

@@ -8,22 +8,20 @@
 //! of each of these two phases.
 
 use super::{SurvivalRun, logs};
-use crate::{
-    survival::{
-        Event, Result,
-        check::listening::STEADY_MS,
-        deployment::POLL_TIMEOUTS,
-        fault::key_of,
-        listening::{
-            BLOCKING_POPS, ClientListEntry, ListeningLevel, ListeningRecord, ListeningSample,
-            ListeningWorkload, SlowestPodState,
-        },
-        traffic::Answer,
+use crate::survival::{
+    Event, Result,
+    check::listening::STEADY_MS,
+    deployment::POLL_TIMEOUTS,
+    fault::key_of,
+    listening::{
+        BLOCKING_POPS, ClientListEntry, ListeningLevel, ListeningRecord, ListeningSample,
+        ListeningWorkload, SlowestPodState,
     },
-    targets::{ContainerRef, pod_belongs_to, status::ContainerStatus},
+    traffic::Answer,
 };
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{Workload, json};
+use redis_conformance_target::{ContainerRef, pod_belongs_to, status::ContainerStatus};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,19 +5,17 @@
 //! members at one poll. A log is marked `before_event` if it began before the first injected fault.
 
 use super::SurvivalRun;
-use crate::{
-    survival::{
-        Result,
-        deployment::LiveDeployment,
-        observation::{ContainerLog, Warning},
-        view::{HealthView, Member},
-    },
-    targets::{
-        ContainerRef, Target,
-        status::{ContainerKind, ContainerStatus},
-    },
+use crate::survival::{
+    Result,
+    deployment::LiveDeployment,
+    observation::{ContainerLog, Warning},
+    view::{HealthView, Member},
 };
 use k8s_openapi::api::core::v1::Event;
+use redis_conformance_target::{
+    ContainerRef, Target,
+    status::{ContainerKind, ContainerStatus},
+};
 use serde::Deserialize as _;
 use std::{cell::RefCell, collections::BTreeMap};
 use tokio::{

@@ -57,12 +57,9 @@ use super::{
     topology::HealthExpectations,
     view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
-use crate::{
-    survival::{
-        traffic,
-        traffic::{Client, Comparison, Observing},
-    },
-    targets::{Applied, Target},
+use crate::survival::{
+    traffic,
+    traffic::{Client, Comparison, Observing},
 };
 pub(crate) use command_stats::CommandStats;
 pub(super) use fill::{FillOutcome, SaveKind};
@@ -74,6 +71,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_target::{Applied, Target};
 pub(crate) use scenario::WaitGoal;
 pub(crate) use setup::cluster_setups;
 pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};

@@ -8,17 +8,15 @@
 //! skipping off.
 
 use super::{SurvivalRun, logs, route::LiveRoute};
-use crate::{
-    survival::{
-        Event, Result, SurvivalError,
-        deadline::WaitProgress,
-        events::{EventNeeds, PodReplacement},
-        traffic::Answer,
-        view::{HealthView, Member, ProblemKind, RedisTopology},
-    },
-    targets::Skip,
+use crate::survival::{
+    Event, Result, SurvivalError,
+    deadline::WaitProgress,
+    events::{EventNeeds, PodReplacement},
+    traffic::Answer,
+    view::{HealthView, Member, ProblemKind, RedisTopology},
 };
 use redis_conformance_base::wait;
+use redis_conformance_target::Skip;
 use std::time::{Duration, Instant};
 
 /// How long a sidecar or Job may take to give a running replica its password.

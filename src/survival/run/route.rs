@@ -7,15 +7,12 @@
 //! login is an [`Endpoint`] that is used for its credentials and TLS settings.
 
 use super::{SurvivalRun, shards::LiveShard};
-use crate::{
-    survival::{
-        Result,
-        deployment::POLL_TIMEOUTS,
-        observation::{ClientRoute, ServiceSample},
-        traffic::{Answer, Endpoint, NOBODYS},
-        view::{HealthView, Member, RedisTopology},
-    },
-    targets::pod_belongs_to,
+use crate::survival::{
+    Result,
+    deployment::POLL_TIMEOUTS,
+    observation::{ClientRoute, ServiceSample},
+    traffic::{Answer, Endpoint, NOBODYS},
+    view::{HealthView, Member, RedisTopology},
 };
 use k8s_openapi::api::core::v1::Pod;
 use redis_conformance_base::wait::Poll;
@@ -24,6 +21,7 @@ use redis_conformance_manifest::{
     applications::is_for_readers,
     roles::{Address, Proxy, ServicePort},
 };
+use redis_conformance_target::pod_belongs_to;
 use serde::Deserialize as _;
 use serde_json::Value;
 

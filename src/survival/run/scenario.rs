@@ -10,21 +10,19 @@
 //! something that went wrong, for which the rules later look for a cause.
 
 use super::{SurvivalPlan, SurvivalRun, group};
-use crate::{
-    survival::{
-        Result,
-        Severity::Error,
-        deadline::WaitProgress,
-        observation::{Election, SettledState},
-        result::{Symptom, SymptomKind},
-        traffic,
-        traffic::{Client, Observable},
-        view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
-    },
-    targets::{RESTARTS, permanent_obstacle},
+use crate::survival::{
+    Result,
+    Severity::Error,
+    deadline::WaitProgress,
+    observation::{Election, SettledState},
+    result::{Symptom, SymptomKind},
+    traffic,
+    traffic::{Client, Observable},
+    view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
 };
 use redis_conformance_base::wait::{Poll, pause};
 use redis_conformance_manifest::roles::ContainerId;
+use redis_conformance_target::{RESTARTS, permanent_obstacle};
 use std::{sync::Arc, time::Duration};
 
 /// The state of the deployment that ends a wait.

@@ -5,16 +5,14 @@
 //! target is the environment in which the manifests run.
 
 use super::logs;
-use crate::{
-    survival::{Result, observation::ContainerLog},
-    targets::{
-        ContainerRef, Target, pod_belongs_to,
-        status::{ContainerKind, ContainerStatus},
-    },
-};
+use crate::survival::{Result, observation::ContainerLog};
 use redis_conformance_manifest::{
     Container, ImageFamily, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
     roles::{Script, ScriptCommand},
+};
+use redis_conformance_target::{
+    ContainerRef, Target, pod_belongs_to,
+    status::{ContainerKind, ContainerStatus},
 };
 use serde_json::Value;
 

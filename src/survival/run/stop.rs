@@ -15,17 +15,17 @@ use super::{
     SurvivalRun,
     inject::{LastingFault, RedisFaultKind, RestartBarrier},
 };
-use crate::{
-    survival::{
-        Result, SurvivalError, fault,
-        fault::{Deletion, FaultError},
-        view::{HealthView, Member},
-    },
-    targets::{Capability, ContainerRef, Order, TargetError, status::ContainerStatus},
+use crate::survival::{
+    Result, SurvivalError, fault,
+    fault::{Deletion, FaultError},
+    view::{HealthView, Member},
 };
 use futures::future::try_join_all;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{Object, ObjectKey, json, roles};
+use redis_conformance_target::{
+    Capability, ContainerRef, Order, TargetError, status::ContainerStatus,
+};
 use serde_json::Value;
 use std::{net::IpAddr, slice};
 

@@ -20,7 +20,7 @@ use super::{
     compare::compare,
     link::{AgentLink, Records, unexpected_record},
 };
-use crate::targets::{Attached, ContainerRef, Target};
+use redis_conformance_target::{Attached, ContainerRef, Target};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

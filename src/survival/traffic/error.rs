@@ -5,7 +5,7 @@
 //! pod runs on. A workload is a plan of writes. The ledger lists each write with its outcome, and
 //! is later compared with the data in Redis.
 
-use crate::targets::TargetError;
+use redis_conformance_target::TargetError;
 use std::time::Duration;
 
 /// A client could not do its work, or its writes prove nothing.

@@ -9,8 +9,8 @@ use super::{
     TrafficError,
     agent::wire::{AgentRecord, AgentRequest, Op, PROTOCOL_VERSION, RecordBody},
 };
-use crate::targets::Attached;
 use redis_conformance_base::wait::at_most;
+use redis_conformance_target::Attached;
 use std::{
     collections::HashMap,
     pin::Pin,

@@ -8,11 +8,11 @@
 //! [`DockerError::Here`] that an operation on this machine failed.
 
 use super::{CONTAINER_LABEL, DockerError, IN_DOCKER_VARIABLE, SHORT_ID_LENGTH, Signals, files};
-use crate::targets::Attached;
 use futures::{StreamExt as _, TryStreamExt as _, future::LocalBoxFuture};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_registry as image_store;
 use redis_conformance_registry::STANDS_FOR;
+use redis_conformance_target::Attached;
 use std::{
     env,
     ffi::OsString,

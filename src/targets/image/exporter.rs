@@ -2,8 +2,8 @@
 //! real image is not available. This one is made from this machine's copy of the exporter.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
-use crate::targets::Unsupported;
 use redis_conformance_manifest::ImageRef;
+use redis_conformance_target::Unsupported;
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// The exporter's name on this machine.

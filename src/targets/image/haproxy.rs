@@ -2,8 +2,8 @@
 //! available. This one is made from this machine's `haproxy`.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
-use crate::targets::Unsupported;
 use redis_conformance_manifest::ImageRef;
+use redis_conformance_target::Unsupported;
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// The uid and gid of `haproxy` in the image.

@@ -30,7 +30,6 @@ pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;
 pub(crate) mod supply;
 
-use crate::targets::{Capability, Unsupported};
 pub(crate) use canary::POLICY_DELAY;
 pub use canary::{GREETED, GREETER_PORT};
 pub(crate) use multicall::ADMISSION_COMMAND;
@@ -42,6 +41,7 @@ use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
 use redis_conformance_plan::{built_in::BuiltIns, example_server::ExampleServer};
 use redis_conformance_registry::{Docker, Pull, Registries};
+use redis_conformance_target::{Capability, Unsupported};
 pub(crate) use registry::pull_policy;
 use registry::{ImagePuller, PullResult};
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};

@@ -4,8 +4,8 @@
 //! Scenarios start it for applications that need a database.
 
 use super::{Image, PATH, base_image, image_unavailable, reference::repository};
-use crate::targets::Unsupported;
 use redis_conformance_manifest::ImageRef;
+use redis_conformance_target::Unsupported;
 use std::{
     collections::BTreeMap,
     fs,

@@ -17,10 +17,7 @@ use super::{
     probe::enforcement_remark,
     scenario::ClusterScenario,
 };
-use crate::targets::{
-    Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,
-    image::Programs,
-};
+use crate::targets::image::Programs;
 use futures::future::{join, join_all, try_join_all};
 use kube::api::{Patch, PatchParams};
 use redis_conformance_base::{
@@ -29,6 +26,9 @@ use redis_conformance_base::{
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{Container, Object, Place, Workload, json};
+use redis_conformance_target::{
+    Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

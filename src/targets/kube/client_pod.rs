@@ -9,12 +9,12 @@ use super::{
     scenario::ClusterScenario,
     workers::{OBSERVER_LABEL, tolerations},
 };
-use crate::targets::{
-    ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle,
-    status::ContainerStatus,
-};
+use crate::targets::image::PAUSE;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ObjectKey, json};
+use redis_conformance_target::{
+    ContainerRef, RESTARTS, Target as _, TargetError, permanent_obstacle, status::ContainerStatus,
+};
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 

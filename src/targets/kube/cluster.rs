@@ -18,10 +18,7 @@ use super::{
     watches::Watches,
     workers::OBSERVER_LABEL,
 };
-use crate::targets::{
-    TargetError,
-    image::{Image, Programs},
-};
+use crate::targets::image::{Image, Programs};
 use anyhow::Context as _;
 use async_trait::async_trait;
 use kube::{
@@ -30,6 +27,7 @@ use kube::{
 };
 use redis_conformance_base::wait::{Look, Until, at_most};
 use redis_conformance_manifest::{json, operator::CRD};
+use redis_conformance_target::TargetError;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

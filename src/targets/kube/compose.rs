@@ -1,7 +1,6 @@
 //! Checks the services of a Compose file against the limits of a Kubernetes cluster, where each
 //! service runs as a plain pod.
 
-use crate::targets::{Applied, Capability, Unsupported};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
@@ -12,6 +11,7 @@ use redis_conformance_manifest::{
     json::{list, text},
     roles,
 };
+use redis_conformance_target::{Applied, Capability, Unsupported};
 use serde_json::Value;
 
 /// Refuses services that use a fixed address, which would lead outside the run.

@@ -8,9 +8,9 @@ use super::{
     scenario::ClusterScenario,
     workers::is_reserved_node,
 };
-use crate::targets::{SMALL_CLUSTER_WORKERS, Target as _, TargetError};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use redis_conformance_manifest::json;
+use redis_conformance_target::{SMALL_CLUSTER_WORKERS, Target as _, TargetError};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 

@@ -4,9 +4,9 @@
 //! the cluster, which says nothing about them.
 
 use super::names::NameTranslator;
-use crate::targets::TargetError;
 use kube::core::Status;
 use redis_conformance_manifest::{ObjectKey, Place};
+use redis_conformance_target::TargetError;
 
 /// Parts of the messages for requests that this cluster's own policies forbid. Such a rejection
 /// says nothing about how the manifests would do on another cluster.

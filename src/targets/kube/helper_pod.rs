@@ -6,10 +6,6 @@
 use super::{
     cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
 };
-use crate::targets::{
-    Obstacle, RESTARTS, TargetError, permanent_obstacle,
-    status::{ContainerState, ContainerStatus},
-};
 use anyhow::anyhow;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
@@ -18,6 +14,10 @@ use kube::{
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::json;
+use redis_conformance_target::{
+    Obstacle, RESTARTS, TargetError, permanent_obstacle,
+    status::{ContainerState, ContainerStatus},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -11,13 +11,13 @@ use super::{
     error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
-use crate::targets::{
-    Applied, Capability, TargetError, Unsupported,
-    image::{Image, Programs, is_without_registries},
-    status::{ContainerState, ContainerStatus, container_spec},
-};
+use crate::targets::image::{Image, Programs, is_without_registries};
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::{ImageRef, Object, Place, compose::BuiltImage};
+use redis_conformance_target::{
+    Applied, Capability, TargetError, Unsupported,
+    status::{ContainerState, ContainerStatus, container_spec},
+};
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, PoisonError},
@@ -321,7 +321,7 @@ mod tests {
         let pod = json!({ "spec": spec, "status": { "initContainerStatuses": [status] } });
         assert_eq!(unreachable_image(&pod).is_some(), expected);
         assert_eq!(
-            crate::targets::permanent_obstacle(&pod, "redis", 2)
+            redis_conformance_target::permanent_obstacle(&pod, "redis", 2)
                 .is_some_and(|obstacle| obstacle.missing),
             expected
         );

@@ -9,7 +9,7 @@ use super::{
     journal::Journal,
     program::{HostProgram, QUICK_COMMAND_TIMEOUT},
 };
-use crate::targets::{Kill, TargetError, links};
+use redis_conformance_target::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
 
 /// Prints `/proc/PID/stat` for each process of the container whose id is `$1`. That id is part of

@@ -10,7 +10,6 @@ use super::{
     names::RUN_LABEL,
     workers::{OBSERVER_LABEL, tolerations},
 };
-use crate::targets::{RESTARTS, TargetError, permanent_obstacle, status::ContainerStatus};
 use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
@@ -19,6 +18,9 @@ use kube::{
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, Workload, json, operator::CRD, pointer};
+use redis_conformance_target::{
+    RESTARTS, TargetError, permanent_obstacle, status::ContainerStatus,
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 

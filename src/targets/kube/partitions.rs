@@ -5,8 +5,8 @@
 //! be done even after the run is killed.
 
 use super::{journal::RepairAction, scenario::ClusterScenario};
-use crate::targets::{Target as _, TargetError, links, links::CutLinks};
 use redis_conformance_manifest::json;
+use redis_conformance_target::{Target as _, TargetError, links, links::CutLinks};
 use std::collections::BTreeSet;
 
 impl ClusterScenario {

@@ -8,9 +8,6 @@ use super::{
     error::cluster_failure,
     scenario::{ClusterScenario, ContainerOnNode},
 };
-use crate::targets::{
-    Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
-};
 use anyhow::anyhow;
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _, future::OptionFuture};
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::Status};
@@ -20,6 +17,9 @@ use kube::{
 };
 use redis_conformance_base::wait::at_most;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_target::{
+    Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
+};
 use serde_json::Value;
 use std::{
     io,

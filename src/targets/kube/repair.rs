@@ -13,13 +13,13 @@ use super::{
     program::{HostProgram, QUICK_COMMAND_TIMEOUT},
     source,
 };
-use crate::targets::DEFAULT_CLASS;
 use anyhow::Context as _;
 use kube::{
     Client,
     api::{Patch, PatchParams},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_target::DEFAULT_CLASS;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 

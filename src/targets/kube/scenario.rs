@@ -19,11 +19,6 @@ use super::{
     watches::Watches,
     workers::{control_plane_survives, is_reserved_node},
 };
-use crate::targets::{
-    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
-    Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
-    status::ContainerStatus,
-};
 use async_trait::async_trait;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -32,6 +27,11 @@ use kube::{
     api::{DeleteParams, EvictParams, Patch, PatchParams},
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, json};
+use redis_conformance_target::{
+    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
+    Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
+    status::ContainerStatus,
+};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

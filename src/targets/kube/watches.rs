@@ -5,7 +5,6 @@
 //! it, so that later reads see the change.
 
 use super::{error::cluster_failure, kinds::ServedKind};
-use crate::targets::TargetError;
 use anyhow::anyhow;
 use futures::StreamExt as _;
 use kube::{
@@ -14,6 +13,7 @@ use kube::{
 };
 use redis_conformance_base::wait::{at_most, pause};
 use redis_conformance_manifest::json;
+use redis_conformance_target::TargetError;
 use serde_json::Value;
 use std::{
     collections::BTreeMap,

@@ -6,7 +6,8 @@
 
 /// Stubs for the local cluster.
 pub mod control {
-    use crate::targets::{Target, TargetError, image::Programs};
+    use crate::targets::image::Programs;
+    use redis_conformance_target::{Target, TargetError};
     use std::{sync::Arc, time::Duration};
 
     /// The options of a local cluster. They have no effect on this system.

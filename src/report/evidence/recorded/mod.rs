@@ -12,13 +12,13 @@
 //! counted instead of being written again.
 
 use super::Evidence;
-use crate::targets::{
-    Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss,
-    Manner, Order, Process, Target, TargetError, Volume,
-};
 use async_trait::async_trait;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{Object, ObjectKey};
+use redis_conformance_target::{
+    Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss,
+    Manner, Order, Process, Target, TargetError, Volume,
+};
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -512,7 +512,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
-    fn skip_waits(&self, skip: crate::targets::Skip) {
+    fn skip_waits(&self, skip: redis_conformance_target::Skip) {
         self.inner.skip_waits(skip);
     }
 
@@ -536,7 +536,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.inner.has_late_policies()
     }
 
-    async fn limit_hit(&self) -> Option<crate::targets::Unsupported> {
+    async fn limit_hit(&self) -> Option<redis_conformance_target::Unsupported> {
         self.inner.limit_hit().await
     }
 

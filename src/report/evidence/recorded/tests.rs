@@ -3,10 +3,10 @@
 use super::*;
 use crate::{
     report::evidence::Clock,
-    targets::fake::FakeTarget,
     verdicts::{Outcome, ScenarioResult},
 };
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_target::fake::FakeTarget;
 
 #[tokio::test]
 async fn calls_are_written_once_and_secrets_of_applied_objects_never() {

@@ -7,8 +7,8 @@ use super::{
     flags::Args,
     kinds::{self, Resource},
 };
-use crate::targets::Applied;
 use redis_conformance_manifest::{LoadOptions, ManifestError, ManifestSet, Object, ObjectKey};
+use redis_conformance_target::Applied;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tokio::fs;

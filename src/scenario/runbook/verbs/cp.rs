@@ -4,7 +4,7 @@
 //! built-in `docker cp` uses the same functions.
 
 use super::{CallError, FrameTag, ToolCall, exec::exit_code_to_result, flags::Args, pods};
-use crate::targets::{ContainerRef, ExecOutput};
+use redis_conformance_target::{ContainerRef, ExecOutput};
 use std::{
     fs::{Metadata, Permissions},
     io::{self, ErrorKind},

@@ -5,8 +5,8 @@
 //! the target, the environment in which the scenario's pods run.
 
 use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
-use crate::targets::{Capability, TargetError, Unsupported};
 use redis_conformance_manifest::{ManifestSet, Object, Place, Workload, kubectl};
+use redis_conformance_target::{Capability, TargetError, Unsupported};
 use std::{path::Path, process::Stdio};
 use tokio::process::Command;
 

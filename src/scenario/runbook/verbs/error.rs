@@ -4,8 +4,8 @@
 //! The target is the environment in which the scenario's pods run. It takes the place of the API
 //! server.
 
-use crate::targets::TargetError;
 use redis_conformance_base::wait::TimedOut;
+use redis_conformance_target::TargetError;
 
 /// The reason that a call failed.
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,7 @@ use super::{
     flags::Args,
     pods, select,
 };
-use crate::targets::{ContainerRef, status::ContainerStatus};
+use redis_conformance_target::{ContainerRef, status::ContainerStatus};
 use serde_json::Value;
 
 /// The number of lines shown for each container if pods are chosen by `-l` and there is no

@@ -39,12 +39,12 @@ mod wait;
 mod yaml;
 
 use super::{scope::ToolScope, tools::BuiltInTool, wire::FrameTag};
-use crate::targets::{Applied, ContainerRef, Target};
 pub(super) use docker::refusal as refusal_by_docker;
 pub(super) use error::CallError;
 use flags::Args;
 use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_plan::config_file::not_started_message;
+use redis_conformance_target::{Applied, ContainerRef, Target};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
 

@@ -7,8 +7,8 @@ use super::{
     kinds,
     select::get_live_object,
 };
-use crate::targets::{ContainerRef, pod_belongs_to};
 use redis_conformance_manifest::{json::labels, selector};
+use redis_conformance_target::{ContainerRef, pod_belongs_to};
 use serde_json::Value;
 
 /// The JSON pointer to the annotation that names a pod's default container.

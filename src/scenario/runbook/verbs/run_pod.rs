@@ -13,9 +13,9 @@ use super::{
     pods::display_status,
     select::SelectedObject,
 };
-use crate::targets::ContainerRef;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_target::ContainerRef;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 

@@ -10,7 +10,7 @@ use super::{
     pods::display_status,
     select::SelectedObject,
 };
-use crate::targets::status::{ContainerKind, ContainerStatus};
+use redis_conformance_target::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
 
 /// The cells of one object, each as the header of its column and its text.

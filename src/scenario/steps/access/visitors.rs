@@ -18,10 +18,7 @@ use crate::{
         run::ping_from,
         traffic::{Answer, Client, Endpoint, Limits, was_not_sent},
     },
-    targets::{
-        Capability, ContainerRef, Target,
-        image::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY},
-    },
+    targets::image::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY},
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
@@ -33,6 +30,7 @@ use redis_conformance_manifest::{
     ObjectIndex, Place, Workload,
     network_policy::{Direction, PolicyPod, plugin_policy_message},
 };
+use redis_conformance_target::{Capability, ContainerRef, Target};
 use serde_json::{Map, Value, json};
 use std::{
     collections::{BTreeMap, btree_map::Entry},

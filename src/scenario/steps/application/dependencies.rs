@@ -15,7 +15,6 @@ use crate::{
         survival::diagnose::causes_of_lost_keys,
     },
     survival::fault::key_of,
-    targets::{Obstacle, Target, status::ContainerStatus},
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
@@ -23,6 +22,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, Workload, json::every_text, roles::has_words,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{Obstacle, Target, status::ContainerStatus};
 use serde_json::{Value, json};
 
 /// Adds the cause to the failure of a step, if one is found.

@@ -3,13 +3,11 @@
 //!
 //! The step that kills a workload calls this before the kill.
 
-use crate::{
-    scenario::steps::{StepResult, World, caveat},
-    targets::{ContainerRef, Target, TargetError},
-};
+use crate::scenario::steps::{StepResult, World, caveat};
 use cucumber::gherkin;
 use redis_conformance_manifest::{Workload, json::text};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{ContainerRef, Target, TargetError};
 use serde_json::Value;
 
 /// Lists the files in the folders given as arguments, except for those that hold no data.

@@ -17,12 +17,12 @@ use crate::{
         fault::{Deletion, delete_pod, kill_container},
         run::RedisFaultKind,
     },
-    targets::{ContainerRef, Kill, status::ContainerStatus},
 };
 use cucumber::{given, then, when};
 use futures::future::try_join_all;
 use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{ContainerRef, Kill, status::ContainerStatus};
 use serde_json::{Value, json};
 
 declare!(the_workload_is_ready: NeedsApplications, Names(1, "workload"));

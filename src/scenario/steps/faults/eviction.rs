@@ -15,12 +15,12 @@ use crate::{
         fault::key_of,
         run::{SurvivalRun, Victim},
     },
-    targets::{Capability, Target, TargetError},
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ObjectKey, Place, json::holds};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{Capability, Target, TargetError};
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;

@@ -16,12 +16,12 @@ use crate::{
         run::{RedisFaultKind, SurvivalRun},
         view::{Member, MemberState},
     },
-    targets::{ContainerRef, Process, Target},
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::json;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{ContainerRef, Process, Target};
 use std::time::Duration;
 
 /// How long the process of Redis may outlive the restart of the whole cluster.

@@ -19,11 +19,11 @@ use crate::{
         traffic::{Answer, Endpoint, NOBODYS},
         view::Member,
     },
-    targets::{Link, Loss},
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{Link, Loss};
 use std::{
     num::NonZeroU16,
     time::{Duration, Instant},

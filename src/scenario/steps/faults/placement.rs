@@ -18,7 +18,6 @@ use crate::{
         },
     },
     survival::{fault, fault::key_of},
-    targets::{Capability, Target},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::{
@@ -30,6 +29,7 @@ use redis_conformance_manifest::{
     selector::{spreading_terms, spreads_its_pods},
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{Capability, Target};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

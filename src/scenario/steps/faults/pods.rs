@@ -8,11 +8,13 @@
 use crate::{
     scenario::steps::{StepResult, stage::live::is_terminating},
     survival::fault::key_of,
-    targets::{RESTARTS, Target, permanent_obstacle, pod_belongs_to, status::ContainerStatus},
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey,
     json::{holds, text},
+};
+use redis_conformance_target::{
+    RESTARTS, Target, permanent_obstacle, pod_belongs_to, status::ContainerStatus,
 };
 use serde_json::Value;
 use std::{

@@ -17,11 +17,11 @@ use crate::{
         },
     },
     survival::{run::SurvivalRun, view::Member},
-    targets::Target,
 };
 use cucumber::then;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{json::list, roles::ServicePort};
+use redis_conformance_target::Target;
 use serde_json::Value;
 use std::time::Duration;
 

@@ -11,7 +11,6 @@ use crate::{
         stage::{ScenarioStage, live::pods_of},
     },
     survival::run::cluster_setups,
-    targets::status::{ContainerStatus, RETRIED_CRASH},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use redis_conformance_manifest::{
@@ -20,6 +19,7 @@ use redis_conformance_manifest::{
     json::{number, text},
     roles::ScriptCommand,
 };
+use redis_conformance_target::status::{ContainerStatus, RETRIED_CRASH};
 use serde_json::Value;
 
 /// What a service does, which decides the passes that can depend on it.

@@ -24,12 +24,12 @@ use crate::{
         fault::grace_period,
         run::{SurvivalRun, WaitGoal, tracker},
     },
-    targets::Target,
 };
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::wait::{Poll, pause, poll, watched};
 use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::{Property, has_step_function};
+use redis_conformance_target::Target;
 use serde_json::json;
 use std::{
     convert::Infallible,

@@ -1,18 +1,16 @@
 //! The fault step that stops an application by scaling its workload to 0, and the function that
 //! starts the workload again when the fault is healed.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        faults::record_fault_start,
-        stage::{live::pods_of, names},
-    },
-    targets::Target,
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    faults::record_fault_start,
+    stage::{live::pods_of, names},
 };
 use cucumber::when;
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::Target;
 use serde_json::json;
 
 /// Scales each stopped workload up again, and waits until it is ready.

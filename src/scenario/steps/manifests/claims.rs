@@ -8,17 +8,15 @@
 //! `world.stage.watch` calls a `poll_…` function until that returns `Look::Ready`, or until the
 //! timeout.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{live::last_event, variants::enable_persistence_as_documented},
-    },
-    targets::{Capability, Target, TargetError},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::{live::last_event, variants::enable_persistence_as_documented},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::{Object, ObjectKey, Quantity, json};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{Capability, Target, TargetError};
 use serde_json::{Value, json};
 use std::time::Duration;
 

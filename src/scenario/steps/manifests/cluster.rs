@@ -4,13 +4,11 @@
 //! The target is the cluster, or its substitute, on which the scenario runs. `Target::capability`
 //! fails if the target lacks a capability, and the scenario then counts as not tested.
 
-use crate::{
-    scenario::steps::{Failure, StepResult, World},
-    targets::{Capability, DEFAULT_CLASS},
-};
+use crate::scenario::steps::{Failure, StepResult, World};
 use cucumber::{given, when};
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{Capability, DEFAULT_CLASS};
 use serde_json::{Value, json};
 
 declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);

@@ -4,23 +4,21 @@
 //! If a pod refers to an object that no file defines, the run generates one, called a stand-in. The
 //! target is the cluster, or its substitute, on which the scenario runs.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{
-            ScenarioStage,
-            live::{describe_pods, pods_of},
-            obstacles::missing_image,
-        },
-    },
-    targets::{
-        Applied, RESTARTS, Target, permanent_obstacle,
-        status::{ContainerKind, ContainerState, ContainerStatus},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::{
+        ScenarioStage,
+        live::{describe_pods, pods_of},
+        obstacles::missing_image,
     },
 };
 use cucumber::then;
 use redis_conformance_base::{assumption::AssumptionKind, wait::Look};
 use redis_conformance_manifest::{Object, ObjectKey, Place, Workload, json::holds};
+use redis_conformance_target::{
+    Applied, RESTARTS, Target, permanent_obstacle,
+    status::{ContainerKind, ContainerState, ContainerStatus},
+};
 use serde_json::{Value, json};
 
 /// Builds a pod without a controller that runs `container` as `user`. A namespace with the

@@ -3,12 +3,10 @@
 //! It reads only the manifests that the user wrote. A stand-in, which the run generates for a
 //! Secret that is in no file, does not count.
 
-use crate::{
-    scenario::steps::{Failure, StepResult, World, stage::invented::supply_advice},
-    targets::Capability,
-};
+use crate::scenario::steps::{Failure, StepResult, World, stage::invented::supply_advice};
 use cucumber::then;
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place};
+use redis_conformance_target::Capability;
 
 /// Compares the decoded value in the manifests. A later step can connect to it if it is the address
 /// of a Redis.

@@ -11,12 +11,13 @@ use crate::{
         steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
     },
     survival::traffic::Client,
-    targets::{Target, image::IN_DOCKER_VARIABLE},
+    targets::image::IN_DOCKER_VARIABLE,
 };
 use redis_conformance_manifest::{
     ManifestSet, Place,
     json::{list, text},
 };
+use redis_conformance_target::Target;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -62,7 +63,7 @@ pub(in crate::scenario::steps) async fn prepare_local_command(
         let reason = "the run is in a container, which lacks the programs and files of this \
                       machine; use the target local or kind";
         return Err(Failure::unsupported(
-            crate::targets::Capability::Field("commands on this machine".into()),
+            redis_conformance_target::Capability::Field("commands on this machine".into()),
             reason,
         ));
     }

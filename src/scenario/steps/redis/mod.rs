@@ -24,7 +24,6 @@ use crate::{
         traffic::{Client, Endpoint},
         wordings::Logged,
     },
-    targets::{ContainerRef, Target},
     verdicts::REFUTED_PREFIX,
 };
 use cucumber::{given, then, when};
@@ -34,6 +33,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{ContainerRef, Target};
 use serde_json::Value;
 use std::time::Duration;
 

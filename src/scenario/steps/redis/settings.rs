@@ -8,18 +8,15 @@
 //! that the report shows beside a pass. `declare!` states facts about a step that are needed before
 //! it runs.
 
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World, caveat,
-        redis::{BASE_MANIFESTS, TIMEOUT_FROM_MANIFESTS, check_setting_of_masters},
-        stage::{
-            ScenarioStage,
-            live::{container_in, pods_of, restarts},
-            variants::edit::{Program, add_options},
-            workload::RedisUnderTest,
-        },
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, caveat,
+    redis::{BASE_MANIFESTS, TIMEOUT_FROM_MANIFESTS, check_setting_of_masters},
+    stage::{
+        ScenarioStage,
+        live::{container_in, pods_of, restarts},
+        variants::edit::{Program, add_options},
+        workload::RedisUnderTest,
     },
-    targets::Target,
 };
 use cucumber::{gherkin, given, then, when};
 use redis_conformance_base::{
@@ -28,6 +25,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{ManifestSet, Place, Quantity, Roles, roles};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::Target;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -26,9 +26,9 @@ use crate::{
         world::runtime::ServerInstance,
     },
     survival::traffic,
-    targets::{ContainerRef, Target, TargetError},
 };
 use redis_conformance_manifest::{Object, Place, decode, only_document};
+use redis_conformance_target::{ContainerRef, Target, TargetError};
 use serde_json::{Value, json};
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 

@@ -27,12 +27,12 @@ use crate::{
         words::{Addressee, NO_SUCH_KEY, Reading, Repetition, StepCheck},
     },
     survival::traffic::{Client, HttpRequest, McpEndpoint, ToolCallResult, was_not_sent},
-    targets::{ContainerRef, ExecOutput, Target},
 };
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ObjectKey, Place};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{ContainerRef, ExecOutput, Target};
 use serde_json::Value;
 use std::{
     sync::Arc,

@@ -24,7 +24,6 @@ use crate::{
         },
     },
     survival::run::{SurvivalRun, tracker},
-    targets::{Applied, Target, WithoutProgram},
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
@@ -32,6 +31,7 @@ use redis_conformance_base::{
     root::Under as _,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, Roles};
+use redis_conformance_target::{Applied, Target, WithoutProgram};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

@@ -12,17 +12,15 @@ mod execution;
 mod procedure;
 mod restore;
 
-use crate::{
-    scenario::{
-        runbook::{Block, Document, MarkdownError},
-        steps::{Failure, StepResult, World, backup, blame, data},
-    },
-    targets::ContainerRef,
+use crate::scenario::{
+    runbook::{Block, Document, MarkdownError},
+    steps::{Failure, StepResult, World, backup, blame, data},
 };
 use cucumber::{gherkin, given, when};
 pub(super) use execution::run_block;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::{mutants::Change, spec::declare};
+use redis_conformance_target::ContainerRef;
 use std::path::{Path, PathBuf};
 
 /// The name of the runbook's block that creates the TLS certificates.

@@ -24,12 +24,12 @@ use crate::{
         run::SurvivalRun,
         traffic::Endpoint,
     },
-    targets::{Capability, ContainerRef},
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::roles::Server;
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_target::{Capability, ContainerRef};
 use serde_json::json;
 
 /// The user ID of the separate Redis that is started to load a backup.

@@ -4,11 +4,9 @@
 //! NetworkPolicies add up, so the manifests' policies (the *originals*) stay unchanged. Further
 //! policies are applied beside them, which allow only the traffic of the test's own pods.
 
-use crate::{
-    scenario::steps::StepResult,
-    targets::{CLIENT_LABEL, Target},
-};
+use crate::scenario::steps::StepResult;
 use redis_conformance_manifest::{Object, Place, json, network_policy::Direction};
+use redis_conformance_target::{CLIENT_LABEL, Target};
 use serde_json::{Value, json};
 
 /// The end of the name of each policy that this file adds.

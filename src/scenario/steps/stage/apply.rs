@@ -14,10 +14,12 @@ use crate::{
         Failure, StepResult, needs_applications,
         stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
     },
-    targets::{Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_target::{
+    Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -339,10 +341,10 @@ mod tests {
     use crate::{
         report::evidence::{Clock, Store},
         scenario::case::{Case, Environments, Provider},
-        targets::{Target, fake::FakeTarget},
     };
     use async_trait::async_trait;
     use redis_conformance_manifest::ManifestSet;
+    use redis_conformance_target::{Target, fake::FakeTarget};
     use std::sync::Arc;
 
     struct Fakes;

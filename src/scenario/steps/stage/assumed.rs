@@ -18,7 +18,7 @@ use crate::{
         stage::{ScenarioStage, tools, workload::RedisUnderTest},
     },
     survival::run::peers,
-    targets::{Applied, image::Programs},
+    targets::image::Programs,
     verdicts::Qualifier,
 };
 use redis_conformance_base::assumption::{
@@ -31,6 +31,7 @@ use redis_conformance_manifest::{
     json::text,
     roles::{Server, Volume},
 };
+use redis_conformance_target::Applied;
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.
 #[derive(Debug, Default)]

@@ -19,16 +19,16 @@ use crate::{
         },
     },
     survival::{fault::key_of, wordings::Logged},
-    targets::{
-        Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
-        status::{ContainerKind, ContainerStatus},
-    },
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until, watched},
 };
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
+use redis_conformance_target::{
+    Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
+    status::{ContainerKind, ContainerStatus},
+};
 use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeSet, future::Future, sync::Arc, time::Duration};
 

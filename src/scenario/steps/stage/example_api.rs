@@ -9,12 +9,10 @@ use super::{
     ScenarioStage,
     services::{container_ports_behind, first_service_port, services},
 };
-use crate::{
-    scenario::steps::{Failure, StepResult},
-    targets::{Capability, WithoutProgram},
-};
+use crate::scenario::steps::{Failure, StepResult};
 use redis_conformance_manifest::{Container, ManifestSet, Workload, roles::ContainerId};
 use redis_conformance_plan::config_file::FILE;
+use redis_conformance_target::{Capability, WithoutProgram};
 
 /// The port of an example server, unless `HTTP_PORT` names another.
 const DEFAULT_PORT: u64 = 8080;

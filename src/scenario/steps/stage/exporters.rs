@@ -5,17 +5,15 @@
 //! scenarios then apply the manifests without that container. They list it as [`WithoutProgram`],
 //! like any container that cannot run.
 
-use crate::{
-    scenario::{
-        case::{DEPLOYS_TAG, ExporterCrash},
-        steps::{
-            Failure, StepResult,
-            stage::{ScenarioStage, live::pods_of},
-        },
+use crate::scenario::{
+    case::{DEPLOYS_TAG, ExporterCrash},
+    steps::{
+        Failure, StepResult,
+        stage::{ScenarioStage, live::pods_of},
     },
-    targets::{Manner, WithoutProgram},
 };
 use redis_conformance_manifest::{ManifestSet, Object, Workload, roles::ContainerId};
+use redis_conformance_target::{Manner, WithoutProgram};
 use serde_json::Value;
 
 impl From<ExporterCrash> for Failure {

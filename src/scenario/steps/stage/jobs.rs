@@ -5,18 +5,12 @@
 //! available, programs of this machine run in its place and are called its *stand-in*.
 
 use super::late_policies;
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{
-            ScenarioStage,
-            live::{container_in, describe_pods, pods_of},
-            names,
-        },
-    },
-    targets::{
-        Applied, Capability, Obstacle, RESTARTS, Target,
-        status::{ContainerKind, ContainerStatus, container_spec},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::{
+        ScenarioStage,
+        live::{container_in, describe_pods, pods_of},
+        names,
     },
 };
 use redis_conformance_base::{
@@ -27,6 +21,10 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{
+    Applied, Capability, Obstacle, RESTARTS, Target,
+    status::{ContainerKind, ContainerStatus, container_spec},
+};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

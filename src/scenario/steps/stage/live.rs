@@ -6,10 +6,6 @@
 use crate::{
     scenario::steps::{Failure, StepResult, stage::ScenarioStage},
     survival::fault::key_of,
-    targets::{
-        ContainerRef, Target, pod_belongs_to,
-        status::{ContainerStatus, container_spec},
-    },
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
@@ -18,6 +14,10 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{
     ObjectKey, Workload,
     json::{condition, holds, list, text},
+};
+use redis_conformance_target::{
+    ContainerRef, Target, pod_belongs_to,
+    status::{ContainerStatus, container_spec},
 };
 use serde_json::Value;
 use std::{cell::Cell, path::Path, time::Duration};

@@ -44,7 +44,6 @@ use crate::{
         steps::{Failure, StepResult},
     },
     survival::events::FilledResource,
-    targets::{Applied, ContainerRef, RefusedObject, Target, TargetError},
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
@@ -53,6 +52,7 @@ use redis_conformance_manifest::{
     roles::Redis,
 };
 use redis_conformance_plan::built_in::BuiltIns;
+use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};

@@ -10,12 +10,12 @@ use crate::{
         stage::{ScenarioStage, workload::RedisUnderTest},
     },
     survival::run::peers,
-    targets::{Capability, WithoutProgram},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
 use redis_conformance_manifest::{
     Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
 };
+use redis_conformance_target::{Capability, WithoutProgram};
 use std::collections::BTreeSet;
 
 /// How many objects the message about a set without Redis lists at most.

@@ -9,15 +9,12 @@
 //! The *document* is the description of the system that the scenarios test. A *remark* is a
 //! sentence that the report shows beside the results.
 
-use crate::{
-    scenario::{
-        case::{Rendered, Subject, Variant},
-        steps::{
-            Failure, StepResult,
-            stage::{ScenarioStage, TreeCopy, changes, stand_ins::SetStandIns, variants},
-        },
+use crate::scenario::{
+    case::{Rendered, Subject, Variant},
+    steps::{
+        Failure, StepResult,
+        stage::{ScenarioStage, TreeCopy, changes, stand_ins::SetStandIns, variants},
     },
-    targets::Capability,
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
@@ -25,6 +22,7 @@ use redis_conformance_manifest::{
     compose, folders_near, home,
 };
 use redis_conformance_plan::mutants::Change;
+use redis_conformance_target::Capability;
 use serde_json::json;
 use std::{
     collections::BTreeMap,

@@ -8,20 +8,18 @@
 //! with the program, unlike those in a user's own features. A *remark* is a sentence that the
 //! report shows beside the results.
 
-use crate::{
-    scenario::{
-        case::{Case, Subject},
-        steps::{
-            StepResult,
-            stage::{ScenarioStage, apply::claimed_storage_classes},
-        },
+use crate::scenario::{
+    case::{Case, Subject},
+    steps::{
+        StepResult,
+        stage::{ScenarioStage, apply::claimed_storage_classes},
     },
-    targets::{Capability, Manner, Target},
 };
 use redis_conformance_manifest::{
     Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
     describe_unrelated_objects, is_built_in,
 };
+use redis_conformance_target::{Capability, Manner, Target};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -13,11 +13,11 @@ use crate::{
         },
     },
     survival::run::peers,
-    targets::ContainerRef,
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
 };
+use redis_conformance_target::ContainerRef;
 use serde_json::Value;
 use std::time::Duration;
 

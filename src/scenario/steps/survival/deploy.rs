@@ -25,7 +25,6 @@ use crate::{
         events::EventNeeds,
         run::{SurvivalPlan, peers, why_event_cannot_happen},
     },
-    targets::{Skip, Target, TargetError},
     verdicts::survival::Survival,
 };
 use futures::FutureExt as _;
@@ -37,6 +36,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds,
 };
+use redis_conformance_target::{Skip, Target, TargetError};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;
 

@@ -25,7 +25,6 @@ use crate::{
         result::EventVerdict,
         run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
     },
-    targets::RefusedObject,
     verdicts::{
         Outcome, ScenarioResult,
         doubt::Doubt,
@@ -35,6 +34,7 @@ use crate::{
 };
 use redis_conformance_base::open_files;
 use redis_conformance_manifest::{ObjectIndex, Workload, compose::scaled_services};
+use redis_conformance_target::RefusedObject;
 use std::collections::BTreeMap;
 
 impl World {

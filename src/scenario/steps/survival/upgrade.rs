@@ -13,7 +13,6 @@ use crate::{
         survival::deploy,
     },
     survival::{result::OLD_MANIFESTS_DO_NOT_RUN, run::SurvivalRun},
-    targets::{Capability, apply_accepted},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
@@ -22,6 +21,7 @@ use redis_conformance_manifest::{
     compose::{keep_anonymous_volumes, with_claim_names_of},
     take_known_values,
 };
+use redis_conformance_target::{Capability, apply_accepted};
 use std::{rc::Rc, sync::Arc};
 
 impl World {

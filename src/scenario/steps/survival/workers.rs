@@ -25,13 +25,13 @@ use crate::{
         listening::{ListeningRecord, ListeningWorkload},
         run::{SurvivalRun, WaitGoal, listening::new_listener},
     },
-    targets::{Skip, TargetError, apply_accepted},
     verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
 };
 use cucumber::{given, then};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, ObjectKey, Workload};
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_target::{Skip, TargetError, apply_accepted};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The maximum number of pods of one Deployment. More would show nothing new.

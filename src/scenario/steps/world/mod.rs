@@ -27,10 +27,10 @@ use crate::{
         },
     },
     survival::traffic::Progress,
-    targets::{ContainerRef, Target},
     verdicts::Outcome,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_target::{ContainerRef, Target};
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 

@@ -18,10 +18,10 @@ use crate::{
         traffic::{Endpoint, Limits},
         view::{Member, RedisTopology},
     },
-    targets::ContainerRef,
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, Place, roles};
+use redis_conformance_target::ContainerRef;
 use std::{
     rc::Rc,
     sync::Arc,

@@ -5,7 +5,6 @@
 
 use super::{ProbeVerdict, failure_message};
 use crate::targets::{
-    TargetError,
     image::PAUSE,
     kube::{
         cluster::{Cluster, EnforcementCheck},
@@ -14,6 +13,7 @@ use crate::targets::{
 };
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::json;
+use redis_conformance_target::TargetError;
 use serde_json::{Value, json};
 
 impl Cluster {

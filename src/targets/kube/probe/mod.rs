@@ -18,14 +18,14 @@ use super::{
         scheduler_message,
     },
 };
-use crate::targets::{
-    TargetError,
-    image::GLUTTON,
-    status::{ContainerState, ContainerStatus},
-};
+use crate::targets::image::GLUTTON;
 use anyhow::anyhow;
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::json;
+use redis_conformance_target::{
+    TargetError,
+    status::{ContainerState, ContainerStatus},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 

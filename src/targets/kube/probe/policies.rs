@@ -6,7 +6,6 @@
 
 use super::{ProbeVerdict, failure_message};
 use crate::targets::{
-    TargetError,
     image::{GREETED, GREETER, GREETER_PORT, VISITOR},
     kube::{
         cluster::{Cluster, EnforcementCheck},
@@ -16,6 +15,7 @@ use crate::targets::{
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::json;
+use redis_conformance_target::TargetError;
 use serde_json::{Value, json};
 use std::{
     net::{IpAddr, SocketAddr},

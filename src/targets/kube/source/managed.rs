@@ -8,7 +8,6 @@ use super::tools::{
     ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,
 };
 use crate::targets::{
-    SMALL_CLUSTER_WORKERS,
     image::{CLIENT_IMAGE, Image, supply::ImageSupplier},
     kube::{
         access::Access,
@@ -26,6 +25,7 @@ use redis_conformance_base::{
     wait::pause,
 };
 use redis_conformance_registry::{Docker, STANDS_FOR};
+use redis_conformance_target::SMALL_CLUSTER_WORKERS;
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},

@@ -13,13 +13,12 @@ use super::{
     store::{ApiRefusal, ClusterStore},
 };
 use crate::targets::{
-    ContainerRef, Order, Skip, TargetError,
     image::{Programs, pull_policy},
-    links::CutLinks,
     local::runtime::{Isolation, Network},
 };
 use futures::future::join_all;
 use redis_conformance_manifest::{ObjectKey, defaults};
+use redis_conformance_target::{ContainerRef, Order, Skip, TargetError, links::CutLinks};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -46,7 +45,7 @@ pub(super) struct LocalCluster {
     /// The kinds of waits that kubelets may shorten to make a test faster.
     pub(super) skippable_waits: Mutex<Skip>,
     /// For each pod that became ready early because waits were shortened, the time at which a real
-    /// cluster would have reported it ready. See [`crate::targets::Target::skipped_until`].
+    /// cluster would have reported it ready. See [`redis_conformance_target::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// A test can order a container to stop, start or be recreated. These are the orders that no
     /// kubelet has completed yet.

@@ -37,10 +37,10 @@ mod taint;
 mod tasks;
 mod users;
 
-use crate::targets::{Target, TargetError};
 use cluster::LocalCluster;
 use kubelet::Kubelets;
 pub use options::{DISK, LOCAL_PATH, LocalOptions};
+use redis_conformance_target::{Target, TargetError};
 use std::sync::Arc;
 use tokio::{sync::Mutex, task::JoinSet};
 

@@ -21,16 +21,17 @@ use super::{
     store::ApiRefusal,
     users,
 };
-use crate::targets::{
-    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss,
-    Order, Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
-    image::CLIENT_IMAGE, permanent_obstacle, schedulable,
-};
+use crate::targets::image::CLIENT_IMAGE;
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, ObjectKey, Place};
 use redis_conformance_registry::Pull;
+use redis_conformance_target::{
+    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss,
+    Order, Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
+    permanent_obstacle, schedulable,
+};
 use serde_json::{Value, json};
 use std::{
     io,

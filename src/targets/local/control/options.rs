@@ -1,7 +1,8 @@
 //! The settings of a local cluster, which this tool imitates with processes on this machine.
 
-use crate::targets::{DEFAULT_CLASS, image::Programs};
+use crate::targets::image::Programs;
 pub use redis_conformance_manifest::{DISK, LOCAL_PATH};
+use redis_conformance_target::DEFAULT_CLASS;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -10,8 +10,8 @@ use super::{
     json::{list, number, text},
     store::ClusterStore,
 };
-use crate::targets::status::ContainerStatus;
 use redis_conformance_manifest::compose::HOST_GATEWAY;
+use redis_conformance_target::status::ContainerStatus;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -9,8 +9,9 @@ use super::{
     LocalTarget,
     json::{list, text},
 };
-use crate::targets::{Capability, ContainerRef, Target as _, Unsupported, local::runtime::facts};
+use crate::targets::local::runtime::facts;
 use redis_conformance_manifest::{Container, Object, Workload, json::every_text};
+use redis_conformance_target::{Capability, ContainerRef, Target as _, Unsupported};
 use serde_json::Value;
 
 /// Commands whose first operand is a user or a group.

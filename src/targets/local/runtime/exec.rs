@@ -5,8 +5,8 @@
 //! handle to the container.
 
 use super::{container, plan::ExecPlan, processes, running::Running, start_error::StartError};
-use crate::targets::{Attached, ExecOutput};
 use nix::sched::{CloneFlags, setns};
+use redis_conformance_target::{Attached, ExecOutput};
 use std::{
     fs::{self, File},
     io,

@@ -3,7 +3,7 @@
 //! This lets the run enforce a memory limit by polling. The node is the process that starts the
 //! containers and the commands that join them.
 
-use crate::targets::capacity::parse_memory_field;
+use redis_conformance_target::capacity::parse_memory_field;
 use std::{
     fs,
     path::{Path, PathBuf},

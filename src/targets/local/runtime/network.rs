@@ -13,8 +13,8 @@ use super::{
     namespace::{Namespaces, set_sysctls},
     policies, resolver, services,
 };
-use crate::targets::{TargetError, links, links::LossByAddressPair};
 use redis_conformance_manifest::compose::HOST_GATEWAY;
+use redis_conformance_target::{TargetError, links, links::LossByAddressPair};
 use std::{
     collections::BTreeSet,
     io,

@@ -3,8 +3,8 @@
 //! The rules have their own table, so they change independently of the rules for Services and for
 //! simulated network faults.
 
-use crate::targets::links::delete_table_script;
 pub use redis_conformance_manifest::network_policy::Direction;
+use redis_conformance_target::links::delete_table_script;
 use std::{
     collections::BTreeSet,
     fmt::{self, Write as _},

@@ -5,7 +5,7 @@
 //! a [`Disk`].
 
 use super::syncs::{SYNCS_SUBCOMMAND, TracerReport};
-use crate::targets::Disk;
+use redis_conformance_target::Disk;
 use std::{io, path::Path, process::Stdio, time::Instant};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, Lines},

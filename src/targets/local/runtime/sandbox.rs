@@ -8,7 +8,7 @@ use super::{
     network, running,
     start_error::StartError,
 };
-use crate::targets::TargetError;
+use redis_conformance_target::TargetError;
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},

@@ -5,12 +5,12 @@
 //! run ends. The *name* of a volume is its path below `volumes/` in that directory.
 
 use super::super::this_node;
-use crate::targets::{TargetError, Volume};
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},
     sys::statvfs::statvfs,
 };
+use redis_conformance_target::{TargetError, Volume};
 use std::{
     fs::{self, DirBuilder, Permissions},
     io,

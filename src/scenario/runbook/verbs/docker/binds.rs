@@ -11,7 +11,7 @@ use super::{
     },
     copy::{is_inside_users_redis_data, resolve_links},
 };
-use crate::targets::ContainerRef;
+use redis_conformance_target::ContainerRef;
 use std::{
     collections::BTreeMap,
     fs, io,

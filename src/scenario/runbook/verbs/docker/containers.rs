@@ -9,11 +9,11 @@
 //! does not count against the script.
 
 use super::super::{CallError, ToolCall, fields, flags::Args};
-use crate::{
-    survival::fault::key_of,
-    targets::{ContainerRef, TargetError, pod_belongs_to, status::ContainerStatus},
-};
+use crate::survival::fault::key_of;
 use redis_conformance_manifest::Object;
+use redis_conformance_target::{
+    ContainerRef, TargetError, pod_belongs_to, status::ContainerStatus,
+};
 use serde_json::Value;
 
 /// Whether the names in a command refer to containers or to services. That also says which program

@@ -17,8 +17,8 @@ use super::{
     containers::{self, ComposeContainer, DockerNameKind},
     helper::IdlePod,
 };
-use crate::targets::ContainerRef;
 use redis_conformance_manifest::guard::canonical_path;
+use redis_conformance_target::ContainerRef;
 use serde_json::{Value, json};
 use std::{
     fs,

@@ -5,8 +5,8 @@ use super::{
     super::{CallError, FrameTag, ToolCall, exec::exit_code_to_result, flags::Args},
     containers::{self, DockerNameKind},
 };
-use crate::targets::{ContainerRef, ExecOutput};
 use redis_conformance_manifest::{ManifestSet, Object};
+use redis_conformance_target::{ContainerRef, ExecOutput};
 
 /// In a command, a host name follows each of these words.
 const WORDS_BEFORE_HOST: [&str; 3] = ["-h", "replicaof", "slaveof"];

@@ -14,12 +14,8 @@ use super::{
     dependencies::{also_restarts, depends_on, startup_groups, with_related_services},
     variables,
 };
-use crate::{
-    survival::fault::{
-        FaultError, await_container, grace_period, start_container, stop_container,
-        terminate_container,
-    },
-    targets::{Order, TargetError, status::ContainerStatus},
+use crate::survival::fault::{
+    FaultError, await_container, grace_period, start_container, stop_container, terminate_container,
 };
 use futures::future::try_join_all;
 use redis_conformance_base::{
@@ -27,6 +23,7 @@ use redis_conformance_base::{
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{Object, Roles, compose::DependencyCondition};
+use redis_conformance_target::{Order, TargetError, status::ContainerStatus};
 use serde_json::json;
 use std::time::Duration;
 

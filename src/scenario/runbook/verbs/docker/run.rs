@@ -17,7 +17,7 @@ use super::{
     helper::IdlePod,
     lifecycle::{await_dependencies, bring_up},
 };
-use crate::targets::{ExecOutput, image::shell::is_shell};
+use crate::targets::image::shell::is_shell;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
     products,
@@ -25,6 +25,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{
     ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer,
 };
+use redis_conformance_target::ExecOutput;
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, sync::Arc};
 

@@ -22,11 +22,11 @@ use crate::{
         fault::key_of,
         traffic::{Client, HttpRequest, Limits},
     },
-    targets::status::ContainerStatus,
 };
 use cucumber::{given, then};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
+use redis_conformance_target::status::ContainerStatus;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};

@@ -22,10 +22,10 @@ use super::{
 use crate::{
     scenario::steps::{Failure, StepResult, World, faults},
     survival::traffic::{Client, HttpRequest, ToolCallResult},
-    targets::{ContainerRef, Target},
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_target::{ContainerRef, Target};
 use serde_json::{Value, json};
 use std::{slice, time::Duration};
 

@@ -23,12 +23,12 @@ use crate::{
         survival::workers,
     },
     survival::{fault, fault::Deletion},
-    targets::{Kill, Target},
 };
 use cucumber::when;
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::{Object, ObjectKey, words};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_target::{Kill, Target};
 use serde_json::{Map, Value, json};
 
 /// A server to restart, and the environment variables to add to it.

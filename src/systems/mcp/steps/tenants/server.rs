@@ -29,7 +29,6 @@ use crate::{
     systems::mcp::workloads::{
         ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer, configured_servers,
     },
-    targets::{Applied, Capability, ContainerRef},
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
@@ -39,6 +38,7 @@ use redis_conformance_plan::config_file::{
     FILE,
     mcp::{ServerConfig, ServerKind},
 };
+use redis_conformance_target::{Applied, Capability, ContainerRef};
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
 

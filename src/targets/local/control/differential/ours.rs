@@ -8,8 +8,8 @@ use super::{
     answers::ComparedServer,
     cases::ApplyRequest,
 };
-use crate::targets::strategy_patch;
 use redis_conformance_manifest::{Object, Place, Refusal};
+use redis_conformance_target::strategy_patch;
 use serde_json::Value;
 use std::{panic::Location, time::Duration};
 

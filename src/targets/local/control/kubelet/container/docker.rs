@@ -12,12 +12,12 @@ use super::super::{
     },
     pod::PodWorker,
 };
-use crate::targets::status::ContainerStatus;
 use redis_conformance_base::wait::{Look, TimedOut, Until};
 use redis_conformance_manifest::{
     ObjectKey,
     compose::{CONTAINER_LAYER, SERVICE_LABEL},
 };
+use redis_conformance_target::status::ContainerStatus;
 use serde_json::Value;
 use std::{
     fs::{self, Permissions},

@@ -25,12 +25,12 @@ use super::{
     start,
     status::{ReportedContainer, ReportedState, ReportedTermination},
 };
-use crate::targets::{
+use nix::sys::signal::Signal;
+use redis_conformance_base::wait::pause;
+use redis_conformance_target::{
     ContainerRef, Order, Unsupported,
     status::{LEFT_STOPPED, RETRIED_CRASH},
 };
-use nix::sys::signal::Signal;
-use redis_conformance_base::wait::pause;
 use serde_json::Value;
 use std::{
     future::pending,

@@ -23,7 +23,7 @@ use super::{
     volumes,
     volumes::PreparedVolume,
 };
-use crate::targets::{TargetError, Unsupported, image::Image};
+use crate::targets::image::Image;
 use futures::{
     FutureExt, StreamExt,
     future::{BoxFuture, join_all, pending},
@@ -31,6 +31,7 @@ use futures::{
 };
 use redis_conformance_base::wait::pause;
 use redis_conformance_manifest::{ObjectKey, compose, compose::ContainerLifecycle};
+use redis_conformance_target::{TargetError, Unsupported};
 pub(in super::super) use runtime::{ContainerInstance, PodRuntime};
 use serde_json::Value;
 use std::{

@@ -5,11 +5,9 @@
 //! The pod's worker, the task that runs the pod, shares this state with the code that injects
 //! faults and runs commands in containers.
 
-use crate::targets::{
-    TargetError,
-    local::runtime::{ContainerSpec, Network, Running, Sandbox, StartError},
-};
+use crate::targets::local::runtime::{ContainerSpec, Network, Running, Sandbox, StartError};
 use nix::sys::signal::Signal;
+use redis_conformance_target::TargetError;
 use std::{
     collections::BTreeMap,
     io,

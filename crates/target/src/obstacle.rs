@@ -41,7 +41,7 @@ pub struct Obstacle {
 
 impl Obstacle {
     /// Whether the container runs and exits, so that a later start may still succeed.
-    pub(crate) fn is_crash_loop(&self) -> bool {
+    pub fn is_crash_loop(&self) -> bool {
         self.words.contains(CRASH_LOOP)
     }
 
@@ -82,7 +82,7 @@ pub fn permanent_obstacle(
 impl ContainerStatus<'_> {
     /// Like [`permanent_obstacle`], but for this container alone. `needs_image` says whether a
     /// missing image of this container counts as an obstacle.
-    pub(crate) fn obstacle(&self, needs_image: bool, restart_limit: u64) -> Option<Obstacle> {
+    pub fn obstacle(&self, needs_image: bool, restart_limit: u64) -> Option<Obstacle> {
         let name = self.name;
         if let Some(error) = self.not_runnable_error() {
             let message = format!("container {name} cannot start: {error}");
@@ -117,7 +117,7 @@ impl ContainerStatus<'_> {
 
     /// Returns an obstacle if the container has exited and its restart policy leaves it stopped.
     /// Use it only for a container that must keep running.
-    pub(crate) fn stopped_obstacle(&self) -> Option<Obstacle> {
+    pub fn stopped_obstacle(&self) -> Option<Obstacle> {
         if !self.is_left_stopped() {
             return None;
         }

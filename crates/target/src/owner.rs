@@ -7,7 +7,7 @@ use serde_json::Value;
 ///
 /// The pod's owner reference decides, because a pod of another workload may have the same labels or
 /// a similar name. A pod without an owner is matched by its name.
-pub(crate) fn pod_belongs_to(pod: &Value, workload: &ObjectKey) -> bool {
+pub fn pod_belongs_to(pod: &Value, workload: &ObjectKey) -> bool {
     if pod["metadata"]["namespace"] != workload.namespace.as_str() {
         return false;
     }

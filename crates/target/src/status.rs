@@ -12,15 +12,15 @@ use std::fmt;
 
 /// The exit message of a container that the restart policy of its Compose service leaves stopped.
 /// This crate's own kubelet writes it, to imitate Docker.
-pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
+pub const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
 /// The `reason` of the Kubernetes event that this crate's own kubelet records when it restarts a
 /// crashed container that Docker would have left stopped. The event's field path names the
 /// container.
-pub(crate) const RETRIED_CRASH: &str = "RetriedCrash";
+pub const RETRIED_CRASH: &str = "RetriedCrash";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum ContainerKind {
+pub enum ContainerKind {
     /// An init container. It runs to completion before the next container starts.
     Init,
     /// An init container with `restartPolicy: Always`. It runs as long as the pod.
@@ -31,17 +31,17 @@ pub(crate) enum ContainerKind {
 
 /// How one run of a container ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct ContainerExit<'p> {
+pub struct ContainerExit<'p> {
     /// For example `Completed`, `Error` or `OOMKilled`.
-    pub(crate) reason: &'p str,
-    pub(crate) code: i32,
-    pub(crate) message: &'p str,
-    pub(crate) finished_at: &'p str,
+    pub reason: &'p str,
+    pub code: i32,
+    pub message: &'p str,
+    pub finished_at: &'p str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum ContainerState<'p> {
+pub enum ContainerState<'p> {
     Waiting { reason: &'p str, message: &'p str },
     Running { since: &'p str },
     Terminated(ContainerExit<'p>),
@@ -56,23 +56,23 @@ impl Default for ContainerState<'_> {
 /// The status of one container. The default value describes a container that the kubelet has not
 /// reported yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct ContainerStatus<'p> {
-    pub(crate) name: &'p str,
-    pub(crate) kind: ContainerKind,
+pub struct ContainerStatus<'p> {
+    pub name: &'p str,
+    pub kind: ContainerKind,
     /// The runtime's id, such as `containerd://…`. Empty before the first start.
-    pub(crate) id: &'p str,
-    pub(crate) ready: bool,
+    pub id: &'p str,
+    pub ready: bool,
     /// Whether the startup probe has passed.
     pub(crate) started: bool,
-    pub(crate) restarts: u64,
-    pub(crate) state: ContainerState<'p>,
+    pub restarts: u64,
+    pub state: ContainerState<'p>,
     /// How the previous run ended.
-    pub(crate) last_exit: Option<ContainerExit<'p>>,
+    pub last_exit: Option<ContainerExit<'p>>,
 }
 
 impl<'p> ContainerStatus<'p> {
     /// Returns the statuses of all containers, in start order.
-    pub(crate) fn all(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
+    pub fn all(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
         let init = list(pod, "/status/initContainerStatuses")
             .iter()
             .map(move |status| Self::parse(status, init_container_kind(pod, status)));
@@ -83,17 +83,17 @@ impl<'p> ContainerStatus<'p> {
     }
 
     /// Returns the statuses of the main containers and sidecars, which run as long as the pod.
-    pub(crate) fn long_running(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
+    pub fn long_running(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
         Self::all(pod).filter(|status| status.kind != ContainerKind::Init)
     }
 
     /// Returns the status of the named container, or the default if the pod reports none.
-    pub(crate) fn for_container(pod: &'p Value, container: &str) -> Self {
+    pub fn for_container(pod: &'p Value, container: &str) -> Self {
         Self::all(pod).find(|status| status.name == container).unwrap_or_default()
     }
 
     /// Returns the status of the first main container. Meant for pods that have only one.
-    pub(crate) fn first_main(pod: &'p Value) -> Self {
+    pub fn first_main(pod: &'p Value) -> Self {
         Self::all(pod).find(|status| status.kind == ContainerKind::Main).unwrap_or_default()
     }
 
@@ -101,7 +101,7 @@ impl<'p> ContainerStatus<'p> {
     /// have not completed, and sidecars that have not started.
     ///
     /// Sidecars only delay the first start. If one crashes later, `container` does not wait for it.
-    pub(crate) fn blocking_start_of(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
+    pub fn blocking_start_of(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
         let own_status = Self::for_container(pod, container);
         let is_waiting = matches!(own_status.state, ContainerState::Waiting { .. });
         // A container that waits after a crash has run too.
@@ -116,11 +116,11 @@ impl<'p> ContainerStatus<'p> {
         })
     }
 
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         matches!(self.state, ContainerState::Running { .. })
     }
 
-    pub(crate) fn running_since(&self) -> Option<std::time::SystemTime> {
+    pub fn running_since(&self) -> Option<std::time::SystemTime> {
         if let ContainerState::Running { since } = self.state {
             redis_conformance_base::time::read(since)
         } else {
@@ -129,18 +129,18 @@ impl<'p> ContainerStatus<'p> {
     }
 
     /// Returns how the container exited; `None` while it is running or waiting to run again.
-    pub(crate) fn exit(&self) -> Option<ContainerExit<'p>> {
+    pub fn exit(&self) -> Option<ContainerExit<'p>> {
         if let ContainerState::Terminated(exit) = self.state { Some(exit) } else { None }
     }
 
     /// Whether the container has exited by itself, and only an explicit command will start it
     /// again.
-    pub(crate) fn is_left_stopped(&self) -> bool {
+    pub fn is_left_stopped(&self) -> bool {
         self.exit().is_some_and(|exit| exit.message == LEFT_STOPPED)
     }
 
     /// Whether the container is waiting for an image that the kubelet cannot get.
-    pub(crate) fn lacks_image(&self) -> bool {
+    pub fn lacks_image(&self) -> bool {
         matches!(
             self.state,
             ContainerState::Waiting {
@@ -153,7 +153,7 @@ impl<'p> ContainerStatus<'p> {
     /// Whether the image is missing because the network is down or the registry limits pulls. The
     /// status has no code for that, so this searches its message for the errors of container
     /// runtimes.
-    pub(crate) fn is_registry_unavailable(&self) -> bool {
+    pub fn is_registry_unavailable(&self) -> bool {
         const REGISTRY_ERRORS: [&str; 6] = [
             "failed to do request",
             "dial tcp",
@@ -234,7 +234,7 @@ fn init_container_kind(pod: &Value, status: &Value) -> ContainerKind {
 }
 
 /// Finds a container or init container in the spec of a pod.
-pub(crate) fn container_spec<'p>(pod: &'p Value, name: &str) -> Option<&'p Value> {
+pub fn container_spec<'p>(pod: &'p Value, name: &str) -> Option<&'p Value> {
     list(pod, "/spec/initContainers")
         .iter()
         .chain(list(pod, "/spec/containers"))

@@ -6,16 +6,16 @@ use redis_conformance_manifest::{Object, ObjectKey, Place};
 use serde_json::{Value, json};
 
 /// An object that the API server refused.
-pub(crate) struct RefusedObject {
-    pub(crate) key: ObjectKey,
-    pub(crate) place: Place,
-    pub(crate) reason: String,
+pub struct RefusedObject {
+    pub key: ObjectKey,
+    pub place: Place,
+    pub reason: String,
 }
 
 /// Applies the objects. If the target refuses one, drops it and tries again with the rest.
 ///
 /// Returns the result of the last attempt and the refused objects.
-pub(crate) async fn apply_accepted(
+pub async fn apply_accepted(
     target: &dyn Target,
     mut objects: Vec<Object>,
 ) -> Result<(Applied, Vec<RefusedObject>), TargetError> {
@@ -39,7 +39,7 @@ pub(crate) async fn apply_accepted(
 ///
 /// Targets use server-side apply instead. That leaves the defaulted `rollingUpdate` in place, and
 /// then refuses a new strategy such as `Recreate`.
-pub(crate) fn strategy_patch(live: &Value, new: &Value) -> Option<Value> {
+pub fn strategy_patch(live: &Value, new: &Value) -> Option<Value> {
     let field = if new["kind"] == "Deployment" { "strategy" } else { "updateStrategy" };
     let live_strategy = &live["spec"][field];
     let new_strategy = &new["spec"][field];

@@ -77,14 +77,14 @@ impl fmt::Display for Loss {
 }
 
 /// The packet loss for each pair of source and destination address.
-pub(super) type LossByAddressPair = BTreeMap<(IpAddr, IpAddr), Loss>;
+pub type LossByAddressPair = BTreeMap<(IpAddr, IpAddr), Loss>;
 
 /// The links that currently lose packets.
 ///
 /// Each link remembers the addresses that its pods had when it was cut, so it can still be healed
 /// after a pod is gone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CutLinks(BTreeMap<Link, Cut>);
+pub struct CutLinks(BTreeMap<Link, Cut>);
 
 /// The packets that one link loses.
 #[derive(Clone, Debug)]
@@ -96,7 +96,7 @@ struct Cut {
 
 impl CutLinks {
     /// Returns a copy in which `links` are cut too. Their pods must be running.
-    pub(super) async fn with_cut(
+    pub async fn with_cut(
         &self,
         links: &[Link],
         loss: Loss,
@@ -111,19 +111,19 @@ impl CutLinks {
     }
 
     /// Returns a copy in which `links` are healed.
-    pub(super) fn with_healed(&self, links: &[Link]) -> Self {
+    pub fn with_healed(&self, links: &[Link]) -> Self {
         let mut remaining = self.clone();
         remaining.0.retain(|link, _| !links.contains(link));
         remaining
     }
 
     /// Returns the packet loss of all links.
-    pub(super) fn losses(&self) -> LossByAddressPair {
+    pub fn losses(&self) -> LossByAddressPair {
         self.by_node().into_values().flatten().collect()
     }
 
     /// Returns the packet loss of all links, grouped by the node of the receiving pod.
-    pub(super) fn by_node(&self) -> BTreeMap<String, LossByAddressPair> {
+    pub fn by_node(&self) -> BTreeMap<String, LossByAddressPair> {
         let mut nodes: BTreeMap<String, LossByAddressPair> = BTreeMap::new();
         for cut in self.0.values() {
             nodes.entry(cut.node.clone()).or_default().extend(cut.losses.clone());
@@ -184,7 +184,7 @@ fn has_terminated(pod: &Value) -> bool {
 ///
 /// The table filters forwarded packets. These carry the pods' own addresses, even if they were sent
 /// to a Service. Packets that the node itself sends are not forwarded, so they still arrive.
-pub(super) fn drop_packets_script(table: &str, losses: &LossByAddressPair) -> String {
+pub fn drop_packets_script(table: &str, losses: &LossByAddressPair) -> String {
     let mut script = delete_table_script(table);
     let _ = writeln!(
         script,
@@ -206,14 +206,14 @@ pub(super) fn drop_packets_script(table: &str, losses: &LossByAddressPair) -> St
 
 /// Returns an nftables script that deletes `table`. The script declares the table first, so it also
 /// succeeds if the table does not exist.
-pub(super) fn delete_table_script(table: &str) -> String {
+pub fn delete_table_script(table: &str) -> String {
     format!("table inet {table}\ndelete table inet {table}\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::fake::FakeTarget;
+    use crate::fake::FakeTarget;
     use serde_json::json;
 
     fn pod(name: &str) -> ObjectKey {

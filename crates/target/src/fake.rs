@@ -15,11 +15,11 @@ use tokio::sync::watch;
 
 /// A target with one pod, which becomes ready at the third poll. Most other operations fail.
 #[derive(Default)]
-pub(crate) struct FakeTarget {
+pub struct FakeTarget {
     /// The number of calls of `get` so far.
     polls: AtomicU64,
     /// The number of times that the target was torn down.
-    pub(crate) teardowns: AtomicUsize,
+    pub teardowns: AtomicUsize,
     changes: watch::Sender<u64>,
 }
 

@@ -26,9 +26,9 @@ pub struct Disk {
     /// processes have exited.
     pub dropped: Option<Result<u64, String>>,
     /// Notify this to block all further syncs. A thread that syncs then waits until it is killed.
-    pub(crate) block_syncs: std::sync::Arc<tokio::sync::Notify>,
+    pub block_syncs: std::sync::Arc<tokio::sync::Notify>,
     /// Whether a thread is blocked in a sync because of `hold`.
-    pub(crate) is_sync_blocked: bool,
+    pub is_sync_blocked: bool,
 }
 
 /// A resizable volume with its own file system.
@@ -53,7 +53,7 @@ pub(super) fn volume_size_unsupported() -> TargetError {
 }
 
 /// Returns the error of a target on which filling Redis is not safe.
-pub(super) fn fill_unsupported() -> TargetError {
+pub fn fill_unsupported() -> TargetError {
     let reason = "filling Redis could fill a node that others use; use --target local, docker or \
                   kind"
         .into();
@@ -61,7 +61,7 @@ pub(super) fn fill_unsupported() -> TargetError {
 }
 
 /// Returns the free memory of this machine or the free space under `folder`, whichever is less.
-pub(super) fn free_bytes(folder: &Path) -> Result<u64, TargetError> {
+pub fn free_bytes(folder: &Path) -> Result<u64, TargetError> {
     let disk = free_disk_bytes(folder)?;
     Ok(disk.min(free_memory_bytes()))
 }
@@ -95,7 +95,7 @@ fn free_memory_bytes() -> u64 {
 }
 
 /// Finds a line such as `MemAvailable: 1024 kB` by its `name`, and returns its value in bytes.
-pub(super) fn parse_memory_field(text: &str, name: &str) -> Option<u64> {
+pub fn parse_memory_field(text: &str, name: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kibibytes: u64 = value.split_whitespace().next()?.parse().ok()?;
     Some(kibibytes * 1024)

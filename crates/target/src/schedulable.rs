@@ -13,7 +13,7 @@ pub(super) fn is_schedulable(node: &Value) -> bool {
 }
 
 /// Checks that at least `min_count` nodes are schedulable. The error names those that are.
-pub(super) fn require_nodes<'a>(
+pub fn require_nodes<'a>(
     nodes: impl IntoIterator<Item = &'a Value>,
     min_count: u32,
 ) -> Result<(), String> {

@@ -15,7 +15,7 @@ impl Applied {
     /// Removes the exporters that have no image from `outgoing`, the JSON that is applied for
     /// `object`. They stay listed in [`Applied::without_program`], so steps about them count as
     /// not tested.
-    pub(super) fn remove_missing_exporters(&self, object: &Object, outgoing: &mut Value) {
+    pub fn remove_missing_exporters(&self, object: &Object, outgoing: &mut Value) {
         let Some(workload) = Workload::of(object) else { return };
         let lacks_image = |name: &str| self.left_out(&object.key(), name).is_some();
         if !workload.containers().any(|container| lacks_image(container.name())) {
@@ -71,7 +71,7 @@ fn has_any_name(container: &Value, names: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::WithoutProgram;
+    use crate::WithoutProgram;
 
     /// The pod as it is applied, if the container `side` has no image.
     fn outgoing(spec: &str) -> Value {
