@@ -30,7 +30,6 @@ use crate::{
         },
         selection::similar_names,
     },
-    survival::events::EventNeeds,
     systems::BUILT_INS,
     verdicts::{
         Exit,
@@ -38,6 +37,7 @@ use crate::{
     },
 };
 use clap::{Args, ValueEnum};
+use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},
     config_file::Config,

@@ -4,12 +4,10 @@
 //! The report has a table for each Redis, with a row for each event. These lines appear below the
 //! event's row.
 
-use crate::{
-    survival::{
-        capacity::{format_duration, format_size},
-        events::FilledResource,
-    },
-    verdicts::survival::{Capacity, Event, WhenFull},
+use crate::verdicts::survival::{Capacity, Event, WhenFull};
+use redis_conformance_observation::{
+    capacity::{format_duration, format_size},
+    events::FilledResource,
 };
 
 /// Returns a line for each thing that was measured.

@@ -8,12 +8,9 @@
 //! An observation is the record of a run. A dial holds the parameters with which a test client
 //! makes the application's connection. A [`FactSource`] says how certain a fact is.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, causes::clients_cannot_connect, draft::FindingDraft,
-        explanation::Explanation,
-    },
-    survival::observation::{ConnectionAttempt, ConnectionOutcome, EventObservation},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, causes::clients_cannot_connect, draft::FindingDraft,
+    explanation::Explanation,
 };
 use redis_conformance_manifest::{
     FactSource, Place,
@@ -23,6 +20,9 @@ use redis_conformance_manifest::{
     },
     compose::is_loopback,
     is_kustomization_file, network_policy,
+};
+use redis_conformance_observation::observation::{
+    ConnectionAttempt, ConnectionOutcome, EventObservation,
 };
 
 const SWITCHED_OFF: CauseRule = CauseRule {

@@ -10,17 +10,11 @@
 //! them. The others are *outcomes* of the event, such as lost writes or a failover that did not
 //! happen.
 
-use crate::{
-    rules::{
-        CauseRule,
-        causes::{self, last_replication_error},
-        context::SymptomContext,
-    },
-    survival::{
-        result::SymptomKind,
-        view::{HealthProblem, Member, MonitoredMaster, ProblemKind as Kind},
-        wordings::Logged,
-    },
+use crate::rules::{CauseRule, causes, causes::last_replication_error, context::SymptomContext};
+use redis_conformance_observation::{
+    result::SymptomKind,
+    view::{HealthProblem, Member, MonitoredMaster, ProblemKind as Kind},
+    wordings::Logged,
 };
 use std::collections::BTreeSet;
 

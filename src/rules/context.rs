@@ -7,21 +7,19 @@
 //! A *view* is the state of the deployment at one moment, and a *member* is one Redis or Sentinel
 //! container in a view. A *server* is that container as the manifests describe it.
 
-use crate::{
-    rules::{ManifestFacts, explanation::Explanation},
-    survival::{
-        Capacity,
-        events::MasterFault,
-        observation::{
-            ContainerLog, CrashRecord, EventObservation, InjectedFault, ShardRecord, WriteOutcome,
-        },
-        result::{CapacityLimit, Symptom, SymptomKind},
-        view::{HealthProblem, HealthView, Member, MonitoredMaster, ProblemKind, RedisTopology},
-    },
-};
+use crate::rules::{ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
     Place,
     roles::{Redis, Server},
+};
+use redis_conformance_observation::{
+    capacity::Capacity,
+    events::MasterFault,
+    observation::{
+        ContainerLog, CrashRecord, EventObservation, InjectedFault, ShardRecord, WriteOutcome,
+    },
+    result::{CapacityLimit, Symptom, SymptomKind},
+    view::{HealthProblem, HealthView, Member, MonitoredMaster, ProblemKind, RedisTopology},
 };
 
 /// A symptom that the rules try to explain.

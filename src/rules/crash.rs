@@ -7,10 +7,7 @@ use super::{
     logs::message,
     stand_ins::{ImageStandIn, StandInGap},
 };
-use crate::{
-    survival::wordings::{Logged, refused_lines},
-    verdicts::Cause,
-};
+use crate::verdicts::Cause;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload, WorkloadReference,
@@ -18,6 +15,7 @@ use redis_conformance_manifest::{
     json::{every_text, list, text},
     roles::{Config, Server, Setting},
 };
+use redis_conformance_observation::wordings::{Logged, refused_lines};
 use redis_conformance_target::{Applied, Obstacle};
 
 /// How many lines of a log are reported.

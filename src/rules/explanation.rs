@@ -6,10 +6,10 @@
 
 use crate::{
     rules::{logs, severity::FindingImpact},
-    survival::{Event, view::HealthView},
     verdicts::{finding::FixKind, survival::Cause},
 };
 use redis_conformance_manifest::{FactSource, Object, Place, roles::Server};
+use redis_conformance_observation::{events::Event, view::HealthView};
 
 /// A rule's account of one cause in one deployment.
 #[derive(Debug, Default)]

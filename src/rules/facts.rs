@@ -4,20 +4,17 @@
 //! A *member* is such a container as a run saw it, and a *shard* is one master with its data. An
 //! *observation* is the record of a run.
 
-use crate::{
-    rules::logs,
-    survival::{
-        observation::{EventObservation, ShardRecord},
-        view::Member,
-    },
-    verdicts::finding::Finding,
-};
+use crate::{rules::logs, verdicts::finding::Finding};
 use redis_conformance_manifest::{
     Container, Object, ObjectIndex, Place, Roles, Workload,
     applications::RedisUsage,
     compose::{ComposeNames, in_compose_words},
     roles,
     roles::{Script, ScriptCommand, Server, Setting},
+};
+use redis_conformance_observation::{
+    observation::{EventObservation, ShardRecord},
+    view::Member,
 };
 use std::sync::{Arc, OnceLock};
 

@@ -1,7 +1,7 @@
 //! Searches the logs of Redis and Sentinel, for the rules that explain what a run saw. Each variant
 //! of [`Logged`] stands for one known log message.
 
-use crate::survival::{observation::ContainerLog, wordings::Logged};
+use redis_conformance_observation::{observation::ContainerLog, wordings::Logged};
 
 /// A line in the log format of Redis: `1:M 25 Dec 2026 12:42:48.123 * Ready`.
 struct StampedLine<'l> {

@@ -51,7 +51,6 @@ use crate::{
         severity::FindingImpact,
         signs::{Sign, SignOrigin},
     },
-    survival::{Event, events::PodReplacement, observation::EventObservation, result::Symptom},
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 pub(crate) use category::Category;
@@ -60,6 +59,11 @@ pub(crate) use checks::{check, check_without_redis, predict};
 pub(crate) use facts::ManifestFacts;
 pub(crate) use manual::{explain, ids};
 use redis_conformance_manifest::{Edit, FactSource, LooseEnd, Place, roles::Redis};
+use redis_conformance_observation::{
+    events::{Event, PodReplacement},
+    observation::EventObservation,
+    result::Symptom,
+};
 pub(crate) use repairs::{
     LineShift, TrialDeployment, advise_corrections, advise_values, apply_repair_to_copy,
     concerned_redis, guard, is_sentinel_option, new_findings, repair, try_advice,

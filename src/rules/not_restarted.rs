@@ -10,15 +10,15 @@ use crate::{
         CauseRule, ManifestFacts, connections::attempt_source, draft::FindingDraft,
         explanation::Explanation,
     },
-    survival::{
-        Event,
-        observation::{ConnectionAttempt, ConnectionOutcome, EventObservation, Upgrade},
-    },
     verdicts::rule_ids::WORKLOAD_NOT_RESTARTED,
 };
 use redis_conformance_manifest::{
     FactSource,
     applications::{AppConnection, ConnectionFaultKind, Outdated},
+};
+use redis_conformance_observation::{
+    events::Event,
+    observation::{ConnectionAttempt, ConnectionOutcome, EventObservation, Upgrade},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -13,20 +13,21 @@ use crate::{
         ManifestFacts, diagnose, signs,
         signs::{SignKind, SignOrigin},
     },
-    survival::{
-        Capacity, Event, Fate, Severity,
-        check::check,
-        observation::EventObservation,
-        result::{Symptom, SymptomKind},
-        topology::HealthExpectations,
-        view::{MemberState, ProblemKind},
-    },
     verdicts::{
         finding::{Basis, Finding},
         outlook::KeptWrites,
     },
 };
 use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage};
+use redis_conformance_observation::{
+    capacity::Capacity,
+    check::check,
+    events::Event,
+    observation::EventObservation,
+    result::{Fate, Severity, Symptom, SymptomKind},
+    topology::HealthExpectations,
+    view::{MemberState, ProblemKind},
+};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 fn fixture(name: &str) -> PathBuf {
@@ -400,8 +401,11 @@ fn a_sample_predicts_a_kill_if_the_probe_fails_while_redis_loads(
     #[case] severity: Option<Severity>,
 ) {
     let predict = |capacity: &mut Capacity| {
-        capacity.probes =
-            vec![crate::survival::Probe { kind: "liveness".into(), passes, allows_ms: 4000 }];
+        capacity.probes = vec![redis_conformance_observation::capacity::Probe {
+            kind: "liveness".into(),
+            passes,
+            allows_ms: 4000,
+        }];
         (capacity.predicted_for_bytes, capacity.load_cpu_ms) = (Some(1 << 36), Some(cpu_ms));
     };
     assert_eq!(worst("control-single", "restart-at-capacity", predict), severity);

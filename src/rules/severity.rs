@@ -3,8 +3,8 @@
 //! The rule that makes a finding only says how serious the cause is and how each fact is known. It
 //! never chooses a severity itself.
 
-use crate::survival::Severity;
 use redis_conformance_manifest::FactSource;
+use redis_conformance_observation::result::Severity;
 
 /// How serious a cause is for the deployment if all its facts are true. The mildest comes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,17 +7,15 @@
 //! opposed to a Kubernetes event. A symptom is something that went wrong. A view is the state of
 //! the deployment at one moment, and a member is one Redis or Sentinel container in it.
 
-use crate::{
-    rules::{ManifestFacts, explanation::Explanation},
-    survival::{
-        events::Destroys,
-        observation::{ContainerLog, EventObservation, Warning},
-        result::{Symptom, SymptomKind},
-        view::{HealthView, Member, Restarted},
-        wordings::Logged,
-    },
-};
+use crate::rules::{ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{Container, Place};
+use redis_conformance_observation::{
+    events::Destroys,
+    observation::{ContainerLog, EventObservation, Warning},
+    result::{Symptom, SymptomKind},
+    view::{HealthView, Member, Restarted},
+    wordings::Logged,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reasons of Kubernetes events about a pod that starts, stops or loses its node. If their

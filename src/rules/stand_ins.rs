@@ -7,15 +7,15 @@
 
 use crate::{
     rules::{causes::meant_setting, context::SymptomContext},
-    survival::{
-        observation::EventObservation,
-        view::{Member, ProblemKind},
-        wordings::{Logged, refused_lines},
-    },
     targets::image::Programs,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{FactSource, FileCompatibility, ImageRef, Place};
+use redis_conformance_observation::{
+    observation::EventObservation,
+    view::{Member, ProblemKind},
+    wordings::{Logged, refused_lines},
+};
 use redis_conformance_target::Applied;
 
 /// The exit codes of a process that was stopped: by a graceful exit, by SIGKILL and by SIGTERM.

@@ -1,13 +1,12 @@
 //! Tests the rules that no recorded incident covers, and keeps `docs/reference/rules.md` current.
 
 use super::*;
-use crate::survival::{
-    Severity,
-    result::SymptomKind,
-    view::{HealthProblem, ProblemKind as Kind},
-};
 use redis_conformance_manifest::{
     ManifestSet, ObjectIndex, Roles, applications::RedisUsage, pointer,
+};
+use redis_conformance_observation::{
+    result::{Severity, SymptomKind},
+    view::{HealthProblem, ProblemKind as Kind},
 };
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -19,11 +19,6 @@ use crate::{
         draft::FindingDraft,
         severity::FindingImpact,
     },
-    survival::{
-        Event, Severity,
-        events::{EventNeeds, FilledResource},
-        result::SymptomKind,
-    },
     verdicts::{
         Verdict,
         finding::{Basis, Finding},
@@ -34,6 +29,10 @@ use redis_conformance_manifest::{
     applications::{RedisPurpose, RedisUsage, Use, UseOrigin},
     compose::Development,
     roles::Redis,
+};
+use redis_conformance_observation::{
+    events::{Event, EventNeeds, FilledResource},
+    result::{Severity, SymptomKind},
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 

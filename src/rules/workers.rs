@@ -9,15 +9,15 @@ use crate::{
         CauseRule, ManifestFacts, draft::FindingDraft, explanation::Explanation,
         severity::FindingImpact,
     },
-    survival::{
-        Event,
-        check::listening::{ListeningResult, usual_level},
-        listening::{ListeningRecord, ListeningWorkload, SlowestPodState},
-        observation::EventObservation,
-    },
     verdicts::{finding::Finding, rule_ids},
 };
 use redis_conformance_manifest::{FactSource, ObjectKey, Place, Workload};
+use redis_conformance_observation::{
+    check::listening::{ListeningResult, usual_level},
+    events::Event,
+    listening::{ListeningRecord, ListeningWorkload, SlowestPodState},
+    observation::EventObservation,
+};
 
 const NEVER_LISTENS_AGAIN: CauseRule = CauseRule {
     id: "worker-never-listens-again",

@@ -7,7 +7,7 @@
 //! A *member* is one Redis or Sentinel container, and a *view* is the result of polling all members
 //! once. The *target* is the environment that runs the pods, such as a Kubernetes cluster.
 
-use super::{
+use redis_conformance_observation::{
     topology::election_ms,
     view::{
         HealthProblem, HealthView, Member, MemberState, MonitoredMaster, ProblemKind, RedisTopology,
@@ -454,8 +454,8 @@ fn describe_wait(problem: &HealthProblem) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::{topology::HealthExpectations, view::RedisStatus};
     use proptest::prelude::*;
+    use redis_conformance_observation::{topology::HealthExpectations, view::RedisStatus};
 
     const TIMEOUTS: Timeouts = Timeouts {
         margin_ms: 15_000,

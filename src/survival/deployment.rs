@@ -10,12 +10,14 @@ use super::{
     fault::is_placeholder,
     login::{LoginOutcome, ServerAccess},
     replies,
-    view::{HealthProblem, HealthView, Member, MemberState, Restarted, SentinelStatus},
 };
 use crate::survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Reply};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use redis_conformance_manifest::{ObjectKey, roles};
+use redis_conformance_observation::view::{
+    HealthProblem, HealthView, Member, MemberState, Restarted, SentinelStatus,
+};
 use redis_conformance_target::{
     ContainerRef, Obstacle, Target, pod_belongs_to,
     status::{ContainerKind, ContainerStatus},

@@ -13,33 +13,23 @@
 //! data, such as kept or lost. It is a pure function and needs no cluster. Finding the causes is
 //! left to `rules`.
 
-pub(crate) mod capacity;
-pub(crate) mod check;
 pub(crate) mod deployment;
-pub(crate) mod effect;
-pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod injectors;
-pub(crate) mod listening;
 pub(crate) mod login;
-pub(crate) mod observation;
-pub(crate) mod persistence;
-pub(crate) mod result;
 pub(crate) mod run;
-pub(crate) mod topology;
 pub(crate) mod traffic;
-pub(crate) mod view;
-pub(crate) mod wordings;
 
 mod deadline;
-mod outage;
 pub(crate) mod replies;
 
-pub use capacity::{Capacity, Probe, WhenFull};
-pub(crate) use events::Event;
 use fault::FaultError;
+pub(crate) use redis_conformance_observation::events::Event;
+pub use redis_conformance_observation::{
+    capacity::{Capacity, Probe, WhenFull},
+    result::{Failover, Fate, InFlight, Rollback, Severity},
+};
 use redis_conformance_target::TargetError;
-pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 use traffic::TrafficError;
 
 /// An error that ends a run without an observation.

@@ -5,10 +5,10 @@
 //! the failed step of a *guarantee*: a promise about the deployment, which Cucumber scenarios test.
 //! An *event* is a fault that a run injects.
 
-use crate::survival::Event;
-pub use crate::survival::Severity;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::{ObjectKey, Place};
+use redis_conformance_observation::events::Event;
+pub use redis_conformance_observation::result::Severity;
 use serde::{Deserialize, Serialize};
 
 /// Begins the last sentence of a finding that rests on a guess.

@@ -13,13 +13,18 @@ use super::{
     finding::{Finding, Severity},
     workers::WorkerResult,
 };
-pub(crate) use crate::survival::Event;
-pub use crate::survival::{Capacity, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
-use crate::survival::{check::listening::ListeningResult, observation::ConnectionAttempt};
 use redis_conformance_manifest::{
     Place,
     applications::{RedisPurpose, Use, UseOrigin},
     compose::ComposeNames,
+};
+pub(crate) use redis_conformance_observation::events::Event;
+pub use redis_conformance_observation::{
+    capacity::{Capacity, Probe, WhenFull},
+    result::{Failover, Fate, InFlight, Rollback},
+};
+use redis_conformance_observation::{
+    check::listening::ListeningResult, observation::ConnectionAttempt,
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};

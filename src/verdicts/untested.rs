@@ -7,8 +7,8 @@ use super::{
     Outcome, ScenarioResult, Verdict,
     survival::{Details, Fate, Survival},
 };
-use crate::survival::events::EventNeeds;
 use redis_conformance_manifest::Untested;
+use redis_conformance_observation::events::EventNeeds;
 use std::collections::BTreeMap;
 
 impl Verdict {

@@ -5,7 +5,7 @@
 //! fault). They do not change whether its writes count as survived.
 
 use super::{Outcome, Verdict, rule_ids::WORKER_NOT_TESTED};
-use crate::survival::check::listening::ListeningResult;
+use redis_conformance_observation::check::listening::ListeningResult;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -27,7 +27,6 @@ use crate::{
         run::mark_untried,
         selection::EventChoice,
     },
-    survival::{Event, Fate},
     verdicts::{
         Outcome, Reported, Standing, Verdict,
         change::{Change, Changes, Found, GuaranteeRuns, Turn},
@@ -37,6 +36,7 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
+use redis_conformance_observation::{events::Event, result::Fate};
 use redis_conformance_plan::config_file::Config;
 use std::path::{Path, PathBuf};
 

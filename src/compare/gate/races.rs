@@ -18,13 +18,13 @@ use super::{
 };
 use crate::{
     scenario::{case::Case, problem::CommandError, selection::EventChoice},
-    survival::Event,
     verdicts::{
         Outcome, ScenarioResult, Standing,
         change::{Change, Changes, Turn},
     },
 };
 use futures::future::join_all;
+use redis_conformance_observation::events::Event;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -20,10 +20,7 @@ use crate::{
         case::{Case, Subject},
         selection::Selection,
     },
-    survival::{
-        Event,
-        run::{peers, why_event_cannot_happen},
-    },
+    survival::run::{peers, why_event_cannot_happen},
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
@@ -32,6 +29,7 @@ use redis_conformance_manifest::{
     inventory::{CandidateKind, DeploymentCandidate},
     operator, pointer,
 };
+use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
 use serde_json::Value;
 use std::{

@@ -1,10 +1,8 @@
 //! Rule: Redis drops the transactions in its append-only file, because the default user may not run
 //! them.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::wordings::Logged,
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "acl-blocks-transaction-replay",

@@ -1,12 +1,10 @@
 //! Rule: Redis starts without its snapshot: a change turns on the append-only file, or a restore
 //! brings only a snapshot.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    survival::{events::EventNeeds, wordings::Logged},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
+use redis_conformance_observation::{events::EventNeeds, wordings::Logged};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "append-only-ignores-snapshot",

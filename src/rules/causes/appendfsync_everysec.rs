@@ -6,10 +6,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::result::SymptomKind,
     verdicts::{finding::Finding, rule_ids},
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_EVERYSEC,

@@ -4,10 +4,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::Event,
     verdicts::{finding::Finding, rule_ids},
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::events::Event;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_NO,

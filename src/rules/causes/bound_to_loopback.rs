@@ -1,15 +1,13 @@
 //! Rule: Redis listens only inside its own pod.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::view::MemberState,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
     Container, FactSource,
     compose::is_loopback,
     roles::{Server, Setting},
 };
+use redis_conformance_observation::view::MemberState;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "bound-to-loopback",

@@ -1,13 +1,11 @@
 //! Rule: the official image starts as root, and the container drops a capability that root needs.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{Event, wordings::Logged},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Container, FactSource, ImageFamily, ImageRef, compose::data_directory_has_image_owner,
     json::text,
 };
+use redis_conformance_observation::{events::Event, wordings::Logged};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "capability-dropped",

@@ -2,10 +2,12 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{Event, capacity::format_size, result::CapacityLimit, wordings::Logged},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    capacity::format_size, events::Event, result::CapacityLimit, wordings::Logged,
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "claim-too-small",

@@ -1,9 +1,7 @@
 //! Rule: Redis is healthy, but clients cannot write to it by their route, such as a Service.
 
-use crate::{
-    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::view::ProblemKind,
-};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::view::ProblemKind;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "clients-cannot-connect",

@@ -5,11 +5,9 @@
 use super::cluster_not_formed::{
     explain_formed_by_run, point_at_setup, setup_candidates, setup_name,
 };
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{FactSource, Workload, roles::ScriptCommand};
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-command-cut",

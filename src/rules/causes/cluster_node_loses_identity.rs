@@ -3,10 +3,8 @@
 //! A *view* is the state of all servers at one moment of a test run, and a *member* is one server
 //! in a view.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::view::{HealthView, Member, RedisStatus},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::view::{HealthView, Member, RedisStatus};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-node-loses-identity",

@@ -5,11 +5,13 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{observation::ContainerLog, result::SymptomKind, view::HealthView},
     verdicts::finding::Finding,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand};
+use redis_conformance_observation::{
+    observation::ContainerLog, result::SymptomKind, view::HealthView,
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-not-formed",

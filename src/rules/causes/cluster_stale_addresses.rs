@@ -5,10 +5,10 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::view::{ClusterNode, HealthView, Member},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::view::{ClusterNode, HealthView, Member};
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -2,10 +2,10 @@
 
 use crate::{
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    survival::Event,
     verdicts::{finding::Finding, rule_ids},
 };
 use redis_conformance_manifest::{Edit, Object};
+use redis_conformance_observation::events::Event;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::COMPOSE_NO_RESTART_POLICY,

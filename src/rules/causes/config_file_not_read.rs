@@ -8,13 +8,13 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::observation::EventObservation,
     verdicts::{finding::Finding, survival::Cause},
 };
 use redis_conformance_manifest::{
     Container, Edit, FactSource, LooseEnd, Workload, json, pointer,
     roles::{ScriptCommand, Server, Setting},
 };
+use redis_conformance_observation::observation::EventObservation;
 use std::path::Path;
 
 pub(super) const RULE: CauseRule = CauseRule {

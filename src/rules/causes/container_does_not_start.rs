@@ -7,13 +7,13 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{
-        view::ProblemKind,
-        wordings::{Logged, refused_lines},
-    },
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    view::ProblemKind,
+    wordings::{Logged, refused_lines},
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "container-does-not-start",

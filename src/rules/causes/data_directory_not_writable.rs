@@ -6,12 +6,14 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{Event, observation::ContainerLog, view::ProblemKind, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
 use redis_conformance_manifest::{
     Edit, provisions_disks,
     roles::{Data, ScriptCommand, Volume},
+};
+use redis_conformance_observation::{
+    events::Event, observation::ContainerLog, view::ProblemKind, wordings::Logged,
 };
 use std::path::Path;
 

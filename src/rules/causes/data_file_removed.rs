@@ -9,13 +9,13 @@ use crate::{
         explanation::Explanation,
         logs,
     },
-    survival::{Event, observation::ShardRecord, wordings::Logged},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit,
     roles::{Script, ScriptCommand},
 };
+use redis_conformance_observation::{events::Event, observation::ShardRecord, wordings::Logged};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "data-file-removed",

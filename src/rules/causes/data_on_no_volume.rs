@@ -7,10 +7,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::persistence::StorageKind,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, FactSource, Workload, roles::Volume};
+use redis_conformance_observation::persistence::StorageKind;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -9,15 +9,15 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{
-        events::Destroys,
-        observation::ShardRecord,
-        persistence::StorageKind,
-        view::{HealthView, Member},
-    },
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, FactSource, roles::Volume};
+use redis_conformance_observation::{
+    events::Destroys,
+    observation::ShardRecord,
+    persistence::StorageKind,
+    view::{HealthView, Member},
+};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "data-on-temporary-volume",

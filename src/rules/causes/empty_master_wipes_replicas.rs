@@ -8,17 +8,17 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{
-        Event,
-        view::{HealthView, Member},
-        wordings::Logged,
-    },
     verdicts::{finding::Finding, rule_ids},
 };
 use redis_conformance_manifest::{
     Edit,
     applications::Use,
     roles::{ScriptCommand, Server, Volume},
+};
+use redis_conformance_observation::{
+    events::Event,
+    view::{HealthView, Member},
+    wordings::Logged,
 };
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

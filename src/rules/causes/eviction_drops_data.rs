@@ -4,10 +4,13 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{Event, WhenFull, capacity::format_size},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, applications::Use};
+use redis_conformance_observation::{
+    capacity::{WhenFull, format_size},
+    events::Event,
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "eviction-drops-data",

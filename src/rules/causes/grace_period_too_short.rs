@@ -4,10 +4,12 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
     },
-    survival::{Event, capacity::format_size, result::CapacityLimit, wordings::Logged},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    capacity::format_size, events::Event, result::CapacityLimit, wordings::Logged,
+};
 use serde_json::Value;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

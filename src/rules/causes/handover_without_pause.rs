@@ -3,18 +3,16 @@
 //! An *observation* is the record of a test run, which injects an *event* such as the deletion of a
 //! pod. A *shard* is one master with its data.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    survival::{
-        observation::{EventObservation, ShardRecord, WriteOutcome},
-        result::SymptomKind,
-        view::HealthView,
-        wordings::Logged,
-    },
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Place, roles::Server};
+use redis_conformance_observation::{
+    observation::{EventObservation, ShardRecord, WriteOutcome},
+    result::SymptomKind,
+    view::HealthView,
+    wordings::Logged,
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "handover-without-pause",

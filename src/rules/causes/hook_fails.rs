@@ -4,21 +4,19 @@
 //! Kubernetes event about the hook. A *stand-in* is the set of local programs that ran in place of
 //! an image.
 
-use crate::{
-    rules::{
-        CauseRule, ImageStandIn, ManifestFacts,
-        context::SymptomContext,
-        explanation::Explanation,
-        signs,
-        signs::{Sign, SignKind},
-    },
-    survival::{events::EventNeeds, view::ProblemKind},
+use crate::rules::{
+    CauseRule, ImageStandIn, ManifestFacts,
+    context::SymptomContext,
+    explanation::Explanation,
+    signs,
+    signs::{Sign, SignKind},
 };
 use redis_conformance_manifest::{
     Container,
     json::{list, text},
     roles::{ScriptCommand, Server, commands_of},
 };
+use redis_conformance_observation::{events::EventNeeds, view::ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "hook-fails",

@@ -3,10 +3,8 @@
 //!
 //! A program of this machine that a test run uses in place of an image is called a *stand-in*.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "image-change-not-tested",

@@ -1,9 +1,7 @@
 //! Rule: a Sentinel, replica or proxy could not run, because its image is not available.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "image-not-available",

@@ -3,15 +3,13 @@
 //! An *observation* is the record of a test run. It has one *shard* for each master, with that
 //! master's settings and storage.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{
-        observation::EventObservation,
-        persistence::StorageKind,
-        view::{ProblemKind, RedisTopology},
-    },
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Object, roles::Volume};
+use redis_conformance_observation::{
+    observation::EventObservation,
+    persistence::StorageKind,
+    view::{ProblemKind, RedisTopology},
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "independent-masters",

@@ -2,14 +2,12 @@
 //!
 //! A *sign* is evidence from a test run, such as this kill, that need not mean that the run failed.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts,
-        explanation::Explanation,
-        signs::{Sign, SignKind},
-    },
-    survival::wordings::Logged,
+use crate::rules::{
+    CauseRule, ManifestFacts,
+    explanation::Explanation,
+    signs::{Sign, SignKind},
 };
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "killed-after-grace-period",

@@ -1,10 +1,8 @@
 //! Rule: Redis requests less memory than it is meant to use.
 
-use crate::{
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    survival::capacity::format_size,
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::Quantity;
+use redis_conformance_observation::capacity::format_size;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "memory-request-below-maxmemory",

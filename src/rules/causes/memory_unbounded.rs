@@ -2,10 +2,13 @@
 
 use crate::{
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    survival::{Event, events::FilledResource, observation::EventObservation},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, applications::Use};
+use redis_conformance_observation::{
+    events::{Event, FilledResource},
+    observation::EventObservation,
+};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "memory-unbounded",

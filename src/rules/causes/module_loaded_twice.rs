@@ -1,10 +1,8 @@
 //! Rule: the configuration loads a module that the image's entry point loads too.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::wordings::Logged,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Container, json::text};
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "module-loaded-twice",

@@ -1,12 +1,10 @@
 //! Rule: no replica is promoted when the master fails: there are no Sentinels, or the Redis Cluster
 //! cannot elect one.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{
-        observation::InjectedFault,
-        view::{Member, RedisTopology},
-    },
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::{
+    observation::InjectedFault,
+    view::{Member, RedisTopology},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -2,10 +2,10 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, Place};
+use redis_conformance_observation::view::ProblemKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "no-master",

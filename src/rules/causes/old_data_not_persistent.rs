@@ -2,9 +2,9 @@
 
 use crate::{
     rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
     verdicts::rule_ids,
 };
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::OLD_DATA_NOT_PERSISTENT,

@@ -1,9 +1,7 @@
 //! Rule: a Kubernetes operator that manages Redis promotes no replica when the master fails.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::view::RedisTopology,
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::view::RedisTopology;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "operator-does-not-fail-over",

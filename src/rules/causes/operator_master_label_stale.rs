@@ -2,10 +2,8 @@
 //!
 //! A *view* is the state of all servers at one moment of a test run.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::view::ProblemKind,
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::view::ProblemKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "operator-master-label-stale",

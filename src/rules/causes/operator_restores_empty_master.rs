@@ -5,12 +5,10 @@
 //!
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::{
-        view::{HealthView, Member},
-        wordings::Logged,
-    },
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::{
+    view::{HealthView, Member},
+    wordings::Logged,
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -8,16 +8,16 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{
-        Capacity, Event,
-        capacity::format_size,
-        result::{CapacityLimit, SymptomKind},
-        view::ProblemKind,
-        wordings::Logged,
-    },
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, FactSource, applications::Use};
+use redis_conformance_observation::{
+    capacity::{Capacity, format_size},
+    events::Event,
+    result::{CapacityLimit, SymptomKind},
+    view::ProblemKind,
+    wordings::Logged,
+};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "out-of-memory",

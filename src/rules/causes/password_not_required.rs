@@ -5,14 +5,12 @@
 //!
 //! A [`FactSource`] says how certain a finding is.
 
-use crate::{
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    survival::observation::{EventObservation, OpenLogin},
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
     FactSource, Place,
     roles::{Config, Server, Setting},
 };
+use redis_conformance_observation::observation::{EventObservation, OpenLogin};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "password-not-required",

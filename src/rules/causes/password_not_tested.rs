@@ -3,12 +3,10 @@
 //! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
 //! shows without any symptom.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, explanation::Explanation, severity::FindingImpact,
-    },
-    survival::observation::EventObservation,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, explanation::Explanation, severity::FindingImpact,
 };
+use redis_conformance_observation::observation::EventObservation;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "password-not-tested",

@@ -5,11 +5,9 @@
 //!
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::{result::SymptomKind, view::ProblemKind},
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Object;
+use redis_conformance_observation::{result::SymptomKind, view::ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "pod-not-created",

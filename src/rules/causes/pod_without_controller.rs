@@ -5,12 +5,10 @@
 //!
 //! The event is the disruption that a run tests.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    survival::{Event, result::SymptomKind, view::ProblemKind},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
+use redis_conformance_observation::{events::Event, result::SymptomKind, view::ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "pod-without-controller",

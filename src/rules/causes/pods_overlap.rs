@@ -12,16 +12,15 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
     },
-    survival::{
-        Event,
-        events::PodReplacement,
-        result::SymptomKind,
-        view::{HealthView, Member},
-        wordings::Logged,
-    },
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    events::{Event, PodReplacement},
+    result::SymptomKind,
+    view::{HealthView, Member},
+    wordings::Logged,
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::PODS_OVERLAP,

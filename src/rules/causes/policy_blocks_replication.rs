@@ -5,18 +5,16 @@
 //!
 //! A [`FactSource`] says how certain a finding is.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts, context::SymptomContext, draft::FindingDraft,
-        explanation::Explanation,
-    },
-    survival::view::ProblemKind,
+use crate::rules::{
+    CauseRule, ManifestFacts, context::SymptomContext, draft::FindingDraft,
+    explanation::Explanation,
 };
 use redis_conformance_manifest::{
     FactSource, Object,
     network_policy::{Direction, PolicyDecision, PolicyPod, decide},
     roles::{ContainerId, Server},
 };
+use redis_conformance_observation::view::ProblemKind;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "policy-blocks-replication",

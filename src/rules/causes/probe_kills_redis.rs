@@ -6,12 +6,13 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{
-        Event, capacity::format_size, result::CapacityLimit, view::ProblemKind, wordings::Logged,
-    },
     verdicts::finding::{Finding, FixKind},
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    capacity::format_size, events::Event, result::CapacityLimit, view::ProblemKind,
+    wordings::Logged,
+};
 use serde_json::{Value, json};
 
 pub(super) const RULE: CauseRule = CauseRule {

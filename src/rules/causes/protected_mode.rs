@@ -5,10 +5,8 @@
 //!
 //! A member is a Redis or Sentinel container in a run.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::view::ProblemKind,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::view::ProblemKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "protected-mode",

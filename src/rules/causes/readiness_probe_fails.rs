@@ -6,10 +6,8 @@
 //! The event is the disruption that a run tests. A view is the state of all members, the Redis and
 //! Sentinel containers, at one poll of a run.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{observation::EventObservation, view::ProblemKind},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::{observation::EventObservation, view::ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "readiness-probe-fails",

@@ -10,10 +10,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::result::CapacityLimit,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::result::CapacityLimit;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -8,13 +8,13 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{view::ProblemKind, wordings::Logged},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit, FactSource, Place,
     roles::{Script, ScriptCommand},
 };
+use redis_conformance_observation::{view::ProblemKind, wordings::Logged};
 use std::collections::BTreeSet;
 
 pub(super) const RULE: CauseRule = CauseRule {

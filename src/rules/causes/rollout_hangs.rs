@@ -3,10 +3,8 @@
 //! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
 //! test run has seen.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "rollout-hangs",

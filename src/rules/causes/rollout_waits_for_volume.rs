@@ -6,11 +6,9 @@
 //!
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{Event, result::SymptomKind, view::ProblemKind},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{FactSource, applications::Use, json::list, roles::Volume};
+use redis_conformance_observation::{events::Event, result::SymptomKind, view::ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "rollout-waits-for-volume",

@@ -8,17 +8,15 @@
 //! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
 //! about its master.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, start_script,
-    },
-    survival::{
-        Event,
-        result::SymptomKind,
-        view::{HealthView, Member, ProblemKind, RedisTopology},
-    },
+use crate::rules::{
+    CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, start_script,
 };
 use redis_conformance_manifest::roles::ScriptCommand;
+use redis_conformance_observation::{
+    events::Event,
+    result::SymptomKind,
+    view::{HealthView, Member, ProblemKind, RedisTopology},
+};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "second-master",

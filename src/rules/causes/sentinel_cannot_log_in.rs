@@ -11,10 +11,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::view::{Member, MonitoredMaster, ProblemKind},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, FactSource, Place, roles::Server};
+use redis_conformance_observation::view::{Member, MonitoredMaster, ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-log-in",

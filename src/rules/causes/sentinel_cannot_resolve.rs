@@ -11,7 +11,6 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 use redis_conformance_base::products;
@@ -19,6 +18,7 @@ use redis_conformance_manifest::{
     Edit, FactSource,
     roles::{Monitor, ScriptCommand, Server},
 };
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-resolve",

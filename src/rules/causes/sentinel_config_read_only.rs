@@ -8,10 +8,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, roles::Server};
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-config-read-only",

@@ -12,17 +12,17 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{
-        observation::EventObservation,
-        result::SymptomKind,
-        view::{Member, MonitoredMaster},
-        wordings::Logged,
-    },
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit, Place,
     roles::{Server, has_words},
+};
+use redis_conformance_observation::{
+    observation::EventObservation,
+    result::SymptomKind,
+    view::{Member, MonitoredMaster},
+    wordings::Logged,
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

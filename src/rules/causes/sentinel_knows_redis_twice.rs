@@ -12,15 +12,15 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{
-        Event,
-        view::{HealthView, Member, ProblemKind},
-    },
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit,
     roles::{Monitor, Server},
+};
+use redis_conformance_observation::{
+    events::Event,
+    view::{HealthView, Member, ProblemKind},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

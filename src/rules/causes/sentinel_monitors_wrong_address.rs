@@ -9,17 +9,15 @@
 //! what the finding assumes.
 
 use super::replica_cannot_connect::is_address_of_removed_pod;
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    survival::{
-        observation::ClientRoute,
-        view::{Member, MonitoredMaster, ProblemKind},
-    },
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{
     FactSource, Object, ObjectIndex, compose::is_loopback, roles::Sentinel,
+};
+use redis_conformance_observation::{
+    observation::ClientRoute,
+    view::{Member, MonitoredMaster, ProblemKind},
 };
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

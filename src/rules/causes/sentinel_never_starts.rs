@@ -5,10 +5,8 @@
 //!
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
-use crate::{
-    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::view::{Member, ProblemKind},
-};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::view::{Member, ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-never-starts",

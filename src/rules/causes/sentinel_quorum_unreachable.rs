@@ -13,10 +13,10 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{Edit, roles::Sentinel};
+use redis_conformance_observation::view::ProblemKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-quorum-unreachable",

@@ -11,15 +11,15 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
     },
-    survival::{
-        view::{Member, ProblemKind},
-        wordings::Logged,
-    },
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit, Place,
     roles::{ScriptCommand, Server, has_words},
+};
+use redis_conformance_observation::{
+    view::{Member, ProblemKind},
+    wordings::Logged,
 };
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -10,13 +10,13 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit, FactSource,
     roles::{ScriptCommand, ServicePort},
 };
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "service-selects-replicas",

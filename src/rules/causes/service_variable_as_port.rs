@@ -9,13 +9,13 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Container, Edit, FactSource,
     roles::{ScriptCommand, ServicePort},
 };
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "service-variable-as-port",

@@ -3,14 +3,12 @@
 //! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
 //! shows without any symptom.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-    survival::observation::EventObservation,
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
     roles,
     roles::{Server, Setting},
 };
+use redis_conformance_observation::observation::EventObservation;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "setting-without-effect",

@@ -14,13 +14,13 @@ use crate::{
         explanation::Explanation,
         signs::{Sign, SignKind},
     },
-    survival::{Event, observation::ContainerLog, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
 use redis_conformance_manifest::{
     Edit, Place,
     roles::{ParentProcess, Server, server_commands},
 };
+use redis_conformance_observation::{events::Event, observation::ContainerLog, wordings::Logged};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sigterm-not-delivered",

@@ -8,10 +8,8 @@
 //! The event is the disruption that a run tests. A hint is a finding of low severity.
 
 use super::split_brain_writes::{SplitBrainLimit, blame_master_setting, split_brain_limit};
-use crate::{
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-    survival::observation::EventObservation,
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_observation::observation::EventObservation;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "split-brain-window",

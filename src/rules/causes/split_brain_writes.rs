@@ -11,10 +11,12 @@ use crate::{
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
     },
-    survival::{observation::EventObservation, result::SymptomKind, view::RedisTopology},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    observation::EventObservation, result::SymptomKind, view::RedisTopology,
+};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "split-brain-writes",

@@ -10,10 +10,10 @@
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
 //! monitor in a view is what one Sentinel reports about its master.
 
-use crate::{
-    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation, start_script},
-    survival::view::{HealthView, Member},
+use crate::rules::{
+    Category, CauseRule, context::SymptomContext, explanation::Explanation, start_script,
 };
+use redis_conformance_observation::view::{HealthView, Member};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "stale-master-wipes-successor",

@@ -9,13 +9,13 @@
 use super::{cluster_not_formed, container_does_not_start};
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::result::SymptomKind,
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     Edit, FactSource, Place,
     roles::{Script, ScriptCommand, Sentinel},
 };
+use redis_conformance_observation::result::SymptomKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "start-order",

@@ -4,14 +4,12 @@
 //! suspicious that a test run has seen and that the injected fault does not explain. Here the sign
 //! is a restart. A *hint* is a finding of low severity.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts,
-        explanation::Explanation,
-        signs::{Sign, SignKind},
-    },
-    survival::wordings::Logged,
+use crate::rules::{
+    CauseRule, ManifestFacts,
+    explanation::Explanation,
+    signs::{Sign, SignKind},
 };
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "unplanned-restart",

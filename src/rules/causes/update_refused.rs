@@ -3,10 +3,8 @@
 //! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
 //! test run has seen while it upgraded a deployment from the old manifests to the new ones.
 
-use crate::{
-    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::{observation::RefusedUpdate, result::SymptomKind},
-};
+use crate::rules::{CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::{observation::RefusedUpdate, result::SymptomKind};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "update-refused",

@@ -8,10 +8,10 @@
 
 use crate::{
     rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
-    survival::{observation::ShardRecord, persistence::StorageKind},
     verdicts::rule_ids,
 };
 use redis_conformance_manifest::{Workload, roles::Server};
+use redis_conformance_observation::{observation::ShardRecord, persistence::StorageKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::VOLUME_REPLACED,

@@ -12,7 +12,6 @@ use crate::{
         explanation::Explanation,
         severity::FindingImpact,
     },
-    survival::Event,
     verdicts::outlook::{KeptWrites, Outlook},
 };
 use redis_conformance_base::assumption::{
@@ -23,6 +22,7 @@ use redis_conformance_manifest::{
     applications::{AppConnection, ConnectionFaultKind},
     roles::{ParentProcess, Script, ServicePort, Volume},
 };
+use redis_conformance_observation::events::Event;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

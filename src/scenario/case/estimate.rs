@@ -4,9 +4,9 @@
 //! *event* is a disruption that a step injects, such as the deletion of a pod.
 
 use super::Case;
-use crate::survival::{Event, events::PodReplacement};
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_base::time::duration;
+use redis_conformance_observation::events::{Event, PodReplacement};
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::Manner;
 use std::time::Duration;

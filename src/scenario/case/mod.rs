@@ -20,15 +20,14 @@ mod subject;
 mod workloads;
 
 use crate::{
-    report::evidence::slug,
-    survival::{events::EventNeeds, run::why_event_cannot_happen},
-    targets::image::Replacement,
+    report::evidence::slug, survival::run::why_event_cannot_happen, targets::image::Replacement,
     verdicts::survival,
 };
 use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
 use redis_conformance_manifest::{Object, ObjectIndex, Roles, roles::ContainerId};
+use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{
     built_in::BuiltIn,
     mutants::Mutant,

@@ -18,10 +18,10 @@ use crate::{
             survival::{whole_run, whole_run::WritesOutcome},
         },
     },
-    survival::Severity,
     verdicts::{Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_observation::result::Severity;
 
 /// A retry after a stall or an overload may use the usual number of jobs divided by this.
 const RETRY_JOBS_DIVISOR: usize = 4;

@@ -25,10 +25,8 @@ use crate::{
         words,
     },
     survival::{
-        observation::SettledState,
         run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal},
         traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
-        view::ProblemKind,
     },
 };
 use cucumber::{given, then, when};
@@ -37,6 +35,7 @@ use redis_conformance_base::{
     assumption::{Assumption, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_observation::{observation::SettledState, view::ProblemKind};
 use redis_conformance_plan::spec::{Property, declare};
 use serde_json::Value;
 use std::{

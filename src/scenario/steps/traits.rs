@@ -15,13 +15,13 @@
 
 use crate::{
     scenario::steps::{stage::workload::RedisUnderTest, words},
-    survival::{
-        observation::{EventObservation, InjectedFault},
-        run::SurvivalRun,
-        view::HealthView,
-    },
+    survival::run::SurvivalRun,
 };
 use redis_conformance_manifest::{ManifestSet, Roles, roles::Sentinel};
+use redis_conformance_observation::{
+    observation::{EventObservation, InjectedFault},
+    view::HealthView,
+};
 use serde_json::Value;
 
 /// The deployment that conditions are evaluated against.

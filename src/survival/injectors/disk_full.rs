@@ -8,13 +8,15 @@
 //! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
 
 use crate::survival::{
-    Result, SurvivalError, WhenFull,
-    capacity::scale,
-    persistence::PersistenceSetup,
+    Result, SurvivalError,
     run::{FillOutcome, SaveKind, SurvivalRun},
-    view::Member,
 };
 use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_observation::{
+    capacity::{WhenFull, scale},
+    persistence::PersistenceSetup,
+    view::Member,
+};
 use redis_conformance_target::Volume;
 use std::{cell::Cell, time::Duration};
 

@@ -8,8 +8,8 @@ use super::NO_STEADY_PERIOD_MS;
 use crate::survival::{
     Result,
     run::{RedisFaultKind, SurvivalRun},
-    view::{HealthView, Member, RedisTopology},
 };
+use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     if crash_twice(run).await? && run.await_healthy_again(NO_STEADY_PERIOD_MS).await? {

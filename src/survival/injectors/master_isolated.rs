@@ -3,12 +3,9 @@
 //!
 //! A [`HealthView`] shows the state of all Redis and Sentinel containers at one moment.
 
-use crate::survival::{
-    Result, SurvivalError,
-    run::SurvivalRun,
-    view::{HealthView, Member, RedisTopology},
-};
+use crate::survival::{Result, SurvivalError, run::SurvivalRun};
 use redis_conformance_base::wait::Poll;
+use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
 use redis_conformance_target::{Capability, Loss};
 
 /// A replica counts as cut off if it hears nothing from its master for this long. A working link is

@@ -7,9 +7,11 @@
 //! full Redis would exceed it, the event lowers `maxmemory` and writes a smaller sample.
 
 use crate::survival::{
-    Result, SurvivalError, WhenFull,
-    capacity::format_size,
+    Result, SurvivalError,
     run::{FillOutcome, SaveKind, SurvivalRun},
+};
+use redis_conformance_observation::{
+    capacity::{WhenFull, format_size},
     view::Member,
 };
 

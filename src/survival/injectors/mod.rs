@@ -21,7 +21,8 @@ mod restart_at_capacity;
 mod rollout;
 mod upgrade;
 
-use super::{Event, run::FaultInjector};
+use super::run::FaultInjector;
+use redis_conformance_observation::events::Event;
 
 /// Makes a wait for recovery end as soon as the deployment is healthy. The roles of its servers do
 /// not have to stay the same for some time first.

@@ -4,8 +4,8 @@
 use crate::survival::{
     Result, fault,
     run::{SurvivalRun, Victim},
-    view::Member,
 };
+use redis_conformance_observation::view::Member;
 use serde_json::json;
 
 /// Kubernetes' default for `tolerationSeconds`. Test clusters evict sooner.

@@ -8,14 +8,16 @@
 
 use crate::survival::{
     Result, SurvivalError,
-    capacity::scale,
     deadline::WaitProgress,
     fault,
     fault::Deletion,
     run::{FillOutcome, SaveKind, SurvivalRun},
-    view::{HealthView, Member, MemberState},
 };
 use redis_conformance_base::wait::Poll;
+use redis_conformance_observation::{
+    capacity::scale,
+    view::{HealthView, Member, MemberState},
+};
 
 /// How many bytes of the data budget one byte of Redis data uses.
 const COST_PER_BYTE: u64 = 3;

@@ -5,8 +5,9 @@
 //! manifests declare it.
 
 use super::NO_STEADY_PERIOD_MS;
-use crate::survival::{Result, fault, fault::Deletion, run::SurvivalRun, view::Member};
+use crate::survival::{Result, fault, fault::Deletion, run::SurvivalRun};
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_observation::view::Member;
 use std::collections::BTreeSet;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {

@@ -5,13 +5,14 @@
 //! manifests that are running, and `new_plan` holds the ones that replace them.
 
 use super::{SurvivalPlan, SurvivalRun, peers};
-use crate::survival::{Result, SurvivalError, fault, observation::RefusedUpdate};
+use crate::survival::{Result, SurvivalError, fault};
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{
     Object, ObjectKey, Workload,
     applications::{AppConnection, Outdated, changed_configuration, is_reloaded},
     json, pointer,
 };
+use redis_conformance_observation::observation::RefusedUpdate;
 use redis_conformance_target::{RefusedObject, Target, apply_accepted, strategy_patch};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,10 +6,8 @@
 //! the full size.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Capacity, Result, SurvivalError,
-    capacity::{format_size, scale},
-};
+use crate::survival::{Result, SurvivalError};
+use redis_conformance_observation::capacity::{Capacity, format_size, scale};
 use std::sync::OnceLock;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

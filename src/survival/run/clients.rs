@@ -17,12 +17,15 @@ use crate::survival::{
     Result, SurvivalError,
     deadline::WaitProgress,
     deployment::POLL_TIMEOUTS,
-    observation::{WriteOutcome, WriteStreak},
-    outage::SLOW_WRITE_MS,
-    traffic::{self, Endpoint, Fate, Ledger, Workload, Write},
-    view::{HealthProblem, HealthView, Member, ProblemKind},
+    traffic,
+    traffic::{Endpoint, Fate, Ledger, Workload, Write},
 };
 use futures::future::try_join_all;
+use redis_conformance_observation::{
+    observation::{WriteOutcome, WriteStreak},
+    outage::SLOW_WRITE_MS,
+    view::{HealthProblem, HealthView, Member, ProblemKind},
+};
 use std::{
     collections::BTreeSet,
     mem,

@@ -12,18 +12,17 @@ use super::{
     SurvivalRun,
     setup::{self, FailedSetup, SetupAttempts},
 };
-use crate::survival::{
-    Result, SurvivalError,
-    observation::{ContainerLog, EarlyStart, SettledState},
-    topology::SLOTS,
-    traffic::Answer,
-    view::{HealthView, Member, RedisStatus},
-};
+use crate::survival::{Result, SurvivalError, traffic::Answer};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::Poll,
 };
 use redis_conformance_manifest::{Object, ObjectKey, roles::ScriptCommand};
+use redis_conformance_observation::{
+    observation::{ContainerLog, EarlyStart, SettledState},
+    topology::SLOTS,
+    view::{HealthView, Member, RedisStatus},
+};
 use std::collections::BTreeMap;
 
 /// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep

@@ -11,15 +11,17 @@
 use super::SurvivalRun;
 use crate::survival::{
     Result,
-    observation::{ConnectionAttempt, ConnectionOutcome},
     traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
-    view::HealthView,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{
     ObjectKey,
     applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
+};
+use redis_conformance_observation::{
+    observation::{ConnectionAttempt, ConnectionOutcome},
+    view::HealthView,
 };
 use redis_conformance_target::{Capability, ContainerRef, TargetError};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -8,10 +8,10 @@ use super::{NO_STEADY_TIME, RedisFaultKind, SurvivalRun};
 use crate::survival::{
     Result, SurvivalError, fault,
     fault::{Deletion, FaultError},
-    view::Member,
 };
 use futures::future::try_join_all;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_observation::view::Member;
 use redis_conformance_target::{Capability, Target, TargetError, Unsupported};
 use serde_json::{Value, json};
 use std::{

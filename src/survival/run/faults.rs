@@ -6,17 +6,14 @@
 //! of all members at one poll. The observation is the run's record.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result,
-    deadline::Timeouts,
-    fault,
-    fault::Deletion,
-    observation::{Election, InjectedFault},
-    view::{HealthView, Member, MemberState, RedisTopology},
-};
+use crate::survival::{Result, deadline::Timeouts, fault, fault::Deletion};
 use futures::future::try_join_all;
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::Object;
+use redis_conformance_observation::{
+    observation::{Election, InjectedFault},
+    view::{HealthView, Member, MemberState, RedisTopology},
+};
 use redis_conformance_target::{Kill, Target};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,13 +9,12 @@
 use super::{SurvivalRun, info::InfoReply};
 use crate::survival::{
     Result, SurvivalError,
-    capacity::scale,
     traffic::{
         Answer, Endpoint, Load,
         agent::fill::{FIRST_BATCH, KEYS_PER_BATCH, VALUE_BYTES, key},
     },
-    view::Member,
 };
+use redis_conformance_observation::{capacity::scale, view::Member};
 use std::ops::Range;
 
 /// The approximate memory that one batch takes in Redis.

@@ -5,7 +5,8 @@
 //! that saw it. Each field that ends in `_ms` holds the time of such a poll.
 
 use super::SurvivalRun;
-use crate::survival::{fault::grace_period, view::HealthView};
+use crate::survival::fault::grace_period;
+use redis_conformance_observation::view::HealthView;
 use redis_conformance_target::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};

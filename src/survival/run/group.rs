@@ -11,14 +11,14 @@
 
 use super::{SurvivalPlan, SurvivalRun, probes::field_or};
 use crate::survival::{
-    Event, Result, SurvivalError,
-    deadline::Timeouts,
-    deployment::DeployedServer,
-    login::ServerAccess,
-    view::{HealthView, Member, RedisStatus, RedisTopology},
+    Result, SurvivalError, deadline::Timeouts, deployment::DeployedServer, login::ServerAccess,
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use redis_conformance_manifest::{Object, Roles, Workload, roles};
+use redis_conformance_observation::{
+    events::Event,
+    view::{HealthView, Member, RedisStatus, RedisTopology},
+};
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 

@@ -6,12 +6,12 @@
 
 use super::SurvivalRun;
 use crate::survival::{
-    Capacity, Result, SurvivalError, replies,
+    Result, SurvivalError, replies,
     traffic::{Answer, Limits},
-    view::Member,
 };
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{ObjectIndex, Quantity};
+use redis_conformance_observation::{capacity::Capacity, view::Member};
 use redis_conformance_target::status::container_spec;
 use std::time::Duration;
 

@@ -9,12 +9,12 @@
 
 use super::SurvivalRun;
 use crate::survival::{
-    Event, Result, SurvivalError, fault,
+    Result, SurvivalError, fault,
     fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
     traffic::{Answer, Endpoint, Limits},
-    view::Member,
 };
 use futures::future::try_join_all;
+use redis_conformance_observation::{events::Event, view::Member};
 use redis_conformance_target::{Capability, ContainerRef, Link, Loss, Target, TargetError};
 use std::{
     collections::BTreeSet,

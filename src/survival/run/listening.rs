@@ -8,19 +8,17 @@
 //! of each of these two phases.
 
 use super::{SurvivalRun, logs};
-use crate::survival::{
-    Event, Result,
+use crate::survival::{Result, deployment::POLL_TIMEOUTS, fault::key_of, traffic::Answer};
+use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_manifest::{Workload, json};
+use redis_conformance_observation::{
     check::listening::STEADY_MS,
-    deployment::POLL_TIMEOUTS,
-    fault::key_of,
+    events::Event,
     listening::{
         BLOCKING_POPS, ClientListEntry, ListeningLevel, ListeningRecord, ListeningSample,
         ListeningWorkload, SlowestPodState,
     },
-    traffic::Answer,
 };
-use redis_conformance_base::{wait, wait::Poll};
-use redis_conformance_manifest::{Workload, json};
 use redis_conformance_target::{ContainerRef, pod_belongs_to, status::ContainerStatus};
 use serde_json::Value;
 use std::{

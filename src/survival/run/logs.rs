@@ -5,13 +5,12 @@
 //! members at one poll. A log is marked `before_event` if it began before the first injected fault.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result,
-    deployment::LiveDeployment,
+use crate::survival::{Result, deployment::LiveDeployment};
+use k8s_openapi::api::core::v1::Event;
+use redis_conformance_observation::{
     observation::{ContainerLog, Warning},
     view::{HealthView, Member},
 };
-use k8s_openapi::api::core::v1::Event;
 use redis_conformance_target::{
     ContainerRef, Target,
     status::{ContainerKind, ContainerStatus},

@@ -47,15 +47,9 @@ use self::{
     inject::LastingFault, logs::FollowedLogs, route::LiveRoute, shards::LiveShard, stall::Heartbeat,
 };
 use super::{
-    Event, Result, SurvivalError,
-    check::check,
+    Result, SurvivalError,
     deadline::{Timeouts, WaitProgress},
     deployment::{DeployedServer, LiveDeployment},
-    events::EventNeeds,
-    observation::{EarlyStart, EventObservation, SettledState},
-    result::{Severity, Symptom, SymptomKind},
-    topology::HealthExpectations,
-    view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
 use crate::survival::{
     traffic,
@@ -69,6 +63,14 @@ pub(crate) use inject::{RedisFaultKind, Victim, ping_from};
 use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles,
+};
+use redis_conformance_observation::{
+    check::check,
+    events::{Event, EventNeeds},
+    observation::{EarlyStart, EventObservation, SettledState},
+    result::{Severity, Symptom, SymptomKind},
+    topology::HealthExpectations,
+    view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{Applied, Target};

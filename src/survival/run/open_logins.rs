@@ -7,10 +7,12 @@ use super::SurvivalRun;
 use crate::survival::{
     Result,
     login::passwordless::{AclUsers, UnauthenticatedAccess},
+};
+use futures::future::try_join_all;
+use redis_conformance_observation::{
     observation::OpenLogin,
     view::{HealthView, Member},
 };
-use futures::future::try_join_all;
 
 /// Returns the open logins of every Redis that answers.
 pub(super) async fn find(run: &SurvivalRun, view: &HealthView) -> Result<Vec<OpenLogin>> {

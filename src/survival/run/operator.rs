@@ -5,10 +5,7 @@
 //! resource. A `HealthView` is the state of all running servers at one poll.
 
 use super::{SurvivalPlan, SurvivalRun};
-use crate::survival::{
-    Result,
-    view::{HealthProblem, HealthView, ProblemKind},
-};
+use crate::survival::Result;
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{
     ObjectKey,
@@ -17,6 +14,7 @@ use redis_conformance_manifest::{
     roles::{Server, ServicePort},
     selector,
 };
+use redis_conformance_observation::view::{HealthProblem, HealthView, ProblemKind};
 
 /// How long an operator is assumed to need to notice a failed master. No server reports this time.
 pub(super) const DETECTION_MS: u64 = 15_000;

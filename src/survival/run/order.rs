@@ -9,15 +9,13 @@
 //! are the Redis and Sentinel containers of the pods.
 
 use super::{SurvivalRun, logs};
-use crate::survival::{
-    Result, SurvivalError,
-    deadline::WaitProgress,
-    deployment::DeployedServer,
+use crate::survival::{Result, SurvivalError, deadline::WaitProgress, deployment::DeployedServer};
+use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{ObjectIndex, ObjectKey, Workload, json, roles::Script};
+use redis_conformance_observation::{
     observation::{ContainerLog, EarlyStart},
     view::{HealthProblem, MemberState, ProblemKind},
 };
-use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::{ObjectIndex, ObjectKey, Workload, json, roles::Script};
 use redis_conformance_target::pod_belongs_to;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

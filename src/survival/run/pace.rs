@@ -8,14 +8,12 @@
 //! skipping off.
 
 use super::{SurvivalRun, logs, route::LiveRoute};
-use crate::survival::{
-    Event, Result, SurvivalError,
-    deadline::WaitProgress,
-    events::{EventNeeds, PodReplacement},
-    traffic::Answer,
+use crate::survival::{Result, SurvivalError, deadline::WaitProgress, traffic::Answer};
+use redis_conformance_base::wait;
+use redis_conformance_observation::{
+    events::{Event, EventNeeds, PodReplacement},
     view::{HealthView, Member, ProblemKind, RedisTopology},
 };
-use redis_conformance_base::wait;
 use redis_conformance_target::Skip;
 use std::time::{Duration, Instant};
 

@@ -5,10 +5,11 @@
 //! whether it passes, and for how long it may fail before the kubelet acts.
 
 use super::SurvivalRun;
-use crate::survival::{Probe, Result, view::Member};
+use crate::survival::Result;
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Probe as ProbeSpec;
 use redis_conformance_base::wait;
+use redis_conformance_observation::{capacity::Probe, view::Member};
 use redis_conformance_target::TargetError;
 use std::time::Duration;
 

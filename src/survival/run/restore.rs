@@ -5,7 +5,8 @@
 //! fault of the event `backup-restored`; the rest of the run checks which writes come back.
 
 use super::{RedisFaultKind, SaveKind, SurvivalRun};
-use crate::survival::{Result, SurvivalError, view::Member};
+use crate::survival::{Result, SurvivalError};
+use redis_conformance_observation::view::Member;
 
 /// A shell script that deletes the append-only files and renames the snapshot. Its arguments are
 /// the data directory (`$0`), the snapshot (`$1`), the name that the restore gives the snapshot

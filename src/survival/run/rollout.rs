@@ -4,12 +4,9 @@
 //! members, and a member answers if it replied to that poll.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result,
-    deadline::WaitProgress,
-    view::{HealthView, Member, MemberState},
-};
+use crate::survival::{Result, deadline::WaitProgress};
 use redis_conformance_base::wait::Poll;
+use redis_conformance_observation::view::{HealthView, Member, MemberState};
 
 /// A rollout that does not finish.
 pub(in crate::survival) struct StuckRollout {

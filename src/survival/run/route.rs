@@ -10,9 +10,7 @@ use super::{SurvivalRun, shards::LiveShard};
 use crate::survival::{
     Result,
     deployment::POLL_TIMEOUTS,
-    observation::{ClientRoute, ServiceSample},
     traffic::{Answer, Endpoint, NOBODYS},
-    view::{HealthView, Member, RedisTopology},
 };
 use k8s_openapi::api::core::v1::Pod;
 use redis_conformance_base::wait::Poll;
@@ -20,6 +18,10 @@ use redis_conformance_manifest::{
     ObjectIndex,
     applications::is_for_readers,
     roles::{Address, Proxy, ServicePort},
+};
+use redis_conformance_observation::{
+    observation::{ClientRoute, ServiceSample},
+    view::{HealthView, Member, RedisTopology},
 };
 use redis_conformance_target::pod_belongs_to;
 use serde::Deserialize as _;

@@ -9,8 +9,8 @@ use super::SurvivalRun;
 use crate::survival::{
     Result,
     traffic::{Answer, Endpoint, Limits, Reply},
-    view::Member,
 };
+use redis_conformance_observation::view::Member;
 use std::collections::BTreeSet;
 
 /// The most databases besides 0 that the clients write to. With more, each would get too few of the

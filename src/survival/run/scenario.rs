@@ -12,16 +12,17 @@
 use super::{SurvivalPlan, SurvivalRun, group};
 use crate::survival::{
     Result,
-    Severity::Error,
     deadline::WaitProgress,
-    observation::{Election, SettledState},
-    result::{Symptom, SymptomKind},
     traffic,
     traffic::{Client, Observable},
-    view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
 };
 use redis_conformance_base::wait::{Poll, pause};
 use redis_conformance_manifest::roles::ContainerId;
+use redis_conformance_observation::{
+    observation::{Election, SettledState},
+    result::{Severity::Error, Symptom, SymptomKind},
+    view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
+};
 use redis_conformance_target::{RESTARTS, permanent_obstacle};
 use std::{sync::Arc, time::Duration};
 

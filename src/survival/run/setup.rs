@@ -5,11 +5,12 @@
 //! target is the environment in which the manifests run.
 
 use super::logs;
-use crate::survival::{Result, observation::ContainerLog};
+use crate::survival::Result;
 use redis_conformance_manifest::{
     Container, ImageFamily, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
     roles::{Script, ScriptCommand},
 };
+use redis_conformance_observation::observation::ContainerLog;
 use redis_conformance_target::{
     ContainerRef, Target, pod_belongs_to,
     status::{ContainerKind, ContainerStatus},

@@ -10,20 +10,21 @@
 
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
 use crate::survival::{
-    Result, SurvivalError,
-    observation::{ReadBack, ShardRecord},
-    persistence::PersistenceSetup,
-    replies,
+    Result, SurvivalError, replies,
     traffic::{
         Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write, slot_of,
     },
-    view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
 };
 use redis_conformance_base::{
     redact::names::{CREDENTIALS, names_secret_of_kind},
     wait::Poll,
 };
 use redis_conformance_manifest::{Object, ObjectKey};
+use redis_conformance_observation::{
+    observation::{ReadBack, ShardRecord},
+    persistence::PersistenceSetup,
+    view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of writes that each master acknowledges before the event.

@@ -18,11 +18,11 @@ use super::{
 use crate::survival::{
     Result, SurvivalError, fault,
     fault::{Deletion, FaultError},
-    view::{HealthView, Member},
 };
 use futures::future::try_join_all;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{Object, ObjectKey, json, roles};
+use redis_conformance_observation::view::{HealthView, Member};
 use redis_conformance_target::{
     Capability, ContainerRef, Order, TargetError, status::ContainerStatus,
 };

@@ -9,13 +9,13 @@
 //! pod, stays until a step heals it.
 
 use super::{SurvivalRun, WaitGoal};
-use crate::survival::{
-    Result,
+use crate::survival::Result;
+use redis_conformance_base::{assumption::Assumption, wait::Poll};
+use redis_conformance_observation::{
     effect::{ActionEffect, EffectWatch, Recovery, has_ended},
     observation::{EventObservation, InjectedFault},
     view::{HealthView, Member},
 };
-use redis_conformance_base::{assumption::Assumption, wait::Poll};
 use std::time::{Duration, Instant};
 
 /// A command such as `CLUSTER FAILOVER` is answered at once, and takes effect within this time.

@@ -9,16 +9,14 @@
 //! in place of an image. An open login is a way into Redis that needs no password.
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
-use crate::survival::{
-    Result, SurvivalError,
-    deadline::WaitProgress,
-    fault::Deletion,
+use crate::survival::{Result, SurvivalError, deadline::WaitProgress, fault::Deletion};
+use redis_conformance_base::wait::Poll;
+use redis_conformance_manifest::{FileCompatibility, ImageRef};
+use redis_conformance_observation::{
     observation::{EventObservation, OpenLogin, SettledState, Upgrade},
     result::Rollback,
     view::{HealthProblem, HealthView, Member, ProblemKind},
 };
-use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::{FileCompatibility, ImageRef};
 use serde_json::json;
 use std::{collections::BTreeSet, slice};
 

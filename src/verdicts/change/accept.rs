@@ -7,10 +7,8 @@
 //! note in the report.
 
 use super::{Change, Changes, Found, Turn};
-use crate::{
-    survival::{Event, Fate},
-    verdicts::finding::{Basis, Severity},
-};
+use crate::verdicts::finding::{Basis, Severity};
+use redis_conformance_observation::{events::Event, result::Fate};
 use std::{collections::BTreeSet, path::Path};
 
 /// The id that accepts a result or a file that could not be tested.

@@ -7,22 +7,19 @@
 //! [`Turn`] says how the two versions compare, and turns sort with the worst first.
 
 use super::{Change, Found, Turn};
-use crate::{
-    survival::{
-        Event,
-        events::{EventNeeds, FilledResource, MasterFault, PodReplacement},
-        observation::ConnectionOutcome,
-    },
-    verdicts::{
-        Reported, Standing, Verdict,
-        doubt::Doubt,
-        finding::{Basis, Finding, Severity},
-        rule_ids, survival,
-    },
+use crate::verdicts::{
+    Reported, Standing, Verdict,
+    doubt::Doubt,
+    finding::{Basis, Finding, Severity},
+    rule_ids, survival,
 };
 use redis_conformance_manifest::{
     Place,
     applications::{Use, UseOrigin},
+};
+use redis_conformance_observation::{
+    events::{Event, EventNeeds, FilledResource, MasterFault, PodReplacement},
+    observation::ConnectionOutcome,
 };
 use std::collections::BTreeMap;
 

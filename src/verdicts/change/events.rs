@@ -9,10 +9,8 @@ use super::{
     Change, Changes, Found, Turn,
     event_result::{ComparedEvent, EventKey, event_results},
 };
-use crate::{
-    survival::{Fate, result::OLD_MANIFESTS_DO_NOT_RUN},
-    verdicts::{Reported, Verdict, finding::Finding, rule_ids},
-};
+use crate::verdicts::{Reported, Verdict, finding::Finding, rule_ids};
+use redis_conformance_observation::result::{Fate, OLD_MANIFESTS_DO_NOT_RUN};
 use std::collections::BTreeMap;
 
 /// The Redis workloads that each version has results for.

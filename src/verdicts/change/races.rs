@@ -5,10 +5,8 @@
 //! result with the turn `Worse`. Its subject is the Redis workload or the guarantee.
 
 use super::{Change, Changes, Found, Turn};
-use crate::{
-    survival::{Event, Fate},
-    verdicts::rule_ids,
-};
+use crate::verdicts::rule_ids;
+use redis_conformance_observation::{events::Event, result::Fate};
 use std::collections::BTreeSet;
 
 impl Changes {

@@ -3,7 +3,7 @@
 //! Users of the library match this enum exhaustively, so it must not gain variants. The program
 //! itself uses `survival::Event`, here called `Engine`, which may.
 
-use crate::survival::Event as Engine;
+use redis_conformance_observation::events::Event as Engine;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 

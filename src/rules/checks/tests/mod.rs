@@ -158,7 +158,7 @@ fn a_fault_is_an_error_or_names_its_assumption(
     let finding =
         findings(&set(example)).into_iter().find(|finding| finding.id == id).expect("a finding");
     assert_eq!(
-        finding.severity == crate::survival::Severity::Error,
+        finding.severity == redis_conformance_observation::result::Severity::Error,
         assumption.is_none(),
         "{finding}"
     );

@@ -11,7 +11,6 @@ use super::node::last_victim;
 use crate::{
     scenario::steps::{Failure, Premise, StepResult, World, stage::ScenarioStage},
     survival::{
-        Event,
         fault::key_of,
         run::{SurvivalRun, Victim},
     },
@@ -19,6 +18,7 @@ use crate::{
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ObjectKey, Place, json::holds};
+use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_target::{Capability, Target, TargetError};
 use serde::Deserialize;

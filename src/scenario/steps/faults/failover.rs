@@ -21,15 +21,17 @@ use crate::{
         words,
     },
     survival::{
-        effect::has_ended,
         run::{RedisFaultKind, SurvivalRun, Victim, tracker},
-        topology::election_ms,
         traffic::{Comparison, Ledger, Observation},
-        view::{HealthView, Member, RedisStatus, RedisTopology},
     },
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until, pause};
+use redis_conformance_observation::{
+    effect::has_ended,
+    topology::election_ms,
+    view::{HealthView, Member, RedisStatus, RedisTopology},
+};
 use redis_conformance_plan::spec::declare;
 use std::{
     cell::OnceCell,

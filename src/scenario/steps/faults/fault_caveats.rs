@@ -15,17 +15,17 @@ use super::{
 };
 use crate::{
     scenario::steps::{Failure, StepResult, World},
-    survival::{
-        Event,
-        observation::{EventObservation, ShardRecord},
-        persistence::{PersistenceSetup, StorageKind},
-        run::SurvivalRun,
-        view::Member,
-    },
+    survival::run::SurvivalRun,
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{Object, ObjectKey, Workload};
+use redis_conformance_observation::{
+    events::Event,
+    observation::{EventObservation, ShardRecord},
+    persistence::{PersistenceSetup, StorageKind},
+    view::Member,
+};
 use redis_conformance_plan::spec::Property;
 use std::collections::BTreeSet;
 

@@ -67,7 +67,7 @@ impl World {
     /// which data loss the manifests allow.
     pub(crate) async fn inject_with<T>(
         &mut self,
-        similar_event: Option<survival::Event>,
+        similar_event: Option<redis_conformance_observation::events::Event>,
         inject: impl AsyncFnOnce(&SurvivalRun) -> StepResult<T>,
     ) -> StepResult<T> {
         let run = self.await_steady_run().await?;
@@ -261,9 +261,10 @@ declare!(redis_refuses_connections: InjectsFault, Lasts);
 #[when(expr = "Redis refuses connections for {duration}")]
 async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> StepResult {
     world
-        .inject_with(Some(survival::Event::AllPodsDeleted), async |run| {
-            Ok(Box::pin(run.stop_for(time.0)).await?)
-        })
+        .inject_with(
+            Some(redis_conformance_observation::events::Event::AllPodsDeleted),
+            async |run| Ok(Box::pin(run.stop_for(time.0)).await?),
+        )
         .await
 }
 

@@ -11,15 +11,18 @@ use crate::{
     },
     survival,
     survival::{
-        Event, fault,
+        fault,
         fault::{FaultError, NODE_MONITOR_TIMEOUT},
         run::{RedisFaultKind, SurvivalRun},
-        view::{Member, MemberState},
     },
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::json;
+use redis_conformance_observation::{
+    events::Event,
+    view::{Member, MemberState},
+};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_target::{ContainerRef, Process, Target};
 use std::time::Duration;

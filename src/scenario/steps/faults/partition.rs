@@ -14,14 +14,13 @@ use crate::{
         redis::sentinels,
     },
     survival::{
-        Event,
         run::{SurvivalRun, Victim},
         traffic::{Answer, Endpoint, NOBODYS},
-        view::Member,
     },
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_observation::{events::Event, view::Member};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_target::{Link, Loss};
 use std::{

@@ -16,11 +16,12 @@ use crate::{
             watch::run_with_updated_records,
         },
     },
-    survival::{run::SurvivalRun, view::Member},
+    survival::run::SurvivalRun,
 };
 use cucumber::then;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{json::list, roles::ServicePort};
+use redis_conformance_observation::view::Member;
 use redis_conformance_target::Target;
 use serde_json::Value;
 use std::time::Duration;

@@ -11,14 +11,12 @@
 use super::pods::PodWatch;
 use crate::{
     scenario::steps::World,
-    survival::{
-        observation::InjectedFault,
-        run::{SurvivalRun, tracker::RecoveryTimes},
-    },
+    survival::run::{SurvivalRun, tracker::RecoveryTimes},
     verdicts::history::{Contents, Event, EventKind, Limit},
 };
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_observation::observation::InjectedFault;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -20,14 +20,11 @@ use crate::{
         Circumstance, Failure, Premise, StepResult, World, faults::set_recovery_limit,
         survival::unless_stalled, words,
     },
-    survival::{
-        effect::Recovery,
-        observation::SettledState,
-        run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes},
-    },
+    survival::run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes},
 };
 use cucumber::then;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_observation::{effect::Recovery, observation::SettledState};
 use redis_conformance_plan::spec::declare;
 use std::{
     collections::BTreeMap,

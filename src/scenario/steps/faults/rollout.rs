@@ -10,10 +10,11 @@ use crate::{
     scenario::steps::{
         Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,
     },
-    survival::{Event, run::SurvivalRun},
+    survival::run::SurvivalRun,
 };
 use cucumber::{then, when};
 use redis_conformance_base::assumption::VerdictTopic;
+use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
 
 declare!(redis_is_rolled_out: InjectsFault);

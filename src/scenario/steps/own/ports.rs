@@ -21,11 +21,11 @@ use crate::{
     survival::{
         run::SurvivalRun,
         traffic::{Client, Endpoint},
-        view::RedisTopology,
     },
 };
 use redis_conformance_base::wait::{pause, watched};
 use redis_conformance_manifest::{ManifestSet, Object, Workload};
+use redis_conformance_observation::view::RedisTopology;
 use serde_json::json;
 use std::{
     collections::BTreeMap,

@@ -15,11 +15,11 @@ use crate::{
         replies,
         run::SurvivalRun,
         traffic::{Answer, Client, Endpoint, Load, Tally},
-        view::Member,
     },
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_observation::view::Member;
 use std::{ops::Range, time::Duration};
 
 /// The size of a value in bytes. It is large enough to fill hundreds of megabytes in a second or

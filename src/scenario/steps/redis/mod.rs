@@ -22,7 +22,6 @@ use crate::{
     survival::{
         replies,
         traffic::{Client, Endpoint},
-        wordings::Logged,
     },
     verdicts::REFUTED_PREFIX,
 };
@@ -32,6 +31,7 @@ use redis_conformance_base::{
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
+use redis_conformance_observation::wordings::Logged;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_target::{ContainerRef, Target};
 use serde_json::Value;

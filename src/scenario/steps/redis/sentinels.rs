@@ -16,7 +16,6 @@ use crate::{
         replies,
         run::{SurvivalRun, WaitGoal},
         traffic::Ledger,
-        view::{HealthView, MonitoredMaster, RedisTopology},
     },
     targets::image::Programs,
 };
@@ -25,6 +24,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_observation::view::{HealthView, MonitoredMaster, RedisTopology};
 use redis_conformance_plan::spec::declare;
 use std::{rc::Rc, time::Duration};
 

@@ -14,14 +14,11 @@ use crate::{
         words::Addressee,
         world::runtime::ServerInstance,
     },
-    survival::{
-        run::SurvivalRun,
-        traffic::Endpoint,
-        view::{HealthView, Member},
-    },
+    survival::{run::SurvivalRun, traffic::Endpoint},
 };
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, roles};
+use redis_conformance_observation::view::{HealthView, Member};
 use std::{
     rc::Rc,
     time::{Duration, Instant},

@@ -19,15 +19,12 @@ use crate::{
             world::runtime::ServerInstance,
         },
     },
-    survival::{
-        observation::{WriteOutcome, WriteStreak},
-        run::SurvivalRun,
-        traffic::Endpoint,
-    },
+    survival::{run::SurvivalRun, traffic::Endpoint},
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::roles::Server;
+use redis_conformance_observation::observation::{WriteOutcome, WriteStreak};
 use redis_conformance_plan::spec::{Property, declare};
 use redis_conformance_target::{Capability, ContainerRef};
 use serde_json::json;

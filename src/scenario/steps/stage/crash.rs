@@ -18,13 +18,14 @@ use crate::{
             live::{container_in, is_terminating, pods_of},
         },
     },
-    survival::{fault::key_of, wordings::Logged},
+    survival::fault::key_of,
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until, watched},
 };
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
+use redis_conformance_observation::wordings::Logged;
 use redis_conformance_target::{
     Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
     status::{ContainerKind, ContainerStatus},

@@ -7,10 +7,7 @@
 //!
 //! The *written* manifests are those that the user wrote, without stand-ins.
 
-use crate::{
-    scenario::steps::{Failure, StepResult, stage::ScenarioStage},
-    survival::wordings::Logged,
-};
+use crate::scenario::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::{
     assumption::{
         Assumption, AssumptionKind, ProposedVerdict, VerdictTopic, check_against_assumptions,
@@ -21,6 +18,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     roles::{Server, Variable},
 };
+use redis_conformance_observation::wordings::Logged;
 
 /// Words in the names of variables for which a stand-in holds the address of Redis.
 const ADDRESS_WORDS: [&str; 6] = ["URL", "URI", "HOST", "PORT", "ADDR", "ENDPOINT"];

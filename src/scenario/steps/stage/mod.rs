@@ -43,7 +43,6 @@ use crate::{
         runbook::ToolScope,
         steps::{Failure, StepResult},
     },
-    survival::events::FilledResource,
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
@@ -51,6 +50,7 @@ use redis_conformance_manifest::{
     applications::{ApplicationAnalysis, RedisUsage, Use},
     roles::Redis,
 };
+use redis_conformance_observation::events::FilledResource;
 use redis_conformance_plan::built_in::BuiltIns;
 use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
 use serde_json::Value;

@@ -8,16 +8,16 @@ use crate::{
     rules,
     rules::ManifestFacts,
     scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words},
-    survival::{
-        Severity,
-        observation::{ConnectionAttempt, ConnectionOutcome},
-    },
     verdicts::finding::Finding,
 };
 use cucumber::{given, then};
 use redis_conformance_base::products::mentions_redis;
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, json::every_text, roles::Server,
+};
+use redis_conformance_observation::{
+    observation::{ConnectionAttempt, ConnectionOutcome},
+    result::Severity,
 };
 
 /// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.

@@ -20,11 +20,7 @@ use crate::{
             },
         },
     },
-    survival::{
-        Event,
-        events::EventNeeds,
-        run::{SurvivalPlan, peers, why_event_cannot_happen},
-    },
+    survival::run::{SurvivalPlan, peers, why_event_cannot_happen},
     verdicts::survival::Survival,
 };
 use futures::FutureExt as _;
@@ -36,6 +32,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds,
 };
+use redis_conformance_observation::events::{Event, EventNeeds};
 use redis_conformance_target::{Skip, Target, TargetError};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;

@@ -10,17 +10,16 @@ use crate::{
     rules,
     rules::{ManifestFacts, ObservationDiagnosis},
     scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge},
-    survival::{
-        Severity,
-        check::{MACHINE_STALLED, check},
-        observation::{EventObservation, InjectedFault, ReadBack, SettledState, WriteOutcome},
-        result::{Symptom, SymptomKind},
-        run::{SurvivalPlan, SurvivalRun},
-        view::HealthView,
-    },
+    survival::run::{SurvivalPlan, SurvivalRun},
     verdicts::finding::Finding,
 };
 use redis_conformance_manifest::ObjectIndex;
+use redis_conformance_observation::{
+    check::{MACHINE_STALLED, check},
+    observation::{EventObservation, InjectedFault, ReadBack, SettledState, WriteOutcome},
+    result::{Severity, Symptom, SymptomKind},
+    view::HealthView,
+};
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {
@@ -342,7 +341,7 @@ async fn try_findings(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::{
+    use redis_conformance_observation::{
         observation::{InjectedFault, ShardRecord},
         view::{Member, MemberState, RedisStatus},
     };

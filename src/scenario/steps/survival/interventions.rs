@@ -14,17 +14,16 @@ use crate::{
         case::{Case, DEPLOYS_TAG},
         steps::{World, stage::assumed},
     },
-    survival::{
-        Severity,
-        check::check,
-        observation::EventObservation,
-        result::{Symptom, SymptomKind},
-        run::SurvivalRun,
-    },
+    survival::run::SurvivalRun,
     verdicts::finding::Finding,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::roles::has_words;
+use redis_conformance_observation::{
+    check::check,
+    observation::EventObservation,
+    result::{Severity, Symptom, SymptomKind},
+};
 use redis_conformance_plan::spec::Property;
 
 /// Redis commands and `INFO` fields that show how a Cluster was formed.

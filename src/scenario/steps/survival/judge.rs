@@ -18,11 +18,7 @@ use crate::{
         survival::{deploy, workers},
     },
     survival::{
-        Event, Fate, Severity,
-        check::check,
         deployment::obstacle,
-        observation::{CrashRecord, EventObservation},
-        result::EventVerdict,
         run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
     },
     verdicts::{
@@ -34,6 +30,12 @@ use crate::{
 };
 use redis_conformance_base::open_files;
 use redis_conformance_manifest::{ObjectIndex, Workload, compose::scaled_services};
+use redis_conformance_observation::{
+    check::check,
+    events::Event,
+    observation::{CrashRecord, EventObservation},
+    result::{EventVerdict, Fate, Severity},
+};
 use redis_conformance_target::RefusedObject;
 use std::collections::BTreeMap;
 

@@ -20,8 +20,7 @@ use crate::{
     scenario::steps::{Failure, StepResult, World, later_loss},
     survival,
     survival::{
-        Event, injectors,
-        result::EventVerdict,
+        injectors,
         run::{FaultInjector, SurvivalRun},
         traffic::{Comparison, Ledger, Observation, json_lines},
     },
@@ -30,6 +29,7 @@ use crate::{
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_manifest::{Object, roles};
+use redis_conformance_observation::{events::Event, result::EventVerdict};
 use redis_conformance_plan::spec::declare;
 use std::rc::Rc;
 
@@ -228,7 +228,7 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
         judge::judge(world, &run).await?;
     }
 
-    let event_verdict = survival::check::check(&run.observation.borrow());
+    let event_verdict = redis_conformance_observation::check::check(&run.observation.borrow());
     match describe_loss(&event_verdict) {
         Some(loss) => Err(diagnose::lost_writes_failure(world, &run, loss).await),
         // All writes are kept. The report still mentions code that could delete keys in bulk later.

@@ -12,7 +12,7 @@ use crate::{
         stage::{admission::admit_clients, assumed},
         survival::deploy,
     },
-    survival::{result::OLD_MANIFESTS_DO_NOT_RUN, run::SurvivalRun},
+    survival::run::SurvivalRun,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
@@ -21,6 +21,7 @@ use redis_conformance_manifest::{
     compose::{keep_anonymous_volumes, with_claim_names_of},
     take_known_values,
 };
+use redis_conformance_observation::result::OLD_MANIFESTS_DO_NOT_RUN;
 use redis_conformance_target::{Capability, apply_accepted};
 use std::{rc::Rc, sync::Arc};
 

@@ -10,13 +10,7 @@
 use crate::{
     rules,
     scenario::steps::{StepResult, World, survival::judge, words},
-    survival::{
-        Event, Severity,
-        check::check,
-        observation::{EventObservation, ShardRecord},
-        result::{Symptom, SymptomKind},
-        run::{SurvivalPlan, SurvivalRun},
-    },
+    survival::run::{SurvivalPlan, SurvivalRun},
     verdicts::{
         doubt::Doubt,
         finding::{Basis, Finding},
@@ -24,6 +18,12 @@ use crate::{
 };
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_observation::{
+    check::check,
+    events::Event,
+    observation::{EventObservation, ShardRecord},
+    result::{Severity, Symptom, SymptomKind},
+};
 use redis_conformance_plan::spec::{Property, has_step_function};
 use std::{sync::Arc, time::Duration};
 

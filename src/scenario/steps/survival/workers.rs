@@ -19,10 +19,7 @@ use crate::{
         words,
     },
     survival::{
-        Event, Fate, Severity,
-        check::listening::ListeningResult,
         fault,
-        listening::{ListeningRecord, ListeningWorkload},
         run::{SurvivalRun, WaitGoal, listening::new_listener},
     },
     verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
@@ -30,6 +27,12 @@ use crate::{
 use cucumber::{given, then};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, ObjectKey, Workload};
+use redis_conformance_observation::{
+    check::listening::ListeningResult,
+    events::Event,
+    listening::{ListeningRecord, ListeningWorkload},
+    result::{Fate, Severity},
+};
 use redis_conformance_plan::spec::{Property, declare};
 use redis_conformance_target::{Skip, TargetError, apply_accepted};
 use std::{collections::BTreeSet, time::Duration};

@@ -12,15 +12,17 @@ use crate::{
         survival::{deploy, diagnose, interventions, judge},
     },
     survival::{
-        Event,
-        observation::SettledState,
         run::{SurvivalPlan, SurvivalRun, WaitGoal, peers},
         traffic::{Endpoint, Limits},
-        view::{Member, RedisTopology},
     },
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, Place, roles};
+use redis_conformance_observation::{
+    events::Event,
+    observation::SettledState,
+    view::{Member, RedisTopology},
+};
 use redis_conformance_target::ContainerRef;
 use std::{
     rc::Rc,

@@ -9,14 +9,13 @@
 //! what went wrong and how much that matters. The module `rules` finds the causes later.
 
 mod capacity;
-pub(crate) mod listening;
+pub mod listening;
 mod writes;
 
 #[cfg(test)]
 mod tests;
 
 use super::{
-    Event,
     events::EventNeeds,
     observation::{
         CrashRecord, EventObservation, InjectedFault, ReadBack, SettledState, ShardRecord, Upgrade,
@@ -25,13 +24,14 @@ use super::{
     result::{EventVerdict, Failover, Fate, Severity, Symptom, SymptomKind},
     view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
 };
+use crate::events::Event;
 use std::{collections::BTreeMap, ops::Range};
 
 /// The start of the message for a result that is worthless because the machine stalled.
-pub(crate) const MACHINE_STALLED: &str = "the machine stalled";
+pub const MACHINE_STALLED: &str = "the machine stalled";
 
 /// Returns the verdict on an observation.
-pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
+pub fn check(observation: &EventObservation) -> EventVerdict {
     // Each `check_*` method adds its symptoms and counts to this verdict.
     let mut verdict = EventVerdict {
         fate: Fate::NotTried,
@@ -81,12 +81,12 @@ fn error_or_warning(is_error: bool) -> Severity {
 }
 
 impl SymptomKind {
-    pub(crate) fn is_loss(&self) -> bool {
+    pub fn is_loss(&self) -> bool {
         matches!(self, Self::Lost { .. } | Self::LostInFlight { .. })
     }
 
     /// Whether a slow machine could cause this symptom.
-    pub(crate) fn depends_on_time(&self) -> bool {
+    pub fn depends_on_time(&self) -> bool {
         match self {
             Self::Unhealthy(problem) | Self::NotRecovered(problem) => {
                 // The kinds are ordered. Those before `NotReady`, such as a crash or a missing pod,
@@ -513,7 +513,7 @@ impl EventObservation {
 
     /// Returns the masters if an upgrade has turned one master into several independent ones, and
     /// an empty list otherwise.
-    pub(crate) fn masters_split_by_upgrade(&self) -> Vec<&Member> {
+    pub fn masters_split_by_upgrade(&self) -> Vec<&Member> {
         let Some(after) = &self.after else { return Vec::new() };
 
         let upgraded_one_master = self.is_upgrade() && self.before.view.masters().count() == 1;
@@ -590,7 +590,7 @@ impl EventObservation {
     }
 
     /// Whether something ran before the event that promotes a replica.
-    pub(crate) fn can_promote(&self) -> bool {
+    pub fn can_promote(&self) -> bool {
         let has_no_sentinel = self.before.view.sentinels().next().is_none();
         let lacks_sentinels = self.topology == RedisTopology::Sentinel && has_no_sentinel;
         self.guarantees_failover() && !lacks_sentinels
@@ -628,7 +628,7 @@ impl EventObservation {
 
     /// Returns the first view in which a shard had two writable masters. Returns `None` if there
     /// still were two at the end, because `check_recovery` reports that as a symptom.
-    pub(crate) fn temporary_split_brain(&self) -> Option<&HealthView> {
+    pub fn temporary_split_brain(&self) -> Option<&HealthView> {
         let after = self.after.as_ref()?;
         let had_replicas = self.before.view.replicas().next().is_some();
         let is_permanent =

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// The commands that wait for a job.
-pub(super) const BLOCKING_POPS: [&str; 8] =
+pub const BLOCKING_POPS: [&str; 8] =
     ["blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin"];
 /// The other commands that take a job. The stream commands among them may block too.
 const OTHER_POPS: [&str; 10] = [
@@ -32,25 +32,25 @@ const OTHER_POPS: [&str; 10] = [
 /// The record of all watched workloads.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ListeningRecord {
-    pub(crate) workloads: Vec<ListeningWorkload>,
+pub struct ListeningRecord {
+    pub workloads: Vec<ListeningWorkload>,
     /// The address of a client that listened before the fault, but belongs to no watched pod. It
     /// may be that of a proxy, which hides the addresses of the pods.
-    pub(crate) other_address: Option<String>,
+    pub other_address: Option<String>,
     /// Whether Redis had ever run a blocking pop before the fault, according to
     /// `INFO commandstats`. This reveals a worker that no sample has caught.
-    pub(crate) served_pops: bool,
+    pub served_pops: bool,
     /// How often Redis has replied each error to applications, by the error's first word, such as
     /// `NOGROUP`.
-    pub(crate) errors: BTreeMap<String, u64>,
+    pub errors: BTreeMap<String, u64>,
     /// Whether the run deleted the data files of Redis.
-    pub(crate) was_emptied: bool,
+    pub was_emptied: bool,
 }
 
 impl ListeningRecord {
     /// Returns the errors that this workload may have received. Redis does not count errors by
     /// client.
-    pub(crate) fn errors_of(&self, workload: &ListeningWorkload) -> BTreeMap<String, u64> {
+    pub fn errors_of(&self, workload: &ListeningWorkload) -> BTreeMap<String, u64> {
         let mut errors = self.errors.clone();
 
         // `NOGROUP` says that a stream's consumer group is missing. If a worker reads such a group
@@ -67,42 +67,42 @@ impl ListeningRecord {
 /// The record of one watched workload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ListeningWorkload {
+pub struct ListeningWorkload {
     /// Kind, namespace and name.
-    pub(crate) workload: [String; 3],
+    pub workload: [String; 3],
     /// The restart policy, in the terms of Compose.
-    pub(crate) restart: Restart,
+    pub restart: Restart,
     /// How long the startup probe lets the workload take to start.
-    pub(crate) startup_ms: u64,
+    pub startup_ms: u64,
     /// How long the liveness probe takes to restart the workload.
-    pub(crate) liveness_ms: u64,
+    pub liveness_ms: u64,
     /// Why the workload cannot be watched at all; `None` if it can.
-    pub(crate) obstacle: Option<String>,
+    pub obstacle: Option<String>,
     /// The samples before the fault. Times count from the start of the workload.
-    pub(crate) before: Vec<ListeningSample>,
+    pub before: Vec<ListeningSample>,
     /// The samples after the fault. Times count from the recovery of Redis.
-    pub(crate) after: Vec<ListeningSample>,
+    pub after: Vec<ListeningSample>,
     /// The databases in which the workload asked for jobs before the fault.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) databases: BTreeSet<u64>,
+    pub databases: BTreeSet<u64>,
     /// A database in which the workload has asked for jobs since the fault, and which is not in
     /// `databases`. A worker that used database 2 and reconnects to database 0 finds no jobs there,
     /// so that does not count as listening.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) wrong_database: Option<u64>,
+    pub wrong_database: Option<u64>,
     /// The latest reason why one of its containers did not run. Unlike `obstacle`, this does not
     /// keep the workload from being watched.
-    pub(crate) trouble: Option<String>,
+    pub trouble: Option<String>,
     /// The code with which one of its containers last exited, if any has.
-    pub(crate) last_exit: Option<i32>,
+    pub last_exit: Option<i32>,
     /// The latest command of each connection.
-    pub(crate) commands: Vec<String>,
+    pub commands: Vec<String>,
     /// The last lines of the log, without passwords.
-    pub(crate) log: Vec<String>,
+    pub log: Vec<String>,
 }
 
 impl ListeningWorkload {
-    pub(crate) fn key(&self) -> ObjectKey {
+    pub fn key(&self) -> ObjectKey {
         let [kind, namespace, name] = self.workload.clone();
         ObjectKey { kind, namespace, name }
     }
@@ -115,23 +115,23 @@ impl ListeningWorkload {
 /// All pods of a workload at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ListeningSample {
-    pub(crate) at_ms: u64,
+pub struct ListeningSample {
+    pub at_ms: u64,
     #[serde(flatten)]
-    pub(crate) level: ListeningLevel,
-    pub(crate) connections: usize,
+    pub level: ListeningLevel,
+    pub connections: usize,
     /// Seconds since a connection last asked for a job. This covers only connections that are not
     /// blocked and whose last command was a pop, such as those of a worker that polls with `LPOP`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) popped_s: Option<u64>,
-    pub(crate) restarts: u64,
-    pub(crate) pods: SlowestPodState,
+    pub popped_s: Option<u64>,
+    pub restarts: u64,
+    pub pods: SlowestPodState,
 }
 
 /// The state of the workload's slowest pod, ordered from least to most advanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum SlowestPodState {
+pub enum SlowestPodState {
     /// The pod is not in the phase `Running`.
     #[default]
     Down,
@@ -147,16 +147,16 @@ pub(crate) enum SlowestPodState {
 
 /// The number of blocked connections and subscriptions of a workload or a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ListeningLevel {
+pub struct ListeningLevel {
     /// Connections that wait for a job.
-    pub(crate) blocked: u64,
+    pub blocked: u64,
     /// Channels and patterns.
-    pub(crate) subscriptions: u64,
+    pub subscriptions: u64,
 }
 
 impl ListeningLevel {
     /// Whether there is at least one blocked connection or subscription.
-    pub(crate) fn listens(self) -> bool {
+    pub fn listens(self) -> bool {
         self != Self::default()
     }
 
@@ -182,22 +182,22 @@ fn count_with_noun(count: u64, noun: &str) -> String {
 
 /// A line of `CLIENT LIST`.
 #[derive(Debug, PartialEq)]
-pub(super) struct ClientListEntry<'l> {
-    pub(super) ip: &'l str,
-    pub(super) command: &'l str,
-    pub(super) database: u64,
-    pub(super) level: ListeningLevel,
+pub struct ClientListEntry<'l> {
+    pub ip: &'l str,
+    pub command: &'l str,
+    pub database: u64,
+    pub level: ListeningLevel,
     /// Seconds since the connection asked for a job. `None` if it is blocked, or if its last
     /// command was not a pop.
-    pub(super) seconds_since_pop: Option<u64>,
+    pub seconds_since_pop: Option<u64>,
 }
 
 impl<'l> ClientListEntry<'l> {
-    pub(super) fn asks_for_jobs(&self) -> bool {
+    pub fn asks_for_jobs(&self) -> bool {
         self.level.blocked > 0 || self.seconds_since_pop.is_some()
     }
 
-    pub(super) fn parse(line: &'l str) -> Option<Self> {
+    pub fn parse(line: &'l str) -> Option<Self> {
         let (host, _port) = client_field(line, "addr")?.rsplit_once(':')?;
         let ip = host.trim_matches(['[', ']']).trim_start_matches("::ffff:");
         let command = client_field(line, "cmd")?;

@@ -15,7 +15,7 @@ macro_rules! wordings {
     ($($meaning:ident: $texts:expr, $situations:expr;)+) => {
         /// The meaning of a log line.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Logged {
+        pub enum Logged {
             $($meaning,)+
         }
 
@@ -113,29 +113,29 @@ const SYNC_ATTEMPT_LINES: usize = 12;
 
 impl Logged {
     /// Whether the log line contains any wording of this meaning.
-    pub(crate) fn is_in(self, line: &str) -> bool {
+    pub fn is_in(self, line: &str) -> bool {
         self.texts().iter().any(|text| line.contains(text))
     }
 }
 
 /// Returns one piece of the log for each config line that the server refused. A piece starts with
 /// the quoted line, and continues up to the next refused line.
-pub(crate) fn refused_lines(log: &str) -> impl Iterator<Item = &str> {
+pub fn refused_lines(log: &str) -> impl Iterator<Item = &str> {
     log.split(REFUSED_LINE).skip(1)
 }
 
 impl ContainerLog {
     /// Returns the last line with this meaning.
-    pub(crate) fn find(&self, meaning: Logged) -> Option<&str> {
+    pub fn find(&self, meaning: Logged) -> Option<&str> {
         self.lines.iter().map(String::as_str).rfind(|line| meaning.is_in(line))
     }
 
-    pub(crate) fn has(&self, meaning: Logged) -> bool {
+    pub fn has(&self, meaning: Logged) -> bool {
         self.find(meaning).is_some()
     }
 
     /// Whether the master refused this replica's login at its latest attempt to sync.
-    pub(super) fn ends_with_refused_login(&self) -> bool {
+    pub fn ends_with_refused_login(&self) -> bool {
         for line in self.lines.iter().rev().take(SYNC_ATTEMPT_LINES) {
             if Logged::FullResync.is_in(line) || Logged::InSync.is_in(line) {
                 return false;

@@ -10,7 +10,7 @@ use std::fmt;
 /// How the Redis servers of a deployment relate to each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum RedisTopology {
+pub enum RedisTopology {
     #[default]
     Standalone,
     /// Several masters that do not know each other.
@@ -23,69 +23,69 @@ pub(crate) enum RedisTopology {
 
 /// The result of polling all members once.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct HealthView {
+pub struct HealthView {
     /// When the poll began.
-    pub(crate) at_ms: u64,
-    pub(crate) members: Vec<Member>,
+    pub at_ms: u64,
+    pub members: Vec<Member>,
 }
 
 /// A Redis or Sentinel container of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Member {
+pub struct Member {
     /// The workload that owns the pod, such as `StatefulSet shop/redis`.
-    pub(crate) workload: String,
-    pub(crate) pod: String,
+    pub workload: String,
+    pub pod: String,
     /// The uid of the pod. A pod that replaces it can have the same name, but has another uid.
-    pub(crate) uid: String,
-    pub(crate) container: String,
-    pub(crate) is_sentinel: bool,
-    pub(crate) node: String,
-    pub(crate) ip: String,
+    pub uid: String,
+    pub container: String,
+    pub is_sentinel: bool,
+    pub node: String,
+    pub ip: String,
     /// The names of the Services that lead to this member. For a Compose service, each of its host
     /// names counts as a Service: its name, its `container_name` and its aliases.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) services: Vec<String>,
+    pub services: Vec<String>,
     /// Whether the pod is ready. It also counts as ready if only a sidecar, such as a metrics
     /// exporter, keeps it from being ready.
-    pub(crate) ready: bool,
+    pub ready: bool,
     /// Whether the healthcheck of a Compose container fails. The member still counts as ready,
     /// because Docker keeps sending clients to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_unhealthy: bool,
+    pub is_unhealthy: bool,
     /// The name of another container of the pod that cannot start. If there are several, this names
     /// one that crashes rather than one whose image is missing.
-    pub(crate) blocked_sidecar: Option<String>,
+    pub blocked_sidecar: Option<String>,
     /// Whether the master Service selects this pod. That is the Service through which a Kubernetes
     /// operator sends clients to the current master. `None` if clients use no such Service.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) is_selected: Option<bool>,
-    pub(crate) terminating: bool,
+    pub is_selected: Option<bool>,
+    pub terminating: bool,
     /// The total number of restarts of this container and of the pod's init containers.
-    pub(crate) restarts: u64,
+    pub restarts: u64,
     /// Reason and exit code of the container's last run: `OOMKilled`, 137.
-    pub(crate) last_exit: Option<(String, i32)>,
+    pub last_exit: Option<(String, i32)>,
     /// The details of each container of the pod that has restarted, including sidecars.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) restarted: Vec<Restarted>,
+    pub restarted: Vec<Restarted>,
     /// The id of the server process, which changes at each restart. `None` if it is not known.
-    pub(crate) run_id: Option<String>,
-    pub(crate) state: MemberState,
+    pub run_id: Option<String>,
+    pub state: MemberState,
 }
 
 /// A container that has restarted at least once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Restarted {
-    pub(crate) container: String,
-    pub(crate) count: u64,
+pub struct Restarted {
+    pub container: String,
+    pub count: u64,
     /// Reason and exit code.
-    pub(crate) last_exit: (String, i32),
+    pub last_exit: (String, i32),
 }
 
 /// A member's own report, or the reason why it gave none.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum MemberState {
+pub enum MemberState {
     /// The server does not answer: it is starting, loading, frozen or unreachable.
     Silent(String),
     /// The scheduler has neither placed nor refused the pod.
@@ -111,96 +111,96 @@ impl Default for MemberState {
 /// The role and replication state that a running Redis reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct RedisStatus {
+pub struct RedisStatus {
     /// The host of its master; `None` for a master.
-    pub(crate) follows: Option<String>,
+    pub follows: Option<String>,
     /// Whether a replica is connected to its master (`master_link_status`).
-    pub(crate) link_up: bool,
+    pub link_up: bool,
     /// Seconds since a replica last heard from its master.
-    pub(crate) idle_s: u64,
+    pub idle_s: u64,
     /// Whether `replica-priority` is 0, so that this replica is never promoted.
-    pub(crate) never_promoted: bool,
+    pub never_promoted: bool,
     /// A master and the replicas that are in sync with it share this id.
-    pub(crate) replication_id: String,
+    pub replication_id: String,
     /// The position in the replication stream (`master_repl_offset`).
-    pub(crate) offset: u64,
+    pub offset: u64,
     /// Keys in database 0.
-    pub(crate) keys: u64,
+    pub keys: u64,
     /// A master's answer to a write, if it is an error: `NOREPLICAS …`, `MISCONF …`,
     /// `CLUSTERDOWN …`.
-    pub(crate) refuses: Option<String>,
+    pub refuses: Option<String>,
     /// `CLUSTER NODES`; empty outside cluster mode.
-    pub(crate) cluster: Vec<ClusterNode>,
+    pub cluster: Vec<ClusterNode>,
 }
 
 /// A line of `CLUSTER NODES`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ClusterNode {
-    pub(crate) id: String,
-    pub(crate) ip: String,
+pub struct ClusterNode {
+    pub id: String,
+    pub ip: String,
     /// The node's flags, such as `myself,master` or `master,fail?`.
-    pub(crate) flags: String,
+    pub flags: String,
     /// The config epoch. The line of a replica shows the epoch of its master.
-    pub(crate) epoch: u64,
+    pub epoch: u64,
     /// The node's hash slots, as ranges that include both ends.
-    pub(crate) slots: Vec<(u16, u16)>,
+    pub slots: Vec<(u16, u16)>,
 }
 
 /// The state that a running Sentinel reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct SentinelStatus {
+pub struct SentinelStatus {
     /// Whether the Sentinel is in TILT mode, in which it distrusts its clock and takes no action.
-    pub(crate) tilt: bool,
+    pub tilt: bool,
     /// The Sentinel's report on each master that it monitors.
-    pub(crate) monitors: Vec<MonitoredMaster>,
+    pub monitors: Vec<MonitoredMaster>,
 }
 
 /// A master as one Sentinel sees it: an entry of `SENTINEL MASTERS`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct MonitoredMaster {
-    pub(crate) name: String,
-    pub(crate) host: String,
-    pub(crate) run_id: String,
+pub struct MonitoredMaster {
+    pub name: String,
+    pub host: String,
+    pub run_id: String,
     /// The flags, such as `master`, or `s_down,o_down,master` for a master that is down.
-    pub(crate) flags: String,
-    pub(crate) quorum: u64,
-    pub(crate) epoch: u64,
-    pub(crate) down_after_ms: u64,
-    pub(crate) failover_timeout_ms: u64,
+    pub flags: String,
+    pub quorum: u64,
+    pub epoch: u64,
+    pub down_after_ms: u64,
+    pub failover_timeout_ms: u64,
     /// The number of other Sentinels that this Sentinel knows, dead ones included.
-    pub(crate) other_sentinels: u64,
+    pub other_sentinels: u64,
     /// The number of replicas that this Sentinel knows, dead ones included.
-    pub(crate) replicas: u64,
+    pub replicas: u64,
     /// The id of each other Sentinel that this Sentinel reaches.
-    pub(crate) reachable_sentinels: Vec<String>,
+    pub reachable_sentinels: Vec<String>,
     /// The `run_id` of each replica that this Sentinel reaches.
-    pub(crate) reachable_replicas: Vec<String>,
+    pub reachable_replicas: Vec<String>,
     /// The longest time since a reply to a ping, over the master and all reachable replicas and
     /// Sentinels.
     #[serde(skip)]
-    pub(crate) longest_silence_ms: u64,
+    pub longest_silence_ms: u64,
 }
 
 /// A reason why a deployment is not healthy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct HealthProblem {
-    pub(crate) kind: ProblemKind,
+pub struct HealthProblem {
+    pub kind: ProblemKind,
     /// `workload`, `pod` and `container` name the affected member. Each is empty if the problem
     /// concerns no particular one, as `pod` is for a missing pod.
-    pub(crate) workload: String,
-    pub(crate) pod: String,
-    pub(crate) container: String,
+    pub workload: String,
+    pub pod: String,
+    pub container: String,
     /// A description: `redis-1 is not in sync with its master redis-0.peers`.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 /// The kinds of problems, the most basic first. Other code compares them by this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum ProblemKind {
+pub enum ProblemKind {
     /// A container crash-loops or cannot run. `EventObservation::crashes` has the details.
     Crash,
     Protected,
@@ -227,13 +227,13 @@ pub(crate) enum ProblemKind {
 
 impl HealthView {
     /// Returns each Redis that answers.
-    pub(crate) fn redis(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
+    pub fn redis(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.members.iter().filter_map(|member| Some((member, member.redis()?)))
     }
 
     /// Returns each Redis that reports itself as master. A cluster node counts only if it has
     /// slots.
-    pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
+    pub fn masters(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.redis().filter(|(_, redis)| {
             let is_standalone_or_has_slots =
                 redis.myself().is_none_or(|node| !node.slots.is_empty());
@@ -241,13 +241,13 @@ impl HealthView {
         })
     }
 
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
+    pub fn replicas(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.redis().filter(|(_, redis)| redis.follows.is_some())
     }
 
     /// Returns a member that an operator's master Service gets wrong: a ready replica that the
     /// Service selects, or else a master if the Service selects none.
-    pub(crate) fn wrongly_selected_member(&self) -> Option<&Member> {
+    pub fn wrongly_selected_member(&self) -> Option<&Member> {
         let selected_replica =
             self.replicas().find(|(member, _)| member.ready && member.is_selected == Some(true));
         if let Some((replica, _)) = selected_replica {
@@ -259,7 +259,7 @@ impl HealthView {
     }
 
     /// Returns each Sentinel that answers.
-    pub(crate) fn sentinels(&self) -> impl Iterator<Item = (&Member, &SentinelStatus)> {
+    pub fn sentinels(&self) -> impl Iterator<Item = (&Member, &SentinelStatus)> {
         self.members.iter().filter_map(|member| match &member.state {
             MemberState::Sentinel(sentinel) => Some((member, sentinel)),
             _ => None,
@@ -267,14 +267,14 @@ impl HealthView {
     }
 
     /// Returns each Sentinel's report on each master that it monitors.
-    pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &MonitoredMaster)> {
+    pub fn monitors(&self) -> impl Iterator<Item = (&Member, &MonitoredMaster)> {
         self.sentinels().flat_map(|(member, sentinel)| {
             sentinel.monitors.iter().map(move |monitor| (member, monitor))
         })
     }
 
     /// Whether the master that a Sentinel reports is a replica.
-    pub(crate) fn reports_replica_as_master(&self, monitor: &MonitoredMaster) -> bool {
+    pub fn reports_replica_as_master(&self, monitor: &MonitoredMaster) -> bool {
         self.replicas().any(|(replica, _)| monitor.points_to(replica))
     }
 }
@@ -284,22 +284,22 @@ impl Member {
     ///
     /// This also finds a crash-looping sidecar in the moment after a restart. The sidecar runs
     /// then, so `blocked_sidecar` does not name it.
-    pub(crate) fn is_unready_after_restart(&self) -> bool {
+    pub fn is_unready_after_restart(&self) -> bool {
         !self.ready && !self.restarted.is_empty()
     }
 
-    pub(crate) fn redis(&self) -> Option<&RedisStatus> {
+    pub fn redis(&self) -> Option<&RedisStatus> {
         if let MemberState::Redis(redis) = &self.state { Some(redis) } else { None }
     }
 
-    pub(crate) fn answers(&self) -> bool {
+    pub fn answers(&self) -> bool {
         matches!(self.state, MemberState::Redis(_) | MemberState::Sentinel(_))
     }
 
     /// Says what the operator's master Service gets wrong about this member, as in
     /// `selects the replica redis-1`. The member must come from
     /// [`HealthView::wrongly_selected_member`].
-    pub(crate) fn describe_misselection(&self) -> String {
+    pub fn describe_misselection(&self) -> String {
         let wrong_selection = if self.is_selected == Some(true) {
             "selects the replica"
         } else {
@@ -309,12 +309,12 @@ impl Member {
     }
 
     /// Whether this is the same container as `old`, and it has restarted since.
-    pub(super) fn is_restart_of(&self, old: &Self) -> bool {
+    pub fn is_restart_of(&self, old: &Self) -> bool {
         self.uid == old.uid && self.container == old.container && self.restarts > old.restarts
     }
 
     /// Whether the host is this pod's address or DNS name.
-    pub(crate) fn has_own_address(&self, host: &str) -> bool {
+    pub fn has_own_address(&self, host: &str) -> bool {
         !host.is_empty() && (host == self.ip || host.split('.').next() == Some(&self.pod))
     }
 
@@ -329,11 +329,11 @@ impl Member {
 
 impl RedisStatus {
     /// Returns this server's own line of `CLUSTER NODES`; `None` outside cluster mode.
-    pub(crate) fn myself(&self) -> Option<&ClusterNode> {
+    pub fn myself(&self) -> Option<&ClusterNode> {
         self.cluster.iter().find(|node| node.flags.contains("myself"))
     }
 
-    pub(crate) fn owns(&self, slot: u16) -> bool {
+    pub fn owns(&self, slot: u16) -> bool {
         self.myself().is_some_and(|node| {
             node.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot))
         })
@@ -342,7 +342,7 @@ impl RedisStatus {
 
 impl MonitoredMaster {
     /// Whether the Sentinel reports this member as the master.
-    pub(crate) fn points_to(&self, member: &Member) -> bool {
+    pub fn points_to(&self, member: &Member) -> bool {
         if member.is_sentinel {
             return false;
         }
@@ -351,13 +351,13 @@ impl MonitoredMaster {
 
     /// Whether the master's address is a loopback address, which means a different server in every
     /// pod.
-    pub(crate) fn is_on_loopback(&self) -> bool {
+    pub fn is_on_loopback(&self) -> bool {
         matches!(self.host.as_str(), "127.0.0.1" | "localhost" | "::1")
     }
 
     /// Returns the number of votes that this Sentinel needs to lead a failover: the quorum, but at
     /// least a majority of all Sentinels that it knows, itself included.
-    pub(crate) fn votes_needed(&self) -> u64 {
+    pub fn votes_needed(&self) -> u64 {
         let majority = self.other_sentinels.div_ceil(2) + 1;
         self.quorum.max(majority)
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
 /// The start of the message for an upgrade that was skipped because the old manifests are broken.
-pub(crate) const OLD_MANIFESTS_DO_NOT_RUN: &str = "the old manifests do not run";
+pub const OLD_MANIFESTS_DO_NOT_RUN: &str = "the old manifests do not run";
 
 /// The outcome for the acknowledged writes, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -95,43 +95,43 @@ pub struct Rollback {
 
 /// The result of one event.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct EventVerdict {
+pub struct EventVerdict {
     /// The worst fate in `pods`.
-    pub(crate) fate: Fate,
+    pub fate: Fate,
     /// The fate of each pod's data, by the name of the pod.
-    pub(crate) pods: BTreeMap<String, Fate>,
+    pub pods: BTreeMap<String, Fate>,
     /// The number of acknowledged writes that the verdict covers.
-    pub(crate) acknowledged: usize,
+    pub acknowledged: usize,
     /// How many of those writes are missing or changed.
-    pub(crate) lost: usize,
+    pub lost: usize,
     /// The longest time for which a fault kept clients from writing. `None` if that is not known
     /// for every fault.
-    pub(crate) down_ms: Option<u64>,
+    pub down_ms: Option<u64>,
     /// The counts of the writes that clients made during the event.
-    pub(crate) in_flight: Option<InFlight>,
-    pub(crate) failovers: Vec<Failover>,
+    pub in_flight: Option<InFlight>,
+    pub failovers: Vec<Failover>,
     /// Whether the deployment was healthy at the end. `None` if that was not checked.
-    pub(crate) recovered: Option<bool>,
-    pub(crate) symptoms: Vec<Symptom>,
+    pub recovered: Option<bool>,
+    pub symptoms: Vec<Symptom>,
     /// Why the observation gives no verdict.
-    pub(crate) undecided: Option<String>,
+    pub undecided: Option<String>,
     /// Whether the reason for giving no verdict is that the machine stalled.
-    pub(crate) stalled: bool,
+    pub stalled: bool,
 }
 
 /// Something that went wrong. The checker decides how much it matters; rules find its cause.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Symptom {
-    pub(crate) kind: SymptomKind,
-    pub(crate) severity: Severity,
+pub struct Symptom {
+    pub kind: SymptomKind,
+    pub severity: Severity,
     /// A description of the symptom, without its cause.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 /// The kinds of symptoms. Each `usize` is an index into a list of the observation: `shard` into
 /// `shards`, `fault` into `faults`, and the others as their comments say.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum SymptomKind {
+pub enum SymptomKind {
     /// The deployment had this problem before any fault.
     Unhealthy(HealthProblem),
     /// The deployment still had this problem when its timeouts had expired.
@@ -198,7 +198,7 @@ pub(crate) enum SymptomKind {
 
 /// The limit that Redis hits with a full data set or a full volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CapacityLimit {
+pub enum CapacityLimit {
     /// The container's memory limit is too low.
     Memory,
     /// A save failed although the volume had space.

@@ -98,17 +98,17 @@ pub struct Probe {
 }
 
 impl Capacity {
-    pub(crate) fn is_oom_killed(&self) -> bool {
+    pub fn is_oom_killed(&self) -> bool {
         self.exit.as_ref().is_some_and(|(reason, _)| reason == "OOMKilled")
     }
 
-    pub(crate) fn probe(&self, kind: &str) -> Option<&Probe> {
+    pub fn probe(&self, kind: &str) -> Option<&Probe> {
         self.probes.iter().find(|probe| probe.kind == kind)
     }
 
     /// Returns the probe that may restart Redis while it is loading. The startup probe comes first,
     /// because the liveness probe does not run until the startup probe has passed.
-    pub(crate) fn probe_that_may_interrupt_loading(&self) -> Option<&Probe> {
+    pub fn probe_that_may_interrupt_loading(&self) -> Option<&Probe> {
         ["startup", "liveness"]
             .into_iter()
             .filter_map(|kind| self.probe(kind))
@@ -116,30 +116,30 @@ impl Capacity {
     }
 
     /// Returns the size of the data set that the results apply to.
-    pub(crate) fn full_data_set_bytes(&self) -> u64 {
+    pub fn full_data_set_bytes(&self) -> u64 {
         self.predicted_for_bytes.unwrap_or(self.data_bytes)
     }
 
     /// Scales a value that was measured with `data_bytes` of data to the full size.
-    pub(super) fn at_full_size(&self, measured: u64) -> u64 {
+    pub fn at_full_size(&self, measured: u64) -> u64 {
         self.predicted_for_bytes.map_or(measured, |full| scale(measured, full, self.data_bytes))
     }
 }
 
 /// Returns `value × numerator / denominator`, saturating at `u64::MAX`. A denominator of 0 counts
 /// as 1.
-pub(super) fn scale(value: u64, numerator: u64, denominator: u64) -> u64 {
+pub fn scale(value: u64, numerator: u64, denominator: u64) -> u64 {
     let scaled = u128::from(value) * u128::from(numerator) / u128::from(denominator.max(1));
     u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
 /// Formats a size, as in `128 MiB` or `1.8 GiB`.
-pub(crate) fn format_size(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     bytesize::ByteSize::b(bytes).display().iec().to_string().replace(".0 ", " ")
 }
 
 /// Formats a duration, as in `4 s` or `0.3 s`.
-pub(crate) fn format_duration(milliseconds: u64) -> String {
+pub fn format_duration(milliseconds: u64) -> String {
     let seconds = milliseconds / 1000;
     let tenths = milliseconds % 1000 / 100;
     format!("{seconds}.{tenths} s").replace(".0 ", " ")

@@ -1,7 +1,7 @@
 //! Properties of the checker over generated observations.
 
 use super::*;
-use crate::survival::{
+use crate::{
     observation::{ReadBack, SettledState, ShardRecord, WriteOutcome, WriteStreak},
     persistence::{PersistenceSetup, StorageKind},
     view::Member,

@@ -12,20 +12,20 @@ use std::{
 
 /// The observed effect of one action on Redis.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ActionEffect {
+pub struct ActionEffect {
     /// When the effect began, taken as the last poll at which Redis was undisturbed. `None` if
     /// Redis is still undisturbed.
-    pub(crate) began: Option<Instant>,
+    pub began: Option<Instant>,
     /// The pods whose Redis or Sentinel has ended, or has lost the role of master.
-    pub(crate) pods: BTreeSet<String>,
+    pub pods: BTreeSet<String>,
 }
 
 /// Compares each poll with the deployment as it was before an action.
 #[derive(Debug)]
-pub(super) struct EffectWatch {
-    pub(super) effect: ActionEffect,
+pub struct EffectWatch {
+    pub effect: ActionEffect,
     /// The last poll that showed no effect.
-    pub(super) before: HealthView,
+    pub before: HealthView,
     undisturbed_at: Instant,
     /// Whether the deployment was healthy in `before`. If not, an earlier fault may explain new
     /// roles and problems.
@@ -33,13 +33,13 @@ pub(super) struct EffectWatch {
 }
 
 impl EffectWatch {
-    pub(super) fn new(before: HealthView, was_healthy: bool, now: Instant) -> Self {
+    pub fn new(before: HealthView, was_healthy: bool, now: Instant) -> Self {
         Self { effect: ActionEffect::default(), before, undisturbed_at: now, was_healthy }
     }
 
     /// Records one poll. `is_under_lasting_fault` selects the members that an earlier, unhealed
     /// fault affects. They are ignored, because their end is not an effect of this action.
-    pub(super) fn record(
+    pub fn record(
         &mut self,
         view: &HealthView,
         polled_at: Instant,
@@ -71,7 +71,7 @@ fn same_container<'v>(old: &Member, view: &'v HealthView) -> Option<&'v Member> 
 
 /// Whether the process that ran in `old` has ended by the time of `view`, or its pod has begun to
 /// terminate.
-pub(crate) fn has_ended(old: &Member, view: &HealthView) -> bool {
+pub fn has_ended(old: &Member, view: &HealthView) -> bool {
     let Some(member) = same_container(old, view) else { return true };
 
     // Prefer the `run_id`: it shows a restart before the pod's status counts it.
@@ -105,25 +105,25 @@ fn loses_master_role(old: &Member, view: &HealthView) -> bool {
 /// Tracks when a condition, such as "Redis is healthy", became true. The exact moment lies between
 /// two polls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Recovery {
+pub struct Recovery {
     /// The last poll at which the condition did not hold.
-    pub(crate) last_failing_poll: Option<Instant>,
+    pub last_failing_poll: Option<Instant>,
     /// The first poll since which the condition has held; `None` if it does not hold now.
-    pub(crate) held_since: Option<Instant>,
+    pub held_since: Option<Instant>,
     /// A lower bound of the time for which the condition did not hold: the total time between
     /// successive polls at which it did not.
-    pub(crate) failed_at_least: Duration,
+    pub failed_at_least: Duration,
     /// An upper bound of that time. It adds the gaps to the polls before and after the failing
     /// polls.
-    pub(crate) failed_at_most: Duration,
+    pub failed_at_most: Duration,
     /// The time of the latest poll.
-    pub(crate) polled_at: Option<Instant>,
+    pub polled_at: Option<Instant>,
 }
 
 impl Recovery {
     /// Records one poll. `was_interrupted` says that a process has ended since the last poll, even
     /// if a new one has replaced it.
-    pub(super) fn record(&mut self, polled_at: Instant, holds: bool, was_interrupted: bool) {
+    pub fn record(&mut self, polled_at: Instant, holds: bool, was_interrupted: bool) {
         let previous_poll = self.polled_at.replace(polled_at);
         let held_throughout = holds && !was_interrupted && self.held_since.is_some();
         if held_throughout {

@@ -10,9 +10,8 @@
 //! than every allowance permits.
 
 use super::error_or_warning;
-use crate::survival::{
-    Event,
-    events::{Destroys, PodReplacement},
+use crate::{
+    events::{Destroys, Event, PodReplacement},
     observation::{EventObservation, ShardRecord, WriteOutcome, WriteStreak},
     result::{EventVerdict, InFlight, SymptomKind},
     view::{HealthView, RedisTopology},
@@ -99,7 +98,7 @@ impl EventObservation {
 
     /// Returns two measures of lost data: the number of lost writes from before the faults, and
     /// the longest period of later writes, in milliseconds, that a single fault lost.
-    pub(crate) fn lost_count_and_period_ms(&self) -> (usize, u64) {
+    pub fn lost_count_and_period_ms(&self) -> (usize, u64) {
         let read_backs = self.shards.iter().filter_map(|shard| shard.read_back.as_ref());
         let lost_before_faults = read_backs.map(|read_back| read_back.lost).sum();
         let longest_ms = self.shards.iter().filter_map(|shard| self.longest_loss_ms(shard)).max();

@@ -5,7 +5,8 @@
 //! append-only file, the data should survive the loss of the pod. Compose services are converted to
 //! pods, so the same code describes them.
 
-use super::{Event, events::Destroys};
+use super::events::Destroys;
+use crate::events::Event;
 use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
 use redis_conformance_manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// The kind of storage that holds the data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum StorageKind {
+pub enum StorageKind {
     Claim,
     /// The directory is on no volume, although a writable claim is mounted elsewhere in the
     /// container.
@@ -32,36 +33,32 @@ pub(crate) enum StorageKind {
 /// Where one Redis keeps its data, and which files it writes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct PersistenceSetup {
-    pub(crate) directory: String,
-    pub(crate) storage: StorageKind,
+pub struct PersistenceSetup {
+    pub directory: String,
+    pub storage: StorageKind,
     /// The name of the pod's volume that holds the directory.
-    pub(crate) volume: Option<String>,
+    pub volume: Option<String>,
     /// The storage that holds the directory, if it outlives the pod: `claim data-redis-0` or
     /// `hostPath /srv/redis`.
-    pub(crate) source: Option<String>,
+    pub source: Option<String>,
     /// The `PersistentVolume` of the manifests that the claim is bound to, if that is a hostPath
     /// without node affinity.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) host_volume: Option<String>,
+    pub host_volume: Option<String>,
     /// The directory's path within its volume. Empty if the directory is on no volume.
-    pub(crate) within: String,
+    pub within: String,
     /// Whether a Compose service has a volume that is meant for its data, but mounts it at another
     /// path than the data directory.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_misplaced_volume: bool,
-    pub(crate) append_only: bool,
+    pub has_misplaced_volume: bool,
+    pub append_only: bool,
     /// Whether Redis saves a snapshot at a graceful shutdown.
-    pub(crate) snapshots: bool,
+    pub snapshots: bool,
 }
 
 impl PersistenceSetup {
     /// Describes the Redis in `container` of a pod. `setting` returns the value of a Redis setting.
-    pub(super) fn from_pod(
-        pod: &PodSpec,
-        container: &str,
-        setting: impl Fn(&str) -> String,
-    ) -> Self {
+    pub fn from_pod(pod: &PodSpec, container: &str, setting: impl Fn(&str) -> String) -> Self {
         let directory = setting("dir");
         let mounts = container_mounts(pod, container);
         let data_mount = innermost_mount(&mounts, &directory);
@@ -90,17 +87,17 @@ impl PersistenceSetup {
     }
 
     /// Returns the name of the claim that holds the directory.
-    pub(super) fn claim(&self) -> Option<&str> {
+    pub fn claim(&self) -> Option<&str> {
         self.source.as_deref()?.strip_prefix("claim ")
     }
 
     /// Whether a pod on another node would find an empty directory.
-    pub(crate) fn is_on_host_path(&self) -> bool {
+    pub fn is_on_host_path(&self) -> bool {
         self.storage == StorageKind::HostPath || self.host_volume.is_some()
     }
 
     /// Returns why the data should survive the event; `None` if the manifests do not guarantee it.
-    pub(crate) fn guarantee(&self, event: Event) -> Option<String> {
+    pub fn guarantee(&self, event: Event) -> Option<String> {
         let storage_reason = self.storage_guarantee(event)?;
         let file_reason = if self.append_only {
             "the append-only file is on"

@@ -11,21 +11,21 @@ use super::view::{
 use std::collections::BTreeSet;
 
 /// The number of hash slots of a Redis Cluster.
-pub(super) const SLOTS: usize = 16384;
+pub const SLOTS: usize = 16384;
 
 /// The shape that the deployment has when it is healthy.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HealthExpectations {
+pub struct HealthExpectations {
     /// For each Redis or Sentinel container: its workload, its name, and how many pods it should
     /// have.
-    pub(crate) pods: Vec<(String, String, usize)>,
+    pub pods: Vec<(String, String, usize)>,
     /// The number of masters; `None` until the deployment has started.
-    pub(crate) masters: Option<usize>,
+    pub masters: Option<usize>,
     /// Whether the readiness probe passes on masters only, which keeps replicas out of the Service.
-    pub(crate) has_unready_replicas_by_design: bool,
+    pub has_unready_replicas_by_design: bool,
     /// The replicas that the manifests make follow another replica. Each pair has the workload of
     /// the follower, and the workload that it follows.
-    pub(crate) chained_replicas: Vec<(String, String)>,
+    pub chained_replicas: Vec<(String, String)>,
 }
 
 impl HealthExpectations {
@@ -49,14 +49,14 @@ impl HealthExpectations {
 
 impl ProblemKind {
     /// Whether a pod is not up, as opposed to running servers that disagree.
-    pub(crate) fn is_pod_problem(self) -> bool {
+    pub fn is_pod_problem(self) -> bool {
         // The kinds are ordered, and those about pods come first.
         self <= Self::NotReady
     }
 }
 
 impl HealthProblem {
-    pub(super) fn new(kind: ProblemKind, member: &Member, text: String) -> Self {
+    pub fn new(kind: ProblemKind, member: &Member, text: String) -> Self {
         Self {
             kind,
             workload: member.workload.clone(),
@@ -70,7 +70,7 @@ impl HealthProblem {
 impl RedisStatus {
     /// Whether this replica is linked to `master`. The link's status alone is not enough, because
     /// the link to a master that vanished counts as up until `repl-timeout`.
-    pub(crate) fn is_synced_with(&self, master: &Self) -> bool {
+    pub fn is_synced_with(&self, master: &Self) -> bool {
         self.link_up && self.replication_id == master.replication_id
     }
 
@@ -106,7 +106,7 @@ impl MonitoredMaster {
 
 /// Returns the time that this many attempts at an election may take. A Sentinel first tries after
 /// `down-after-milliseconds`, and then again each time that twice `failover-timeout` has passed.
-pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts: u64) -> u64 {
+pub fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts: u64) -> u64 {
     down_after_ms + 2 * failover_timeout_ms * (attempts - 1)
 }
 
@@ -122,7 +122,7 @@ struct MasterRank {
 
 // The roles of the members.
 impl HealthView {
-    pub(crate) fn topology(&self) -> RedisTopology {
+    pub fn topology(&self) -> RedisTopology {
         if self.redis().any(|(_, redis)| !redis.cluster.is_empty()) {
             RedisTopology::Cluster
         } else if self.members.iter().any(|member| member.is_sentinel) {
@@ -137,12 +137,12 @@ impl HealthView {
     }
 
     /// Returns how many Sentinels name this Redis as master.
-    pub(crate) fn votes(&self, member: &Member) -> usize {
+    pub fn votes(&self, member: &Member) -> usize {
         self.monitors().filter(|(_, monitor)| monitor.points_to(member)).count()
     }
 
     /// Returns the replicas that are in sync with this master.
-    pub(crate) fn replicas_of<'v>(
+    pub fn replicas_of<'v>(
         &'v self,
         master: &'v Member,
     ) -> impl Iterator<Item = (&'v Member, &'v RedisStatus)> {
@@ -153,7 +153,7 @@ impl HealthView {
 
     /// Returns the master, or the master of `slot` if one is given. If there are several, it
     /// returns the one that ranks highest.
-    pub(crate) fn master(&self, slot: Option<u16>) -> Option<&Member> {
+    pub fn master(&self, slot: Option<u16>) -> Option<&Member> {
         self.masters()
             .filter(|(_, redis)| slot.is_none_or(|slot| redis.owns(slot)))
             .max_by_key(|(member, redis)| self.master_rank(member, redis))
@@ -171,7 +171,7 @@ impl HealthView {
     }
 
     /// Returns the masters that have taken over from the master in `old_pod`.
-    pub(crate) fn successors<'v>(&'v self, old_pod: &'v str) -> impl Iterator<Item = &'v Member> {
+    pub fn successors<'v>(&'v self, old_pod: &'v str) -> impl Iterator<Item = &'v Member> {
         self.masters()
             .map(|(member, _)| member)
             .filter(move |member| member.pod != old_pod && self.is_elected(member))
@@ -186,7 +186,7 @@ impl HealthView {
     /// Whether the master is ready while all its replicas are unready, although they are linked to
     /// it and belong to the same workload. This shows a readiness probe that is meant to pass on
     /// masters only.
-    pub(super) fn has_only_master_ready(&self) -> bool {
+    pub fn has_only_master_ready(&self) -> bool {
         let Some(master) = self.master(None) else { return false };
         if !master.ready || self.replicas().next().is_none() {
             return false;
@@ -204,7 +204,7 @@ impl HealthView {
 
     /// Returns the report of a Sentinel that is replacing its master, and has the votes and a
     /// replica to do so.
-    pub(super) fn pending_election(&self) -> Option<&MonitoredMaster> {
+    pub fn pending_election(&self) -> Option<&MonitoredMaster> {
         self.monitors()
             .map(|(_, monitor)| monitor)
             .find(|monitor| self.can_complete_failover(monitor))
@@ -230,7 +230,7 @@ impl HealthView {
 impl HealthView {
     /// Returns all problems, the most basic first. A healthy deployment has all pods ready, one
     /// writable master per shard, and all replicas in sync.
-    pub(crate) fn problems(&self, expected: &HealthExpectations) -> Vec<HealthProblem> {
+    pub fn problems(&self, expected: &HealthExpectations) -> Vec<HealthProblem> {
         let mut problems: Vec<HealthProblem> =
             self.members.iter().filter_map(|member| self.pod_problem(member, expected)).collect();
         problems.extend(self.missing_pods(expected));

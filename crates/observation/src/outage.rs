@@ -9,20 +9,20 @@ use super::observation::{EventObservation, WriteOutcome, WriteStreak};
 use std::ops::Range;
 
 /// A write that takes this long counts as a wait. Clients write at least every 20 ms.
-pub(super) const SLOW_WRITE_MS: u64 = 50;
+pub const SLOW_WRITE_MS: u64 = 50;
 /// Waits shorter than this are not added up. A busy machine causes them at any time, so their sum
 /// would grow with the length of the run. Only the longest of them can count.
 const HICCUP_MS: u64 = 500;
 
 /// The time in which one fault kept clients from writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FaultOutage {
+pub struct FaultOutage {
     /// When the first interruption began.
-    pub(crate) from_ms: u64,
+    pub from_ms: u64,
     /// The total length of all interruptions.
-    pub(crate) down_ms: u64,
+    pub down_ms: u64,
     /// Whether writes still failed when the clients stopped.
-    pub(crate) is_ongoing: bool,
+    pub is_ongoing: bool,
 }
 
 /// The periods between two acknowledgements in which clients could not write.
@@ -36,7 +36,7 @@ struct Interruptions {
 impl EventObservation {
     /// Returns the worst shard's outage, counting the interruptions that ended in `window`. Returns
     /// `None` if any shard acknowledged no write.
-    pub(crate) fn outage(&self, window: &Range<u64>) -> Option<FaultOutage> {
+    pub fn outage(&self, window: &Range<u64>) -> Option<FaultOutage> {
         let mut outages = Vec::new();
         for shard in &self.shards {
             outages.push(shard_outage(&shard.writes, window, self.skipped_until_ms)?);

@@ -25,7 +25,7 @@ macro_rules! registry {
             /// Every event, in order.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            pub(crate) fn spec(self) -> &'static EventSpec {
+            pub fn spec(self) -> &'static EventSpec {
                 match self {
                     $(Self::$variant => &$spec,)+
                 }
@@ -55,7 +55,7 @@ registry! {
 }
 
 /// The static description of an event.
-pub(crate) struct EventSpec {
+pub struct EventSpec {
     /// The name on the command line, such as `pod-deleted`.
     name: &'static str,
     /// A short description of the event, for users.
@@ -66,38 +66,38 @@ pub(crate) struct EventSpec {
     /// The properties that most events lack. They are kept apart so that an entry in the catalogue
     /// can leave them out.
     pub(crate) traits: EventTraits,
-    pub(crate) needs: EventNeeds,
-    pub(crate) destroys: Destroys,
+    pub needs: EventNeeds,
+    pub destroys: Destroys,
     /// Whether Redis gets SIGTERM and its grace period.
-    pub(crate) graceful: bool,
+    pub graceful: bool,
     /// Whether the event may stop or cordon nodes. That would disturb other tests, so the event
     /// needs exclusive use of the cluster.
-    pub(crate) disrupts_nodes: bool,
+    pub disrupts_nodes: bool,
 }
 
 /// Properties that only a few events have.
-pub(crate) struct EventTraits {
+pub struct EventTraits {
     /// A second name on the command line, for users of Docker Compose.
     alias: Option<&'static str>,
     /// The name shown to users of Docker Compose if the data is in the container, not on a volume.
-    pub(crate) compose_name_without_volume: Option<&'static str>,
+    pub compose_name_without_volume: Option<&'static str>,
     /// Whether the event affects only one Compose service. The matching Compose commands act on all
     /// services unless they are given the name of one.
-    pub(crate) hits_one_service: bool,
+    pub hits_one_service: bool,
     /// How the event takes the master away, if it is a test of failover.
-    pub(crate) master_fault: Option<MasterFault>,
+    pub master_fault: Option<MasterFault>,
     /// Set if the event may start a new pod while the old Redis still runs.
-    pub(crate) replacement: Option<PodReplacement>,
+    pub replacement: Option<PodReplacement>,
     /// The resource that the event fills with data, if any.
-    pub(crate) fills: Option<FilledResource>,
+    pub fills: Option<FilledResource>,
     /// Whether the test needs spare nodes, because the event drains, reboots or loses the node that
     /// Redis runs on. This is narrower than [`EventSpec::disrupts_nodes`]: `power-cut` stops nodes
     /// too, but needs no spare one.
-    pub(crate) needs_spare_nodes: bool,
+    pub needs_spare_nodes: bool,
     /// Returns the settings that decide the event's result. This matters for an event that runs
     /// only on request. The `gate` command, which compares two versions of the manifests, runs such
     /// an event unasked if these settings differ between the versions.
-    pub(crate) deciding_settings: fn(&ManifestSet, &Redis) -> Value,
+    pub deciding_settings: fn(&ManifestSet, &Redis) -> Value,
 }
 
 impl EventTraits {
@@ -116,7 +116,7 @@ impl EventTraits {
 
 /// How an event makes the master unavailable, so that a replica should take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MasterFault {
+pub enum MasterFault {
     /// The master crashes or freezes.
     Down,
     /// Only clients can reach the master.
@@ -125,7 +125,7 @@ pub(crate) enum MasterFault {
 
 /// How a new pod may start while the old Redis still runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PodReplacement {
+pub enum PodReplacement {
     /// The workload's update strategy decides.
     ByStrategy,
     /// The old pod is force-deleted, so its replacement does not wait for the old Redis to exit.
@@ -134,7 +134,7 @@ pub(crate) enum PodReplacement {
 
 /// The resource that an event fills with data, to test Redis at the limit of its capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FilledResource {
+pub enum FilledResource {
     /// Redis reaches `maxmemory` or the memory limit of its container.
     Memory,
     /// The volume with the data files runs out of space.
@@ -145,7 +145,7 @@ pub(crate) enum FilledResource {
 
 /// The condition that must hold for an event to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EventNeeds {
+pub enum EventNeeds {
     /// The event runs for any deployment.
     Any,
     /// A deployment with more than one pod.
@@ -162,14 +162,14 @@ pub(crate) enum EventNeeds {
 
 impl EventNeeds {
     /// Whether the event applies only to a deployment with more than one pod.
-    pub(crate) fn requires_several_pods(self) -> bool {
+    pub fn requires_several_pods(self) -> bool {
         matches!(self, Self::SeveralPods | Self::Replicas)
     }
 }
 
 /// The state that an event destroys. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Destroys {
+pub enum Destroys {
     /// Every process keeps running.
     Nothing,
     /// The process and the container's own files.
@@ -191,7 +191,7 @@ impl Event {
     ///
     /// For such an event, the reported counts of acknowledged and lost writes include the writes
     /// made during the event. For other events they cover only the writes made before it.
-    pub(crate) fn is_opt_in(self) -> bool {
+    pub fn is_opt_in(self) -> bool {
         self.spec().needs == EventNeeds::Request
     }
 
@@ -208,26 +208,26 @@ impl Event {
     }
 
     /// Returns the event's second name, for users of Docker Compose.
-    pub(crate) fn alias(self) -> Option<&'static str> {
+    pub fn alias(self) -> Option<&'static str> {
         self.traits().alias
     }
 
-    pub(crate) fn traits(self) -> &'static EventTraits {
+    pub fn traits(self) -> &'static EventTraits {
         &self.spec().traits
     }
 
     /// Whether the event starts with old manifests and applies the new ones over them.
-    pub(crate) fn changes_manifests(self) -> bool {
+    pub fn changes_manifests(self) -> bool {
         self.spec().needs == EventNeeds::OldManifests
     }
 
     /// Whether `--data-size` applies to the event.
-    pub(crate) fn uses_data_size(self) -> bool {
+    pub fn uses_data_size(self) -> bool {
         matches!(self.traits().fills, Some(FilledResource::Volume | FilledResource::DataSet))
     }
 
     /// Parses an event's name written with spaces, such as `pod deleted`.
-    pub(crate) fn from_words(words: &str) -> Option<Self> {
+    pub fn from_words(words: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|event| event.words() == words)
     }
 

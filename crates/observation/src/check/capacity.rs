@@ -7,9 +7,8 @@
 //! the measurements are scaled up to *predict* those of the full data set.
 
 use super::error_or_warning;
-use crate::survival::{
-    Capacity, WhenFull,
-    capacity::{format_duration, format_size},
+use crate::{
+    capacity::{Capacity, WhenFull, format_duration, format_size},
     events::FilledResource,
     observation::EventObservation,
     result::{CapacityLimit, EventVerdict, Fate, Severity, SymptomKind},
@@ -36,13 +35,13 @@ fn shows_oom_kill(view: &HealthView) -> bool {
 impl EventObservation {
     /// Returns a line from any container's log that reports this fact, such as that the final save
     /// began.
-    pub(crate) fn logged(&self, meaning: Logged) -> Option<&str> {
+    pub fn logged(&self, meaning: Logged) -> Option<&str> {
         self.logs.iter().find_map(|log| log.find(meaning))
     }
 
     /// Whether the kernel killed a Redis, or only the child process that saves its data, during an
     /// event that takes Redis to a limit.
-    pub(crate) fn is_oom_killed(&self) -> bool {
+    pub fn is_oom_killed(&self) -> bool {
         let Some(capacity) = &self.capacity else { return false };
 
         let child_was_killed = capacity.save_failed && self.logged(Logged::ChildKilled).is_some();
@@ -52,7 +51,7 @@ impl EventObservation {
     }
 
     /// Whether Redis ended while its volume was full.
-    pub(crate) fn ended_on_full_volume(&self) -> bool {
+    pub fn ended_on_full_volume(&self) -> bool {
         self.event_fills(FilledResource::Volume)
             && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
     }

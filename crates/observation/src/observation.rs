@@ -7,13 +7,15 @@
 //! user's. An *open login* is a way to use a password-protected Redis without its password.
 
 use super::{
-    Capacity, Event,
     listening::ListeningRecord,
     persistence::PersistenceSetup,
     result::Rollback,
     view::{HealthProblem, HealthView, RedisTopology},
 };
-use crate::survival::events::FilledResource;
+use crate::{
+    capacity::Capacity,
+    events::{Event, FilledResource},
+};
 use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -28,7 +30,7 @@ use std::{
 /// the file has a newer one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "u64", into = "u64")]
-pub(crate) struct SchemaVersion;
+pub struct SchemaVersion;
 
 impl SchemaVersion {
     /// Adding a field does not raise the version.
@@ -59,98 +61,98 @@ impl TryFrom<u64> for SchemaVersion {
 /// The record of one event. Times are milliseconds since the run began.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct EventObservation {
+pub struct EventObservation {
     /// Written first, so that a newer file is refused before a changed field fails to parse.
-    pub(crate) schema: SchemaVersion,
+    pub schema: SchemaVersion,
     /// `None` if no event was injected.
-    pub(crate) event: Option<Event>,
+    pub event: Option<Event>,
     /// Why the event could not happen to this deployment.
-    pub(crate) skipped: Option<String>,
+    pub skipped: Option<String>,
     /// The workload under test: `StatefulSet shop/redis`.
-    pub(crate) workload: String,
-    pub(crate) topology: RedisTopology,
+    pub workload: String,
+    pub topology: RedisTopology,
     /// The custom resource, if an operator runs the workload: `RedisFailover shop/redis`.
-    pub(crate) operator: Option<String>,
+    pub operator: Option<String>,
     /// The images that really ran. Any other image may have been replaced by a stand-in.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) pulled: BTreeSet<String>,
+    pub pulled: BTreeSet<String>,
     /// Whether the run formed the Redis Cluster itself, because nothing in the manifests does.
-    pub(crate) formed_cluster: bool,
+    pub formed_cluster: bool,
     /// The name and log of a Job or Compose service that should have formed the Redis Cluster.
-    pub(crate) failed_job: Option<(String, ContainerLog)>,
+    pub failed_job: Option<(String, ContainerLog)>,
     /// The exit code of `failed_job`, if it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) failed_job_exit: Option<i32>,
+    pub failed_job_exit: Option<i32>,
     /// Whether `failed_job` ended because it could not install a package.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) failed_job_cannot_install: bool,
+    pub failed_job_cannot_install: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) early_starts: Vec<EarlyStart>,
+    pub early_starts: Vec<EarlyStart>,
     /// The *set-ups* that ran a second time, such as `Deployment default/join`. A set-up is a
     /// workload that forms the Redis Cluster. `docker compose up` starts it again even if the nodes
     /// have come back with their slots, and it may then reset them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) rerun_setups: Vec<String>,
+    pub rerun_setups: Vec<String>,
     /// The workloads that should have joined the tested Redis Cluster, but have not. If the
     /// manifests spread a Cluster over several workloads, only one is tested and the others share
     /// its result. That result does not hold for the workloads listed here.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) outside_cluster: Vec<String>,
-    pub(crate) route: ClientRoute,
+    pub outside_cluster: Vec<String>,
+    pub route: ClientRoute,
     /// The deployment before the event.
-    pub(crate) before: SettledState,
+    pub before: SettledState,
     /// The deployment at the end.
-    pub(crate) after: Option<SettledState>,
+    pub after: Option<SettledState>,
     /// The views in which roles changed, since the event began.
-    pub(crate) views: Vec<HealthView>,
-    pub(crate) faults: Vec<InjectedFault>,
-    pub(crate) shards: Vec<ShardRecord>,
-    pub(crate) services: Vec<ServiceSample>,
+    pub views: Vec<HealthView>,
+    pub faults: Vec<InjectedFault>,
+    pub shards: Vec<ShardRecord>,
+    pub services: Vec<ServiceSample>,
     /// The applications' connections, before the event and after it.
-    pub(crate) connections: Vec<ConnectionAttempt>,
+    pub connections: Vec<ConnectionAttempt>,
     /// The logins that worked without the password before the event.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) open_logins: Vec<OpenLogin>,
+    pub open_logins: Vec<OpenLogin>,
     /// The end of each log, oldest container first. Includes deleted pods.
-    pub(crate) logs: Vec<ContainerLog>,
+    pub logs: Vec<ContainerLog>,
     /// Kubernetes events of type `Warning`, and `Killing` events.
-    pub(crate) warnings: Vec<Warning>,
-    pub(crate) crashes: Vec<CrashRecord>,
+    pub warnings: Vec<Warning>,
+    pub crashes: Vec<CrashRecord>,
     /// Sentinels, replicas and proxies that did not run: workload, container and the image that is
     /// not available.
-    pub(crate) left_out: Vec<(String, String, String)>,
+    pub left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
-    pub(crate) stuck_rollout: Option<String>,
+    pub stuck_rollout: Option<String>,
     /// Whether all old pods still run although the rollout is stuck. There is then nothing to
     /// recover from.
-    pub(crate) old_pods_serve: bool,
+    pub old_pods_serve: bool,
     /// Names the faults that were not injected because an earlier fault ended badly, such as
     /// `the second crash`.
-    pub(crate) faults_left_out: Option<String>,
+    pub faults_left_out: Option<String>,
     /// Evidence that the machine stalled after the event began.
-    pub(crate) stall: Option<String>,
+    pub stall: Option<String>,
     /// When Kubernetes would have put the new Redis behind its Service. This is set only if the run
     /// saved time by skipping the delays of probes. Clients then reconnect too early, so the outage
     /// is counted up to this time instead.
-    pub(crate) skipped_until_ms: Option<u64>,
-    pub(crate) upgrade: Option<Upgrade>,
+    pub skipped_until_ms: Option<u64>,
+    pub upgrade: Option<Upgrade>,
     /// The measurements of an event that takes Redis to a limit, such as `memory-full`.
-    pub(crate) capacity: Option<Capacity>,
+    pub capacity: Option<Capacity>,
     /// Whether the watched applications waited for jobs and messages, before the fault and after
     /// it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) listening: Option<ListeningRecord>,
+    pub listening: Option<ListeningRecord>,
 }
 
 impl EventObservation {
     /// Whether the event applied new manifests over old ones.
-    pub(crate) fn is_upgrade(&self) -> bool {
+    pub fn is_upgrade(&self) -> bool {
         self.event.is_some_and(Event::changes_manifests)
     }
 
     /// Returns the open logins that the manifests under test cause. After an upgrade, these are
     /// only the logins that the old manifests did not have.
-    pub(crate) fn own_open_logins(&self) -> &[OpenLogin] {
+    pub fn own_open_logins(&self) -> &[OpenLogin] {
         if !self.is_upgrade() {
             return &self.open_logins;
         }
@@ -158,12 +160,12 @@ impl EventObservation {
     }
 
     /// Whether the event is one that fills this resource, such as the memory or the volume.
-    pub(crate) fn event_fills(&self, resource: FilledResource) -> bool {
+    pub fn event_fills(&self, resource: FilledResource) -> bool {
         self.event.is_some_and(|event| event.traits().fills == Some(resource))
     }
 
     /// Returns the state of the deployment just before this fault began.
-    pub(crate) fn view_before(&self, fault: &InjectedFault) -> Option<&HealthView> {
+    pub fn view_before(&self, fault: &InjectedFault) -> Option<&HealthView> {
         // A poll that begins in the same millisecond as the fault may already see its effect. So
         // such a view is used only if there is no earlier one.
         self.views
@@ -177,7 +179,7 @@ impl EventObservation {
     /// A scenario may inject several events. Suppose that the data is on an emptyDir, and that the
     /// pod is deleted before a container is killed. The data should survive the kill, but not the
     /// deletion. So `pod-deleted` stays, or else the kill would be blamed for the loss.
-    pub(super) fn set_event(&mut self, event: Event) {
+    pub fn set_event(&mut self, event: Event) {
         let earlier_may_lose_data = self.event.is_some_and(|earlier| {
             self.shards.iter().any(|shard| shard.persistence.guarantee(earlier).is_none())
         });
@@ -190,7 +192,7 @@ impl EventObservation {
 /// How clients connect to Redis. It is serialized as the text that reports show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-pub(crate) enum ClientRoute {
+pub enum ClientRoute {
     /// No client was started.
     #[default]
     None,
@@ -204,7 +206,7 @@ pub(crate) enum ClientRoute {
 
 impl ClientRoute {
     /// Returns the name of the Service, if clients reach Redis through one without a proxy.
-    pub(crate) fn service(&self) -> Option<&str> {
+    pub fn service(&self) -> Option<&str> {
         if let Self::Service(name) = self { Some(name) } else { None }
     }
 }
@@ -249,121 +251,121 @@ impl From<String> for ClientRoute {
 /// The observation's `before` and `shards` describe the old manifests, and `after` the new ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Upgrade {
-    pub(crate) refused: Vec<RefusedUpdate>,
+pub struct Upgrade {
+    pub refused: Vec<RefusedUpdate>,
     /// The workloads that only the test restarted. Applying the new manifests would have left their
     /// pods running, for example because only a ConfigMap changed.
-    pub(crate) restarted: Vec<String>,
+    pub restarted: Vec<String>,
     /// The workloads in `restarted` that would keep the old password in a real upgrade, while
     /// another workload of the deployment gets the new one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) with_old_password: Vec<String>,
+    pub with_old_password: Vec<String>,
     /// The old and the new image of Redis.
-    pub(crate) images: [String; 2],
+    pub images: [String; 2],
     /// The version that ran both before and after the upgrade, such as `Redis 7.0.15`. It is set
     /// only if the images differ, but a local program ran in the place of one that could not be
     /// pulled.
-    pub(crate) one_program: Option<String>,
+    pub one_program: Option<String>,
     /// The settings and storage of each new master.
-    pub(crate) shards: Vec<ShardRecord>,
-    pub(crate) rollback: Option<Rollback>,
+    pub shards: Vec<ShardRecord>,
+    pub rollback: Option<Rollback>,
     /// Why the tool that deploys the manifests would delete the old PersistentVolumeClaim during
     /// this upgrade. The run keeps that claim, so it skips the rollback, which would prove nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) claim_deletion: Option<String>,
+    pub claim_deletion: Option<String>,
     /// The open logins that the old manifests did not have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) open_logins: Vec<OpenLogin>,
+    pub open_logins: Vec<OpenLogin>,
 }
 
 /// An update that the API server refused.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct RefusedUpdate {
+pub struct RefusedUpdate {
     /// `StatefulSet shop/redis`.
-    pub(crate) object: String,
+    pub object: String,
     /// The immutable field: `spec.serviceName`. `None` if that is not the only reason for the
     /// refusal.
-    pub(crate) field: Option<String>,
+    pub field: Option<String>,
     /// The location in the manifests.
-    pub(crate) place: Place,
-    pub(crate) reason: String,
+    pub place: Place,
+    pub reason: String,
     /// Whether the user's cluster may accept the update after all. The test uses local storage
     /// classes, which may refuse what the user's own classes allow.
-    pub(crate) depends_on_cluster: bool,
+    pub depends_on_cluster: bool,
 }
 
 /// The state of a deployment at the end of a wait for it to become healthy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct SettledState {
-    pub(crate) view: HealthView,
+pub struct SettledState {
+    pub view: HealthView,
     /// Empty if the deployment became healthy. Problems from before the event are not repeated
     /// after it.
-    pub(crate) problems: Vec<HealthProblem>,
-    pub(crate) waited_ms: u64,
+    pub problems: Vec<HealthProblem>,
+    pub waited_ms: u64,
 }
 
 /// One injected fault. The event `failover` injects up to four, and every other event one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct InjectedFault {
-    pub(crate) at_ms: u64,
+pub struct InjectedFault {
+    pub at_ms: u64,
     /// A description, such as `redis-0 is frozen`.
-    pub(crate) what: String,
+    pub what: String,
     /// The Redis and Sentinel pods that the fault hit.
-    pub(crate) pods: Vec<String>,
+    pub pods: Vec<String>,
     /// The master of the first shard when the fault began.
-    pub(crate) master: String,
+    pub master: String,
     /// The result of waiting for a new master, if the run kept the old one down.
-    pub(crate) election: Option<Election>,
+    pub election: Option<Election>,
     /// Whether Redis was down until the run restored the node or the pod.
-    pub(crate) waits: bool,
+    pub waits: bool,
     /// The problem that clients still had after a replica took over, if they did not switch to it.
-    pub(crate) stranded: Option<HealthProblem>,
+    pub stranded: Option<HealthProblem>,
     /// Whether Redis still ran at the end of the grace period after SIGTERM.
-    pub(crate) outlived_grace: bool,
+    pub outlived_grace: bool,
     /// The fault was meant to be a crash, but the target could only stop the pod gracefully.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) was_graceful: bool,
+    pub was_graceful: bool,
     /// The pod and name of each container that ran until the end of its grace period.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) overdue: Vec<(String, String)>,
+    pub overdue: Vec<(String, String)>,
     /// The pods in which a runbook's script stopped or restarted a container. A pod is listed once
     /// for each time that this happened.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) stops: Vec<String>,
+    pub stops: Vec<String>,
 }
 
 /// The result of waiting for a new master while the old one was down.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Election {
+pub struct Election {
     /// The pod that became master; `None` if no replica was promoted.
-    pub(crate) promoted: Option<String>,
+    pub promoted: Option<String>,
     /// The deployment at the end of the wait, with the old master still down.
-    pub(crate) view: HealthView,
+    pub view: HealthView,
 }
 
 /// An attempt to use a password-protected Redis without its password. The attempt either succeeded
 /// or got no answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct OpenLogin {
-    pub(crate) workload: String,
-    pub(crate) container: String,
+pub struct OpenLogin {
+    pub workload: String,
+    pub container: String,
     /// The ACL user that takes any password; `None` if the client did not log in.
-    pub(crate) user: Option<String>,
+    pub user: Option<String>,
     /// Whether `requirepass` is set. If not, only ACL users have passwords.
-    pub(crate) has_requirepass: bool,
+    pub has_requirepass: bool,
     /// Why the attempt has no result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) unanswered: Option<String>,
+    pub unanswered: Option<String>,
 }
 
 impl OpenLogin {
     /// Whether both logins get in the same way. The workload is ignored, as it may have been
     /// renamed.
-    pub(super) fn is_same_way_in(&self, other: &Self) -> bool {
+    pub fn is_same_way_in(&self, other: &Self) -> bool {
         self.user == other.user && self.has_requirepass == other.has_requirepass
     }
 }
@@ -371,38 +373,38 @@ impl OpenLogin {
 /// The settings of one master, and the record of the writes to it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ShardRecord {
+pub struct ShardRecord {
     /// The master's pod before the event.
-    pub(crate) pod: String,
-    pub(crate) persistence: PersistenceSetup,
+    pub pod: String,
+    pub persistence: PersistenceSetup,
     /// `CONFIG GET *` before the event, without credentials. If `CONFIG` is not available, a few
     /// settings of the manifests.
-    pub(crate) config: BTreeMap<String, String>,
+    pub config: BTreeMap<String, String>,
     /// `config_file` of `INFO`: empty if Redis read no file, `None` if `INFO` is not available.
-    pub(crate) config_file: Option<String>,
+    pub config_file: Option<String>,
     /// `Redis 7.0.15`, `Valkey 8.1.0`.
-    pub(crate) version: Option<String>,
+    pub version: Option<String>,
     /// The files below the data directory, as relative paths. `None` if the container cannot list
     /// them.
-    pub(crate) files_before: Option<Vec<String>>,
-    pub(crate) files_after: Option<Vec<String>>,
+    pub files_before: Option<Vec<String>>,
+    pub files_after: Option<Vec<String>>,
     /// Writes acknowledged before the event.
-    pub(crate) acknowledged: usize,
+    pub acknowledged: usize,
     /// `None` if no master could be read after the event.
-    pub(crate) read_back: Option<ReadBack>,
+    pub read_back: Option<ReadBack>,
     /// The writes of the client that kept writing, in order.
-    pub(crate) writes: Vec<WriteStreak>,
+    pub writes: Vec<WriteStreak>,
 }
 
 impl ShardRecord {
-    pub(crate) fn snapshot_path(&self) -> String {
+    pub fn snapshot_path(&self) -> String {
         let [snapshot, ..] = self.data_files();
         format!("{}/{snapshot}", self.persistence.directory)
     }
 
     /// Returns the names of the snapshot, of the folder of append-only files, and of the
     /// append-only file before Redis 7.
-    pub(super) fn data_files(&self) -> [&str; 3] {
+    pub fn data_files(&self) -> [&str; 3] {
         [
             self.file_name("dbfilename", "dump.rdb"),
             self.file_name("appenddirname", "appendonlydir"),
@@ -422,33 +424,33 @@ impl ShardRecord {
 /// The result of reading back the writes that were made before the event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ReadBack {
+pub struct ReadBack {
     /// The master that was read.
-    pub(crate) pod: String,
+    pub pod: String,
     /// Writes that are missing or changed.
-    pub(crate) lost: usize,
+    pub lost: usize,
     /// The counts and the first difference, in one sentence.
-    pub(crate) summary: String,
+    pub summary: String,
 }
 
 /// Consecutive writes with the same outcome from the same Redis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct WriteStreak {
-    pub(crate) from_ms: u64,
-    pub(crate) until_ms: u64,
-    pub(crate) count: usize,
-    pub(crate) outcome: WriteOutcome,
+pub struct WriteStreak {
+    pub from_ms: u64,
+    pub until_ms: u64,
+    pub count: usize,
+    pub outcome: WriteOutcome,
     /// The `run_id` of the Redis that answered.
-    pub(crate) server: Option<String>,
+    pub server: Option<String>,
     /// The periods in which one write waited for its acknowledgement, and no other write got one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) waits: Vec<Range<u64>>,
+    pub waits: Vec<Range<u64>>,
 }
 
 /// The outcome of a write that a client sent during the event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum WriteOutcome {
+pub enum WriteOutcome {
     Acknowledged,
     /// Acknowledged, and missing at the end.
     Lost,
@@ -460,42 +462,42 @@ pub(crate) enum WriteOutcome {
 /// healthy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ServiceSample {
+pub struct ServiceSample {
     /// The Service's name.
-    pub(crate) service: String,
+    pub service: String,
     /// The workload that has no other address to write to: `Deployment shop/worker`.
-    pub(crate) application: Option<String>,
-    pub(crate) after_fault: bool,
-    pub(crate) connections: usize,
+    pub application: Option<String>,
+    pub after_fault: bool,
+    pub connections: usize,
     /// The connections that got `READONLY`.
-    pub(crate) read_only: usize,
+    pub read_only: usize,
 }
 
 /// One attempt to connect to Redis with an application's settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ConnectionAttempt {
+pub struct ConnectionAttempt {
     /// An index into the list of the applications' connections to this Redis.
-    pub(crate) connection: usize,
+    pub connection: usize,
     /// The workloads that use this connection.
-    pub(crate) clients: Vec<String>,
+    pub clients: Vec<String>,
     /// The setting that defines the connection, such as `REDIS_URL`.
-    pub(crate) setting: String,
-    pub(crate) address: String,
+    pub setting: String,
+    pub address: String,
     /// Whether the connection belongs to a set-up, which is a workload that only forms the Redis
     /// Cluster.
     #[serde(skip)]
-    pub(crate) is_of_setup: bool,
-    pub(crate) after_event: bool,
-    pub(crate) result: ConnectionOutcome,
+    pub is_of_setup: bool,
+    pub after_event: bool,
+    pub result: ConnectionOutcome,
     /// The error, or what is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
 }
 
 /// The outcome of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum ConnectionOutcome {
+pub enum ConnectionOutcome {
     Works,
     /// The address is outside the manifests.
     External,
@@ -517,7 +519,7 @@ pub(crate) enum ConnectionOutcome {
 }
 
 impl ConnectionOutcome {
-    pub(crate) fn fails(self) -> bool {
+    pub fn fails(self) -> bool {
         !matches!(self, Self::Works | Self::External | Self::NotTried)
     }
 }
@@ -525,18 +527,18 @@ impl ConnectionOutcome {
 /// The end of the log of one run of a container.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ContainerLog {
-    pub(crate) pod: String,
-    pub(crate) container: String,
+pub struct ContainerLog {
+    pub pod: String,
+    pub container: String,
     /// This run of the container began before the event.
-    pub(crate) before_event: bool,
+    pub before_event: bool,
     /// As printed, with Redis' time stamps.
-    pub(crate) lines: Vec<String>,
+    pub lines: Vec<String>,
 }
 
 impl ContainerLog {
     /// Returns the last line that is an error of `redis-cli` or of a shell.
-    pub(crate) fn last_error(&self) -> Option<&str> {
+    pub fn last_error(&self) -> Option<&str> {
         const ERROR_MARKERS: [&str; 5] = ["ERR", "Could not", "Invalid", "NOAUTH", "not found"];
 
         self.lines
@@ -546,7 +548,7 @@ impl ContainerLog {
     }
 
     /// Whether the log ends with a failure of `apt-get` or `apk`.
-    pub(crate) fn ends_with_failed_install(&self) -> bool {
+    pub fn ends_with_failed_install(&self) -> bool {
         let Some(line) = self.lines.last() else { return false };
         let is_from_apt = line.starts_with("E: ");
         let is_from_apk = line.contains("required by: world[");
@@ -573,31 +575,31 @@ fn missing_command(line: &str) -> Option<&str> {
 /// A workload that failed when it started together with Redis, and worked when it started
 /// afterwards.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct EarlyStart {
-    pub(crate) workload: String,
+pub struct EarlyStart {
+    pub workload: String,
     /// The log of the start that failed.
-    pub(crate) log: ContainerLog,
+    pub log: ContainerLog,
     /// One file, chart or kustomization has both this workload and Redis, so the user cannot apply
     /// the workload later.
-    pub(crate) is_applied_with_redis: bool,
+    pub is_applied_with_redis: bool,
 }
 
 /// A Kubernetes event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Warning {
+pub struct Warning {
     /// The name of the pod, claim or workload.
-    pub(crate) object: String,
+    pub object: String,
     /// The container of that pod, if the event names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) container: Option<String>,
-    pub(crate) reason: String,
-    pub(crate) message: String,
+    pub container: Option<String>,
+    pub reason: String,
+    pub message: String,
 }
 
 impl Warning {
     /// Returns `liveness` or `startup` if the event says that the kubelet restarts this container
     /// because of that probe.
-    pub(crate) fn killing_probe(&self, container: &str) -> Option<&'static str> {
+    pub fn killing_probe(&self, container: &str) -> Option<&'static str> {
         ["liveness", "startup"]
             .into_iter()
             .find(|probe| self.message.contains(&format!(" {container} failed {probe} probe")))
@@ -606,13 +608,13 @@ impl Warning {
 
 /// A container that cannot start, with the line of the manifests that its log points to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct CrashRecord {
-    pub(crate) pod: String,
+pub struct CrashRecord {
+    pub pod: String,
     /// The Redis or Sentinel container that is affected.
-    pub(crate) container: String,
+    pub container: String,
     /// `Sentinel does not start: …`, with the end of the log.
-    pub(crate) text: String,
-    pub(crate) place: Option<Place>,
+    pub text: String,
+    pub place: Option<Place>,
 }
 
 #[cfg(test)]
@@ -648,7 +650,7 @@ mod tests {
     #[test]
     fn a_released_file_without_a_version_opens_and_keeps_every_field() {
         let released: Value =
-            serde_json::from_str(include_str!("../../tests/released/observation.json"))
+            serde_json::from_str(include_str!("../../../tests/released/observation.json"))
                 .expect("JSON");
         let observation: EventObservation =
             serde_json::from_value(released.clone()).expect("an observation");

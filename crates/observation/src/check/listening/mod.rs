@@ -9,7 +9,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::survival::listening::{
+use crate::listening::{
     ListeningLevel, ListeningRecord, ListeningSample, ListeningWorkload, SlowestPodState,
 };
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use std::fmt;
 
 /// How long a workload must keep listening. A single sample is not enough, because a stuck worker
 /// may still block for a moment.
-pub(in crate::survival) const STEADY_MS: u64 = 5000;
+pub const STEADY_MS: u64 = 5000;
 /// The minimum number of samples from which a level counts as steady.
 const MIN_STEADY_SAMPLES: usize = 6;
 /// With this many error replies, Redis counts as refusing a worker's commands. A healthy worker may
@@ -27,7 +27,7 @@ const REPEATED_ERRORS: u64 = 5;
 /// The result for one workload, ordered from best to worst.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
-pub(crate) enum ListeningResult {
+pub enum ListeningResult {
     /// The workload listens again, `after_ms` after Redis recovered. If it exited in between,
     /// `exit_code` is set.
     #[serde(rename = "listens-again")]
@@ -45,7 +45,7 @@ pub(crate) enum ListeningResult {
 
 impl ListeningResult {
     /// Returns the reason why the workload was not tested; `None` if it was tested.
-    pub(crate) fn reason_mut(&mut self) -> Option<&mut String> {
+    pub fn reason_mut(&mut self) -> Option<&mut String> {
         if let Self::NoWorker { reason } | Self::NotTested { reason } = self {
             Some(reason)
         } else {
@@ -54,7 +54,7 @@ impl ListeningResult {
     }
 
     /// Whether the workload listens again; `None` if that is unknown.
-    pub(crate) fn is_listening_again(&self) -> Option<bool> {
+    pub fn is_listening_again(&self) -> Option<bool> {
         match self {
             Self::Again { .. } => Some(true),
             Self::NoWorker { .. } | Self::NotTested { .. } => None,
@@ -99,7 +99,7 @@ fn recent_samples(samples: &[ListeningSample]) -> Option<&[ListeningSample]> {
 
 /// Returns the level that four in five of the recent samples reach. Even a healthy worker misses
 /// that level in some samples, because it is not blocked between two of its commands.
-pub(crate) fn usual_level(samples: &[ListeningSample]) -> ListeningLevel {
+pub fn usual_level(samples: &[ListeningSample]) -> ListeningLevel {
     let recent = recent_samples(samples).unwrap_or_default();
     ListeningLevel {
         blocked: usual_count(recent, |sample| sample.level.blocked),
@@ -149,7 +149,7 @@ impl ListeningWorkload {
 
     /// Whether the workload is ready for the fault: all its pods are connected, and its level has
     /// stopped rising.
-    pub(in crate::survival) fn has_settled(&self) -> bool {
+    pub fn has_settled(&self) -> bool {
         let Some(baseline) = self.baseline() else { return false };
         let Some(latest) = self.before.last() else { return false };
         latest.pods == SlowestPodState::Connected
@@ -158,7 +158,7 @@ impl ListeningWorkload {
     }
 
     /// Returns the number of restarts since the fault.
-    pub(crate) fn restarts(&self) -> u64 {
+    pub fn restarts(&self) -> u64 {
         match (self.before.last(), self.after.last()) {
             (Some(before), Some(after)) => after.restarts.saturating_sub(before.restarts),
             _ => 0,
@@ -188,7 +188,7 @@ impl ListeningWorkload {
     }
 
     /// Returns the result if more samples cannot change it, and `None` otherwise.
-    pub(in crate::survival) fn result_if_final(&self) -> Option<ListeningResult> {
+    pub fn result_if_final(&self) -> Option<ListeningResult> {
         let latest = self.after.last()?;
         let restarts = self.restarts();
         let has_exited_since_fault = restarts > 0 || latest.pods < SlowestPodState::Running;
@@ -210,7 +210,7 @@ impl ListeningWorkload {
 
 impl ListeningRecord {
     /// Returns the result for one workload at the end of the run.
-    pub(crate) fn check(&self, workload: &ListeningWorkload) -> ListeningResult {
+    pub fn check(&self, workload: &ListeningWorkload) -> ListeningResult {
         let certain_result = workload
             .fatal_exit()
             .or_else(|| self.result_if_untestable(workload))
@@ -234,10 +234,7 @@ impl ListeningRecord {
 
     /// Returns a result that says why a fault cannot show anything about this workload; `None` if
     /// the workload can be tested.
-    pub(crate) fn result_if_untestable(
-        &self,
-        workload: &ListeningWorkload,
-    ) -> Option<ListeningResult> {
+    pub fn result_if_untestable(&self, workload: &ListeningWorkload) -> Option<ListeningResult> {
         if let Some(why_not_watched) = &workload.obstacle {
             return Some(ListeningResult::NotTested { reason: why_not_watched.clone() });
         }
