@@ -4,11 +4,11 @@
 use crate::{
     cli::this_build,
     scenario::runbook::kubectl,
-    survival::traffic::agent,
     systems::BUILT_INS,
     targets::{image, local::node},
 };
 use redis_conformance_plan::example_server;
+use redis_conformance_traffic::agent;
 use std::{env, process::ExitCode};
 
 /// Runs the internal command that this process was started for. Returns `None` if there is none.

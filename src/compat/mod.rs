@@ -142,7 +142,7 @@ pub mod time {
 }
 
 pub mod traffic {
-    pub use crate::survival::traffic::{
+    pub use redis_conformance_traffic::{
         Answer, Bytes, Called, Client, ClientCertificate, ClusterRoute, Comparison, Content,
         Difference, Endpoint, EntryId, Fate, Holding, HttpAnswer, HttpRequest, Kind, Ledger,
         Limits, Listed, Load, Loss, McpEndpoint, NOBODYS, NotAnEndpoint, NotEntryId, Observable,
@@ -153,7 +153,7 @@ pub mod traffic {
     };
 
     pub mod agent {
-        pub use crate::survival::traffic::agent::{NOBODYS, is_called, main};
+        pub use redis_conformance_traffic::agent::{NOBODYS, is_called, main};
     }
 }
 

@@ -11,7 +11,6 @@ use super::{
     login::{LoginOutcome, ServerAccess},
     replies,
 };
-use crate::survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Reply};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use redis_conformance_manifest::{ObjectKey, roles};
@@ -22,6 +21,7 @@ use redis_conformance_target::{
     ContainerRef, Obstacle, Target, pod_belongs_to,
     status::{ContainerKind, ContainerStatus},
 };
+use redis_conformance_traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Reply};
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::{

@@ -18,7 +18,6 @@ pub(crate) mod fault;
 pub(crate) mod injectors;
 pub(crate) mod login;
 pub(crate) mod run;
-pub(crate) mod traffic;
 
 mod deadline;
 pub(crate) mod replies;
@@ -30,7 +29,7 @@ pub use redis_conformance_observation::{
     result::{Failover, Fate, InFlight, Rollback, Severity},
 };
 use redis_conformance_target::TargetError;
-use traffic::TrafficError;
+use redis_conformance_traffic::TrafficError;
 
 /// An error that ends a run without an observation.
 #[derive(Debug, thiserror::Error)]

@@ -1,8 +1,8 @@
 //! Parses what Redis and Sentinel report about themselves: the replies to `INFO`, `ROLE`,
 //! `CLUSTER NODES` and `SENTINEL`. The results go into the types of `view`.
 
-use crate::survival::traffic::{Answer, Reply, Value};
 use redis_conformance_observation::view::{ClusterNode, MonitoredMaster, RedisStatus};
+use redis_conformance_traffic::{Answer, Reply, Value};
 use std::collections::BTreeMap;
 
 /// Returns the value of a field of `INFO`.

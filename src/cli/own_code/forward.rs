@@ -8,11 +8,11 @@ use super::serve::read_input;
 use crate::{
     cli::progress::interruption,
     scenario::protocol::{Hidden, RunMessage, ScenarioReply},
-    survival::traffic::{Client, Endpoint},
     targets::docker::Conversation,
 };
 use futures::FutureExt as _;
 use redis_conformance_target::Attached;
+use redis_conformance_traffic::{Client, Endpoint};
 use std::{
     collections::HashMap,
     io::{self, Write as _},

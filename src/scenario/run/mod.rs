@@ -38,7 +38,6 @@ pub use crate::scenario::case::{
 use crate::{
     report::{Event, evidence::Store},
     scenario::case::order_for_cluster,
-    survival::traffic::Progress,
     verdicts::{Outcome, ScenarioResult, SurvivalLimits},
 };
 use attempt::CaseAttempt;
@@ -55,6 +54,7 @@ use redis_conformance_base::{
     open_files,
     wait::{Waiting, pause},
 };
+use redis_conformance_traffic::Progress;
 pub(crate) use side_checks::mark_untried;
 use std::{
     collections::VecDeque,

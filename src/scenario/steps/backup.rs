@@ -7,15 +7,13 @@
 //! A [`Property`] says what a Gherkin step does, such as checking a restore. A caveat is a note
 //! beside a passed check, which says that the check has proven less than its text claims.
 
-use crate::{
-    scenario::steps::{
-        StepResult, World,
-        faults::{fault_caveats, save_snapshot},
-    },
-    survival::traffic::{Answer, Endpoint, Limits},
+use crate::scenario::steps::{
+    StepResult, World,
+    faults::{fault_caveats, save_snapshot},
 };
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::ContainerRef;
+use redis_conformance_traffic::{Answer, Endpoint, Limits};
 use serde_json::json;
 
 /// How long a background snapshot takes once it is slowed down.

@@ -3,11 +3,9 @@
 //! A client pod runs an agent, a small program that sends requests on behalf of the steps. The
 //! [`Target`] is the cluster or machine on which the pods run.
 
-use crate::{
-    scenario::steps::{StepResult, World, stage::admission::admit_clients},
-    survival::traffic::Client,
-};
+use crate::scenario::steps::{StepResult, World, stage::admission::admit_clients};
 use redis_conformance_target::Target;
+use redis_conformance_traffic::Client;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The client pods of a scenario, by namespace.

@@ -24,10 +24,7 @@ use crate::{
         survival::{diagnose, recovered_run, unless_stalled},
         words,
     },
-    survival::{
-        run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal},
-        traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
-    },
+    survival::run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::{
@@ -37,6 +34,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_observation::{observation::SettledState, view::ProblemKind};
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

@@ -28,10 +28,7 @@ use crate::{
             stage::{ScenarioStage, obstacles::missing_image},
         },
     },
-    survival::{
-        run::peers,
-        traffic::{Client, HttpRequest},
-    },
+    survival::run::peers,
 };
 use cucumber::then;
 use redis_conformance_base::{
@@ -43,6 +40,7 @@ use redis_conformance_manifest::{
     roles::{Exporter, Server},
 };
 use redis_conformance_plan::{built_in::BuiltIns, spec::declare};
+use redis_conformance_traffic::{Client, HttpRequest};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -14,7 +14,6 @@ mod container;
 mod links;
 mod replacement;
 
-use crate::survival::traffic::TrafficError;
 pub(crate) use container::{
     await_container, restart_after_next_exit, start_container, stop_container,
 };
@@ -25,6 +24,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{ObjectKey, json};
 use redis_conformance_target::{Capability, ContainerRef, Kill, Process, Target, TargetError};
+use redis_conformance_traffic::TrafficError;
 pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
 };

@@ -5,11 +5,12 @@
 //! volume. It drops the unsynced data once the processes have exited. A [`Disk`] is the state of
 //! one watched volume.
 
-use crate::survival::{Result, SurvivalError, run::SurvivalRun, traffic::Progress};
+use crate::survival::{Result, SurvivalError, run::SurvivalRun};
 use futures::future::{select_all, try_join_all};
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_observation::{observation::ShardRecord, view::Member};
 use redis_conformance_target::{Capability, Disk};
+use redis_conformance_traffic::Progress;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::sync::watch::Receiver;
 

@@ -3,12 +3,12 @@
 //! The manifests often do not say which password belongs to which user. The test's client therefore
 //! tries the likely combinations against the Redis that the test has started.
 
-use crate::survival::traffic::{Endpoint, Secret};
 use redis_conformance_base::{
     products,
     redact::names::{SecretKind, names_secret_of_kind},
 };
 use redis_conformance_manifest::roles::Config;
+use redis_conformance_traffic::{Endpoint, Secret};
 use std::iter;
 
 const MAX_LOGINS: usize = 128;

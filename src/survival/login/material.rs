@@ -9,7 +9,6 @@ use super::{
     container,
     credentials::{Credentials, distinct},
 };
-use crate::survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification};
 use k8s_openapi::api::core::v1;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
@@ -18,6 +17,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::config_file::login::ClientConfig;
 use redis_conformance_target::{ContainerRef, Target, TargetError};
+use redis_conformance_traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification};
 use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, env, fs, path::Path};
 

@@ -15,7 +15,6 @@ mod material;
 pub(crate) mod passwordless;
 mod probe;
 
-use crate::survival::traffic::{Client, Endpoint, Limits, TrafficError};
 use container::listening_port;
 use credentials::{Credential, Credentials, NOPASS};
 use k8s_openapi::api::core::v1::Pod;
@@ -25,6 +24,7 @@ use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, Roles, roles::Server};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{ContainerRef, Target};
+use redis_conformance_traffic::{Client, Endpoint, Limits, TrafficError};
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,

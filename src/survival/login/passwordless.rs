@@ -1,14 +1,12 @@
 //! Finds the users of a Redis that need no password, and tests what a client may do as one of them.
 //! The tests reuse the address and the TLS settings of a working login, and change no data.
 
-use crate::survival::{
-    replies,
-    traffic::{
-        Answer, Client, Endpoint, Limits, NOBODYS as UNUSED_KEY, Reply, Secret, TrafficError,
-        Value, was_not_sent,
-    },
-};
+use crate::survival::replies;
 use redis_conformance_manifest::roles::Config;
+use redis_conformance_traffic::{
+    Answer, Client, Endpoint, Limits, NOBODYS as UNUSED_KEY, Reply, Secret, TrafficError, Value,
+    was_not_sent,
+};
 
 /// A password that no user is expected to have.
 pub(crate) const WRONG_PASSWORD: &str = "of nobody";

@@ -3,7 +3,7 @@
 //!
 //! The parent module calls these functions for each candidate until one works.
 
-use crate::survival::traffic::{
+use redis_conformance_traffic::{
     Answer, Client, Endpoint, Limits, Reply, TrafficError, was_not_sent,
 };
 

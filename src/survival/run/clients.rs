@@ -13,19 +13,15 @@ use super::{
     shards::{ClientData, LiveShard},
     writer::ShardWriter,
 };
-use crate::survival::{
-    Result, SurvivalError,
-    deadline::WaitProgress,
-    deployment::POLL_TIMEOUTS,
-    traffic,
-    traffic::{Endpoint, Fate, Ledger, Workload, Write},
-};
+use crate::survival::{Result, SurvivalError, deadline::WaitProgress, deployment::POLL_TIMEOUTS};
 use futures::future::try_join_all;
 use redis_conformance_observation::{
     observation::{WriteOutcome, WriteStreak},
     outage::SLOW_WRITE_MS,
     view::{HealthProblem, HealthView, Member, ProblemKind},
 };
+use redis_conformance_traffic as traffic;
+use redis_conformance_traffic::{Endpoint, Fate, Ledger, Workload, Write};
 use std::{
     collections::BTreeSet,
     mem,
@@ -327,7 +323,7 @@ fn append_or_merge(streaks: &mut Vec<WriteStreak>, next: WriteStreak) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::traffic::WriteKind;
+    use redis_conformance_traffic::WriteKind;
 
     fn write(fate: Fate, sent_unix_ns: u64, answered_unix_ns: u64) -> Write {
         let kind = WriteKind::Group { group: "workers".into() };

@@ -12,7 +12,7 @@ use super::{
     SurvivalRun,
     setup::{self, FailedSetup, SetupAttempts},
 };
-use crate::survival::{Result, SurvivalError, traffic::Answer};
+use crate::survival::{Result, SurvivalError};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::Poll,
@@ -23,6 +23,7 @@ use redis_conformance_observation::{
     topology::SLOTS,
     view::{HealthView, Member, RedisStatus},
 };
+use redis_conformance_traffic::Answer;
 use std::collections::BTreeMap;
 
 /// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep

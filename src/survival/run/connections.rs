@@ -9,10 +9,7 @@
 //! run tests.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result,
-    traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
-};
+use crate::survival::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{
@@ -24,6 +21,9 @@ use redis_conformance_observation::{
     view::HealthView,
 };
 use redis_conformance_target::{Capability, ContainerRef, TargetError};
+use redis_conformance_traffic::{
+    Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent,
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in

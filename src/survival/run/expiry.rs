@@ -2,10 +2,8 @@
 //! clients set none. It checks a sample of the keys on the master of each shard.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result,
-    traffic::{Endpoint, Limits},
-};
+use crate::survival::Result;
+use redis_conformance_traffic::{Endpoint, Limits};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -7,14 +7,12 @@
 //! in a range, and a tally counts the answers.
 
 use super::{SurvivalRun, info::InfoReply};
-use crate::survival::{
-    Result, SurvivalError,
-    traffic::{
-        Answer, Endpoint, Load,
-        agent::fill::{FIRST_BATCH, KEYS_PER_BATCH, VALUE_BYTES, key},
-    },
-};
+use crate::survival::{Result, SurvivalError};
 use redis_conformance_observation::{capacity::scale, view::Member};
+use redis_conformance_traffic::{
+    Answer, Endpoint, Load,
+    agent::fill::{FIRST_BATCH, KEYS_PER_BATCH, VALUE_BYTES, key},
+};
 use std::ops::Range;
 
 /// The approximate memory that one batch takes in Redis.

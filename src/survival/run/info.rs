@@ -5,14 +5,12 @@
 //! run writes. If the full data set would be larger, the run writes a smaller sample.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result, SurvivalError, replies,
-    traffic::{Answer, Limits},
-};
+use crate::survival::{Result, SurvivalError, replies};
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{ObjectIndex, Quantity};
 use redis_conformance_observation::{capacity::Capacity, view::Member};
 use redis_conformance_target::status::container_spec;
+use redis_conformance_traffic::{Answer, Limits};
 use std::time::Duration;
 
 /// The timeouts for `INFO`. Redis answers late while it forks or grows its hash table.

@@ -11,11 +11,11 @@ use super::SurvivalRun;
 use crate::survival::{
     Result, SurvivalError, fault,
     fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
-    traffic::{Answer, Endpoint, Limits},
 };
 use futures::future::try_join_all;
 use redis_conformance_observation::{events::Event, view::Member};
 use redis_conformance_target::{Capability, ContainerRef, Link, Loss, Target, TargetError};
+use redis_conformance_traffic::{Answer, Endpoint, Limits};
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},

@@ -8,7 +8,7 @@
 //! of each of these two phases.
 
 use super::{SurvivalRun, logs};
-use crate::survival::{Result, deployment::POLL_TIMEOUTS, fault::key_of, traffic::Answer};
+use crate::survival::{Result, deployment::POLL_TIMEOUTS, fault::key_of};
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{Workload, json};
 use redis_conformance_observation::{
@@ -20,6 +20,7 @@ use redis_conformance_observation::{
     },
 };
 use redis_conformance_target::{ContainerRef, pod_belongs_to, status::ContainerStatus};
+use redis_conformance_traffic::Answer;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -51,10 +51,6 @@ use super::{
     deadline::{Timeouts, WaitProgress},
     deployment::{DeployedServer, LiveDeployment},
 };
-use crate::survival::{
-    traffic,
-    traffic::{Client, Comparison, Observing},
-};
 pub(crate) use command_stats::CommandStats;
 pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
@@ -74,6 +70,8 @@ use redis_conformance_observation::{
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{Applied, Target};
+use redis_conformance_traffic as traffic;
+use redis_conformance_traffic::{Client, Comparison, Observing};
 pub(crate) use scenario::WaitGoal;
 pub(crate) use setup::cluster_setups;
 pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};

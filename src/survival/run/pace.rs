@@ -8,13 +8,14 @@
 //! skipping off.
 
 use super::{SurvivalRun, logs, route::LiveRoute};
-use crate::survival::{Result, SurvivalError, deadline::WaitProgress, traffic::Answer};
+use crate::survival::{Result, SurvivalError, deadline::WaitProgress};
 use redis_conformance_base::wait;
 use redis_conformance_observation::{
     events::{Event, EventNeeds, PodReplacement},
     view::{HealthView, Member, ProblemKind, RedisTopology},
 };
 use redis_conformance_target::Skip;
+use redis_conformance_traffic::Answer;
 use std::time::{Duration, Instant};
 
 /// How long a sidecar or Job may take to give a running replica its password.

@@ -7,11 +7,7 @@
 //! login is an [`Endpoint`] that is used for its credentials and TLS settings.
 
 use super::{SurvivalRun, shards::LiveShard};
-use crate::survival::{
-    Result,
-    deployment::POLL_TIMEOUTS,
-    traffic::{Answer, Endpoint, NOBODYS},
-};
+use crate::survival::{Result, deployment::POLL_TIMEOUTS};
 use k8s_openapi::api::core::v1::Pod;
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{
@@ -24,6 +20,7 @@ use redis_conformance_observation::{
     view::{HealthView, Member, RedisTopology},
 };
 use redis_conformance_target::pod_belongs_to;
+use redis_conformance_traffic::{Answer, Endpoint, NOBODYS};
 use serde::Deserialize as _;
 use serde_json::Value;
 

@@ -6,11 +6,9 @@
 //! with its replicas, and each shard gets its own sample keys.
 
 use super::SurvivalRun;
-use crate::survival::{
-    Result,
-    traffic::{Answer, Endpoint, Limits, Reply},
-};
+use crate::survival::Result;
 use redis_conformance_observation::view::Member;
+use redis_conformance_traffic::{Answer, Endpoint, Limits, Reply};
 use std::collections::BTreeSet;
 
 /// The most databases besides 0 that the clients write to. With more, each would get too few of the

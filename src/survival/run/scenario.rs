@@ -10,12 +10,7 @@
 //! something that went wrong, for which the rules later look for a cause.
 
 use super::{SurvivalPlan, SurvivalRun, group};
-use crate::survival::{
-    Result,
-    deadline::WaitProgress,
-    traffic,
-    traffic::{Client, Observable},
-};
+use crate::survival::{Result, deadline::WaitProgress};
 use redis_conformance_base::wait::{Poll, pause};
 use redis_conformance_manifest::roles::ContainerId;
 use redis_conformance_observation::{
@@ -24,6 +19,8 @@ use redis_conformance_observation::{
     view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
 };
 use redis_conformance_target::{RESTARTS, permanent_obstacle};
+use redis_conformance_traffic as traffic;
+use redis_conformance_traffic::{Client, Observable};
 use std::{sync::Arc, time::Duration};
 
 /// The state of the deployment that ends a wait.

@@ -9,12 +9,7 @@
 //! each write with its outcome. Samples are a few extra keys of other types than strings.
 
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
-use crate::survival::{
-    Result, SurvivalError, replies,
-    traffic::{
-        Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write, slot_of,
-    },
-};
+use crate::survival::{Result, SurvivalError, replies};
 use redis_conformance_base::{
     redact::names::{CREDENTIALS, names_secret_of_kind},
     wait::Poll,
@@ -24,6 +19,9 @@ use redis_conformance_observation::{
     observation::{ReadBack, ShardRecord},
     persistence::PersistenceSetup,
     view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
+};
+use redis_conformance_traffic::{
+    Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write, slot_of,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,11 +3,9 @@
 //! A shard is one master with its replicas. A [`Writing`] is the handle of a running client. When a
 //! client stops, it returns a [`Ledger`], which lists each of its writes with the outcome.
 
-use crate::survival::{
-    Result, SurvivalError,
-    traffic::{Endpoint, Ledger, Limits, TrafficError, Write, Writing},
-};
+use crate::survival::{Result, SurvivalError};
 use futures::future::join_all;
+use redis_conformance_traffic::{Endpoint, Ledger, Limits, TrafficError, Write, Writing};
 use tokio::task::JoinHandle;
 
 /// The clients of one shard. A client without a stable address to connect to is replaced when pods

@@ -7,12 +7,9 @@
 //! A step returns `Failure::violated` if a guarantee is broken, `Failure::broken` if it cannot
 //! decide, and `Failure::absent` if the manifests lack the thing to check.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{example_api::ExampleApi, invented::supply_advice, services::first_service_port},
-    },
-    survival::traffic::{Client, Endpoint, HttpRequest, Limits},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::{example_api::ExampleApi, invented::supply_advice, services::first_service_port},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::{
@@ -20,6 +17,7 @@ use redis_conformance_base::{
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
+use redis_conformance_traffic::{Client, Endpoint, HttpRequest, Limits};
 use serde_json::{Value, json};
 use std::{
     sync::Arc,

@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, fs};
 /// In these files `mcp` is the protocol or the released key of the config file.
 const OF_THE_PROTOCOL: [&str; 3] = [
     "crates/plan/src/config_file/mod.rs",
-    "src/survival/traffic/mcp.rs",
-    "src/survival/traffic/mod.rs",
+    "crates/traffic/src/mcp.rs",
+    "crates/traffic/src/lib.rs",
 ];
 
 fn folders(parent: &str) -> BTreeSet<String> {

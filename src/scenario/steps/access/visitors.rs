@@ -13,11 +13,7 @@ use crate::{
         stage::{ScenarioStage, obstacles::missing_image},
         world::runtime::ServerInstance,
     },
-    survival::{
-        fault::Canary,
-        run::ping_from,
-        traffic::{Answer, Client, Endpoint, Limits, was_not_sent},
-    },
+    survival::{fault::Canary, run::ping_from},
     targets::image::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY},
 };
 use cucumber::{gherkin, then};
@@ -31,6 +27,7 @@ use redis_conformance_manifest::{
     network_policy::{Direction, PolicyPod, plugin_policy_message},
 };
 use redis_conformance_target::{Capability, ContainerRef, Target};
+use redis_conformance_traffic::{Answer, Client, Endpoint, Limits, was_not_sent};
 use serde_json::{Map, Value, json};
 use std::{
     collections::{BTreeMap, btree_map::Entry},

@@ -6,13 +6,10 @@
 
 use crate::{
     scenario::steps::{StepResult, World},
-    survival::{
-        replies,
-        run::SurvivalRun,
-        traffic::{Answer, Client, Endpoint},
-    },
+    survival::{replies, run::SurvivalRun},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_traffic::{Answer, Client, Endpoint};
 use std::time::Duration;
 
 /// The longest bound that a scenario waits for in real time. Linux writes a file back to disk

@@ -20,10 +20,7 @@ use crate::{
         survival::{diagnose, unless_stalled},
         words,
     },
-    survival::{
-        run::{RedisFaultKind, SurvivalRun, Victim, tracker},
-        traffic::{Comparison, Ledger, Observation},
-    },
+    survival::run::{RedisFaultKind, SurvivalRun, Victim, tracker},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until, pause};
@@ -33,6 +30,7 @@ use redis_conformance_observation::{
     view::{HealthView, Member, RedisStatus, RedisTopology},
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_traffic::{Comparison, Ledger, Observation};
 use std::{
     cell::OnceCell,
     collections::BTreeSet,

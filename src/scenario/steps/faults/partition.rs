@@ -13,16 +13,14 @@ use crate::{
         faults::{last_fault_or_healing_time, record_healing_step},
         redis::sentinels,
     },
-    survival::{
-        run::{SurvivalRun, Victim},
-        traffic::{Answer, Endpoint, NOBODYS},
-    },
+    survival::run::{SurvivalRun, Victim},
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_observation::{events::Event, view::Member};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_target::{Link, Loss};
+use redis_conformance_traffic::{Answer, Endpoint, NOBODYS};
 use std::{
     num::NonZeroU16,
     time::{Duration, Instant},

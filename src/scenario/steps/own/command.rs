@@ -10,7 +10,6 @@ use crate::{
         runbook::{Block, Ended, Runbook, ToolScope},
         steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
     },
-    survival::traffic::Client,
     targets::image::IN_DOCKER_VARIABLE,
 };
 use redis_conformance_manifest::{
@@ -18,6 +17,7 @@ use redis_conformance_manifest::{
     json::{list, text},
 };
 use redis_conformance_target::Target;
+use redis_conformance_traffic::Client;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

@@ -11,15 +11,12 @@
 
 use crate::{
     scenario::steps::{Failure, Premise, StepResult, World},
-    survival::{
-        replies,
-        run::SurvivalRun,
-        traffic::{Answer, Client, Endpoint, Load, Tally},
-    },
+    survival::{replies, run::SurvivalRun},
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_observation::view::Member;
+use redis_conformance_traffic::{Answer, Client, Endpoint, Load, Tally};
 use std::{ops::Range, time::Duration};
 
 /// The size of a value in bytes. It is large enough to fill hundreds of megabytes in a second or

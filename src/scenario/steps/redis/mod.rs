@@ -19,10 +19,7 @@ use crate::{
             names,
         },
     },
-    survival::{
-        replies,
-        traffic::{Client, Endpoint},
-    },
+    survival::replies,
     verdicts::REFUTED_PREFIX,
 };
 use cucumber::{given, then, when};
@@ -34,6 +31,7 @@ use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
 use redis_conformance_observation::wordings::Logged;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_target::{ContainerRef, Target};
+use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -15,7 +15,6 @@ use crate::{
     survival::{
         replies,
         run::{SurvivalRun, WaitGoal},
-        traffic::Ledger,
     },
     targets::image::Programs,
 };
@@ -26,6 +25,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_observation::view::{HealthView, MonitoredMaster, RedisTopology};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_traffic::Ledger;
 use std::{rc::Rc, time::Duration};
 
 const NO_SENTINEL: &str = "no container runs Sentinel";

@@ -14,11 +14,12 @@ use crate::{
         words::Addressee,
         world::runtime::ServerInstance,
     },
-    survival::{run::SurvivalRun, traffic::Endpoint},
+    survival::run::SurvivalRun,
 };
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, roles};
 use redis_conformance_observation::view::{HealthView, Member};
+use redis_conformance_traffic::Endpoint;
 use std::{
     rc::Rc,
     time::{Duration, Instant},

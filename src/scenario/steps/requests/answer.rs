@@ -7,15 +7,14 @@ use super::{
     shell::{self, is_error_of_redis},
     typed::{NIL, Shape, TypedValue},
 };
-use crate::{
-    scenario::{
-        runbook::TRUNCATION_MARKER,
-        steps::words::{AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning},
-    },
-    survival::{traffic, traffic::ReplyTree},
+use crate::scenario::{
+    runbook::TRUNCATION_MARKER,
+    steps::words::{AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning},
 };
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{Object, Place};
+use redis_conformance_traffic as traffic;
+use redis_conformance_traffic::ReplyTree;
 use serde_json::Value;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

@@ -2,8 +2,8 @@
 //! into a [`RequestAnswer`], which later steps check.
 
 use super::answer::{AnswerSource, AnswerStatus, RequestAnswer};
-use crate::survival::traffic::HttpAnswer;
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
+use redis_conformance_traffic::HttpAnswer;
 use std::io::{self, Read};
 
 const MAX_DECODED_BYTES: u64 = 64 * 1024 * 1024;

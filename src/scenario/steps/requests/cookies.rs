@@ -3,10 +3,7 @@
 //! Cookies are sent only after the step `the client keeps cookies`. But they are always stored, so
 //! that a refused request can be traced to a cookie that was not sent. Such a cookie is "withheld".
 
-use crate::{
-    scenario::steps::{Failure, StepResult, World, caveat},
-    survival::traffic::{HttpAnswer, HttpRequest},
-};
+use crate::scenario::steps::{Failure, StepResult, World, caveat};
 use cookie_rs::Cookie;
 use cucumber::given;
 use k8s_openapi::jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
@@ -15,6 +12,7 @@ use redis_conformance_base::{
     time,
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_traffic::{HttpAnswer, HttpRequest};
 use std::{
     cmp::Reverse,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

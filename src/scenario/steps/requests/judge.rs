@@ -579,10 +579,8 @@ fn doubt_about_length(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        scenario::steps::words::StepCommand,
-        survival::traffic::{ReplyTree, Value},
-    };
+    use crate::scenario::steps::words::StepCommand;
+    use redis_conformance_traffic::{ReplyTree, Value};
     use rstest::rstest;
     use serde_json::{Value as Json, json};
 

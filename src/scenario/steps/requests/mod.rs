@@ -52,27 +52,24 @@ mod unused_status;
 mod wrong_values;
 
 use self::redis::{RedisRequest, forget_last_write};
-use crate::{
-    scenario::{
-        protocol::{Hidden, RecordedAnswer},
-        steps::{
-            Failure, StepResult, World,
-            application::workloads,
-            backup::SlowSnapshots,
-            client_pods::client_in,
-            faults::watch,
-            own::{RustStep, command},
-            stage::{
-                jobs, names,
-                services::{container_ports_behind, services},
-            },
-            words::{
-                Addressee, CheckComparison, CheckSubject, LoginOverride, Repetition, StepCheck,
-                Wait, unescaped,
-            },
+use crate::scenario::{
+    protocol::{Hidden, RecordedAnswer},
+    steps::{
+        Failure, StepResult, World,
+        application::workloads,
+        backup::SlowSnapshots,
+        client_pods::client_in,
+        faults::watch,
+        own::{RustStep, command},
+        stage::{
+            jobs, names,
+            services::{container_ports_behind, services},
+        },
+        words::{
+            Addressee, CheckComparison, CheckSubject, LoginOverride, Repetition, StepCheck, Wait,
+            unescaped,
         },
     },
-    survival::traffic::{Client, HttpRequest, McpEndpoint},
 };
 use answer::{AnswerKind, AnswerSource, RequestAnswer};
 use cookies::Cookies;
@@ -80,6 +77,7 @@ use cucumber::{gherkin, given, when};
 use job_commands::JobCommands;
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_traffic::{Client, HttpRequest, McpEndpoint};
 use send::{RequestAction, RequestCall, StepRequest};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

@@ -12,23 +12,21 @@ use super::{
     spelling,
     typed::TypedValue,
 };
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        application::workloads,
-        earlier_logs,
-        earlier_logs::FollowedLog,
-        stage::{
-            live::{container_in, is_terminating, pods_of},
-            names,
-        },
-        words::{Addressee, Reading, StepCheck},
-        world::runtime::ServerInstance,
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    application::workloads,
+    earlier_logs,
+    earlier_logs::FollowedLog,
+    stage::{
+        live::{container_in, is_terminating, pods_of},
+        names,
     },
-    survival::traffic,
+    words::{Addressee, Reading, StepCheck},
+    world::runtime::ServerInstance,
 };
 use redis_conformance_manifest::{Object, Place, decode, only_document};
 use redis_conformance_target::{ContainerRef, Target, TargetError};
+use redis_conformance_traffic as traffic;
 use serde_json::{Value, json};
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 

@@ -13,27 +13,22 @@ use super::{
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     form::{KEY_PLACEHOLDER, no_write_before, require_key},
 };
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        words::{
-            Addressee, CheckComparison, CommandScope, LoginOverride, MAX_REQUESTS, Repetition,
-            StepCheck, StepCommand,
-        },
-        world::runtime::ServerInstance,
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    words::{
+        Addressee, CheckComparison, CommandScope, LoginOverride, MAX_REQUESTS, Repetition,
+        StepCheck, StepCommand,
     },
-    survival::{
-        traffic,
-        traffic::{
-            Bytes, Client, CommandOutcome, CommandRequest, Endpoint, Limits, SessionMode,
-            was_not_sent,
-        },
-    },
+    world::runtime::ServerInstance,
 };
 use cucumber::gherkin;
 use futures::future::try_join_all;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_traffic as traffic;
+use redis_conformance_traffic::{
+    Bytes, Client, CommandOutcome, CommandRequest, Endpoint, Limits, SessionMode, was_not_sent,
+};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

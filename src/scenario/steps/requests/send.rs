@@ -16,23 +16,21 @@ use super::{
     shell, stand_in,
     typed::TypedValue,
 };
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        application::workloads,
-        backup, data,
-        faults::watch,
-        own::{LocalCommand, ports},
-        stage::{jobs::RunnableJob, live::container_in, names},
-        words::{Addressee, NO_SUCH_KEY, Reading, Repetition, StepCheck},
-    },
-    survival::traffic::{Client, HttpRequest, McpEndpoint, ToolCallResult, was_not_sent},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    application::workloads,
+    backup, data,
+    faults::watch,
+    own::{LocalCommand, ports},
+    stage::{jobs::RunnableJob, live::container_in, names},
+    words::{Addressee, NO_SUCH_KEY, Reading, Repetition, StepCheck},
 };
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ObjectKey, Place};
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{ContainerRef, ExecOutput, Target};
+use redis_conformance_traffic::{Client, HttpRequest, McpEndpoint, ToolCallResult, was_not_sent};
 use serde_json::Value;
 use std::{
     sync::Arc,

@@ -3,10 +3,8 @@
 //! Replies of Redis, JSON and plain output are all converted to a [`TypedValue`], so that a `Then`
 //! step can compare them in the same way.
 
-use crate::{
-    scenario::steps::words::ReplyLayout,
-    survival::traffic::{ReplyTree, Value},
-};
+use crate::scenario::steps::words::ReplyLayout;
+use redis_conformance_traffic::{ReplyTree, Value};
 use serde_json::{Map, Value as Json};
 
 /// The text of a nil reply, as `redis-cli` prints it.

@@ -19,7 +19,7 @@ use crate::{
             world::runtime::ServerInstance,
         },
     },
-    survival::{run::SurvivalRun, traffic::Endpoint},
+    survival::run::SurvivalRun,
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
@@ -27,6 +27,7 @@ use redis_conformance_manifest::roles::Server;
 use redis_conformance_observation::observation::{WriteOutcome, WriteStreak};
 use redis_conformance_plan::spec::{Property, declare};
 use redis_conformance_target::{Capability, ContainerRef};
+use redis_conformance_traffic::Endpoint;
 use serde_json::json;
 
 /// The user ID of the separate Redis that is started to load a backup.

@@ -7,12 +7,12 @@
 use super::live::{describe_pods, pods_of};
 use crate::{
     scenario::steps::{Failure, StepResult},
-    survival::traffic::Endpoint,
     targets::image::{ADMISSION_COMMAND, CLIENT_IMAGE, POLICY_DELAY},
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, ObjectKey, json::list};
 use redis_conformance_target::{Target, status::ContainerStatus};
+use redis_conformance_traffic::Endpoint;
 use serde_json::json;
 use std::time::Duration;
 

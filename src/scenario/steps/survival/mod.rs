@@ -22,7 +22,6 @@ use crate::{
     survival::{
         injectors,
         run::{FaultInjector, SurvivalRun},
-        traffic::{Comparison, Ledger, Observation, json_lines},
     },
     verdicts::{history::Outage, survival::Survival},
 };
@@ -31,6 +30,7 @@ pub(super) use diagnose::unless_stalled;
 use redis_conformance_manifest::{Object, roles};
 use redis_conformance_observation::{events::Event, result::EventVerdict};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
 use std::rc::Rc;
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";

@@ -12,15 +12,13 @@
 use crate::{
     report::evidence::Clock,
     scenario::steps::World,
-    survival::{
-        run::SurvivalRun,
-        traffic::{Comparison, Ledger, Observation, Published, ServerState, Write},
-    },
+    survival::run::SurvivalRun,
     verdicts::history::{
         Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters,
         Writes,
     },
 };
+use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
@@ -635,7 +633,7 @@ fn clip_server(server: Server, span: Span) -> Option<Server> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::traffic::{Content, Fate, Published, Span as Observed, WriteKind};
+    use redis_conformance_traffic::{Content, Fate, Published, Span as Observed, WriteKind};
 
     const NOBODY: Ledger = Ledger { writes: Vec::new(), workloads: Vec::new() };
 
@@ -682,7 +680,7 @@ mod tests {
     fn a_restart_is_told_with_what_clients_met_and_lost() {
         let (clock, events) = (Clock::start(), [killed(1990)]);
         let lost = Comparison {
-            loss: Some(crate::survival::traffic::Loss {
+            loss: Some(redis_conformance_traffic::Loss {
                 writes: 10,
                 first_unix_ns: unix_ns(clock, 1900),
                 last_unix_ns: unix_ns(clock, 1990),

@@ -11,10 +11,7 @@ use crate::{
         stage::obstacles,
         survival::{deploy, diagnose, interventions, judge},
     },
-    survival::{
-        run::{SurvivalPlan, SurvivalRun, WaitGoal, peers},
-        traffic::{Endpoint, Limits},
-    },
+    survival::run::{SurvivalPlan, SurvivalRun, WaitGoal, peers},
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, Place, roles};
@@ -24,6 +21,7 @@ use redis_conformance_observation::{
     view::{Member, RedisTopology},
 };
 use redis_conformance_target::ContainerRef;
+use redis_conformance_traffic::{Endpoint, Limits};
 use std::{
     rc::Rc,
     sync::Arc,

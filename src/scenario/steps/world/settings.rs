@@ -6,9 +6,10 @@
 use super::{World, runtime::ServerInstance};
 use crate::{
     scenario::steps::{Failure, StepResult},
-    survival::{replies, traffic::Answer},
+    survival::replies,
 };
 use redis_conformance_manifest::roles;
+use redis_conformance_traffic::Answer;
 use serde_json::Value;
 
 /// The settings that `INFO` shows, each with the name of its field there. `INFO` writes `yes` and

@@ -3,9 +3,10 @@
 
 use crate::{
     scenario::steps::{StepResult, World, data},
-    survival::{run, traffic::WorkloadKind},
+    survival::run,
 };
 use cucumber::given;
+use redis_conformance_traffic::WorkloadKind;
 
 /// String values in database 0, under keys that begin with `aikernel_`.
 const CACHE_KEYS: run::ClientData =

@@ -1,11 +1,9 @@
 //! Steps of the built-in system `aikernel` that make the append-only file grow, and check that
 //! Redis rewrites it.
 
-use crate::{
-    scenario::steps::{Premise, StepResult, World, data, redis::await_info},
-    survival::traffic::Load,
-};
+use crate::scenario::steps::{Premise, StepResult, World, data, redis::await_info};
 use cucumber::{then, when};
+use redis_conformance_traffic::Load;
 use std::time::Duration;
 
 // Together these writes are well over 64 MB, the size below which Redis does not rewrite the file.

@@ -5,9 +5,10 @@
 
 use crate::{
     scenario::steps::{StepResult, World, data},
-    survival::{run, traffic::WorkloadKind},
+    survival::run,
 };
 use cucumber::given;
+use redis_conformance_traffic::WorkloadKind;
 
 /// The data to write: many small string values. Each entry of `keys` is the database number and the
 /// key prefix of one MCP server.

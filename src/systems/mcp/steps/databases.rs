@@ -17,7 +17,6 @@ use crate::{
         phrase::table_rows,
         stage::services::{container_ports_behind, services},
     },
-    survival::traffic::Endpoint,
     systems::mcp::workloads::{
         CALCULATOR_PORT, ConfiguredServer, configured_servers, database_number,
         environment_variable, require_known_database_numbers,
@@ -25,6 +24,7 @@ use crate::{
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload};
+use redis_conformance_traffic::Endpoint;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many keys are written for each server, to check that the servers are isolated.

@@ -5,13 +5,11 @@
 //! steps start that work and evaluate the clients' reports.
 
 use super::{CacheClientPod, ClientActivity, cache_client_containers, cache_clients};
-use crate::{
-    scenario::steps::{Failure, StepResult, World},
-    survival::traffic::Limits,
-};
+use crate::scenario::steps::{Failure, StepResult, World};
 use cucumber::{given, then};
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Look, Until, pause};
+use redis_conformance_traffic::Limits;
 use serde::Deserialize;
 use std::time::Duration;
 

@@ -6,12 +6,10 @@
 use super::{
     CacheClientPod, ClientActivity, ItemResponse, cache_clients, place_of_cache_client_setting,
 };
-use crate::{
-    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
-    survival::traffic::{Answer, Bytes, Value},
-};
+use crate::scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use cucumber::{gherkin, then, when};
 use redis_conformance_manifest::Place;
+use redis_conformance_traffic::{Answer, Bytes, Value};
 use std::time::{Duration, Instant};
 
 /// A kind of item that the system's document defines.

@@ -18,15 +18,13 @@ use crate::{
         Failure, StepResult, World,
         stage::{ScenarioStage, example_api::ExampleApi},
     },
-    survival::{
-        fault::key_of,
-        traffic::{Client, HttpRequest, Limits},
-    },
+    survival::fault::key_of,
 };
 use cucumber::{given, then};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
 use redis_conformance_target::status::ContainerStatus;
+use redis_conformance_traffic::{Client, HttpRequest, Limits};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};

@@ -9,13 +9,13 @@ use crate::{
         monitoring::Sample,
         steps::{Failure, StepResult, World},
     },
-    survival::traffic::Limits,
     systems::aikernel::METRICS,
 };
 use cucumber::then;
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::Place;
+use redis_conformance_traffic::Limits;
 use std::time::Duration;
 
 /// The metric that says when the client last published its statistics.

@@ -6,9 +6,9 @@
 //! format for answers, logs or stored JSON, so the functions here are heuristics. `words` splits a
 //! text into lower-case words.
 
-use crate::survival::traffic::ToolCallResult;
 use redis_conformance_base::redact::names::{ALL_SECRET_KINDS, mentions};
 use redis_conformance_manifest::words;
+use redis_conformance_traffic::ToolCallResult;
 use serde_json::Value;
 
 /// How to recognise a call that works for a tenant.

@@ -16,9 +16,9 @@ mod server;
 mod stored;
 mod tools;
 
-use crate::survival::traffic::ToolCallResult;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_target::ContainerRef;
+use redis_conformance_traffic::ToolCallResult;
 use serde_json::Value;
 use server::TenantServer;
 pub(super) use server::missing_server_failure;

@@ -25,7 +25,6 @@ use crate::{
             services::services,
         },
     },
-    survival::traffic::{Client, McpEndpoint, Tool, ToolListResult},
     systems::mcp::workloads::{
         ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer, configured_servers,
     },
@@ -39,6 +38,7 @@ use redis_conformance_plan::config_file::{
     mcp::{ServerConfig, ServerKind},
 };
 use redis_conformance_target::{Applied, Capability, ContainerRef};
+use redis_conformance_traffic::{Client, McpEndpoint, Tool, ToolListResult};
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
 

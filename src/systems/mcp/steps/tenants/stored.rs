@@ -19,12 +19,12 @@ use super::{
 };
 use crate::{
     scenario::steps::{Failure, Premise, StepResult, World, data},
-    survival::traffic::{Client, Endpoint, Load, ToolCallResult},
     systems::mcp::workloads::DOCUMENTED_SERVERS,
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_traffic::{Client, Endpoint, Load, ToolCallResult};
 use serde_json::Value;
 use std::{cell::Cell, time::Duration};
 

@@ -10,10 +10,10 @@
 //! as that of its bucket. Nothing here calls a tool.
 
 use super::backend::port;
-use crate::survival::traffic::Tool;
 use redis_conformance_base::redact::names::{SecretKind, usual_words};
 use redis_conformance_manifest::words;
 use redis_conformance_plan::config_file::mcp::{ServerKind, ToolConfig};
+use redis_conformance_traffic::Tool;
 use serde_json::{Map, Value, json};
 
 /// How deep nested objects and references are followed. Schemas may refer to themselves.

@@ -27,20 +27,20 @@ const CONNECT_TIMED_OUT: &str = "no connection within";
 const CANNOT_CONNECT: &str = "cannot connect to";
 
 /// Whether the error says that a command or an HTTP request failed before it was sent.
-pub(crate) fn was_not_sent(reason: &str) -> bool {
+pub fn was_not_sent(reason: &str) -> bool {
     // An HTTP request that timed out while it connected has `: not connected` in its error.
     reason.contains(CANNOT_CONNECT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
 }
 
 /// Whether the error says that a host name has no address.
-pub(crate) fn is_unresolved(reason: &str) -> bool {
+pub fn is_unresolved(reason: &str) -> bool {
     reason.contains(UNRESOLVED)
 }
 
 /// Whether the error says that the name lookup failed or that connecting timed out. On a busy
 /// machine, both can happen with a healthy server too. Unlike [`was_not_sent`], this is false for a
 /// connection that was refused.
-pub(in crate::survival::traffic) fn connect_failed(reason: &str) -> bool {
+pub(crate) fn connect_failed(reason: &str) -> bool {
     reason.contains(UNRESOLVED) || reason.contains(CONNECT_TIMED_OUT)
 }
 

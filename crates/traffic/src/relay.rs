@@ -27,7 +27,7 @@ impl Client {
     ///
     /// # Errors
     /// The endpoint cannot be reached, its connection broke, or the agent is gone.
-    pub(crate) async fn relay(
+    pub async fn relay(
         &self,
         mut socket: TcpStream,
         endpoint: &Endpoint,

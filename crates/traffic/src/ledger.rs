@@ -94,7 +94,7 @@ impl Write {
     /// Three refusals of stream commands do not count, because they come from a working Redis. The
     /// consumer group is missing (`NOGROUP`), it exists already (`BUSYGROUP`), or `XACK` found
     /// fewer entries than expected, which the agent reports as "0 of 2 entries were pending".
-    pub(crate) fn failed_due_to_outage(&self) -> bool {
+    pub fn failed_due_to_outage(&self) -> bool {
         match &self.fate {
             Fate::Acknowledged => false,
             Fate::Unknown { .. } => true,

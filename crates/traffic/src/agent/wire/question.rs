@@ -9,25 +9,25 @@ use serde::{Deserialize, Serialize};
 
 /// One command, and how to send it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct CommandRequest {
+pub struct CommandRequest {
     /// The name of the command, followed by its arguments.
-    pub(crate) command: Vec<Bytes>,
+    pub command: Vec<Bytes>,
     /// The number of connections to send the command on. All are opened before the first command is
     /// sent, and stay open until the last reply has arrived.
-    pub(crate) connections: usize,
+    pub connections: usize,
     /// Whether to ask for RESP 3. A server that refuses it answers in RESP 2.
-    pub(crate) wants_types: bool,
+    pub wants_types: bool,
     /// The index of the cursor argument of a command such as `SCAN`. If set, the reply has the
     /// items of all pages. If the agent stopped early, the reply's cursor is not 0.
-    pub(crate) cursor: Option<usize>,
-    pub(crate) session: SessionMode,
+    pub cursor: Option<usize>,
+    pub session: SessionMode,
     /// The timeouts for connecting and for the reply.
-    pub(crate) limits: Limits,
+    pub limits: Limits,
 }
 
 /// Whether a connection outlives its command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum SessionMode {
+pub enum SessionMode {
     /// The connection is closed after the command.
     None,
     /// The connection stays open under this name. If it is already open to the same address, it is
@@ -39,7 +39,7 @@ pub(crate) enum SessionMode {
 
 /// The result of a command on one connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum CommandOutcome {
+pub enum CommandOutcome {
     Reply(ReplyTree),
     /// The reply to the command is an error.
     Error(String),
@@ -53,7 +53,7 @@ pub(crate) enum CommandOutcome {
 
 /// A reply that keeps the RESP 3 distinction between lists, sets and maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ReplyTree {
+pub enum ReplyTree {
     /// A single value, such as a string, an integer or nil.
     Leaf(Value),
     List(Vec<ReplyTree>),
@@ -64,7 +64,7 @@ pub(crate) enum ReplyTree {
 
 impl ReplyTree {
     /// Returns the reply in its RESP 2 form, in which sets and maps are arrays.
-    pub(crate) fn to_resp2(&self) -> Value {
+    pub fn to_resp2(&self) -> Value {
         match self {
             Self::Leaf(value) => value.clone(),
             Self::List(items) | Self::Set(items) | Self::Map(items) => {

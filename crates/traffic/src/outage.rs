@@ -178,7 +178,7 @@ impl fmt::Display for Outage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::traffic::{Content, Ledger, WriteKind};
+    use crate::{Content, Ledger, WriteKind};
     use rstest::rstest;
 
     fn refused(reason: &str) -> Fate {

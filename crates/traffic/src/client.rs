@@ -275,7 +275,7 @@ impl Client {
     }
 
     /// Sends one command of a feature file, and returns an outcome for each of its connections.
-    pub(crate) async fn send_step_command(
+    pub async fn send_step_command(
         &self,
         endpoint: &Endpoint,
         request: CommandRequest,
@@ -323,7 +323,7 @@ impl Client {
 
     /// Fills Redis with these batches of keys. With `only_count`, it writes nothing and only counts
     /// the keys of the batches.
-    pub(crate) async fn fill(
+    pub async fn fill(
         &self,
         endpoint: &Endpoint,
         prefix: &str,

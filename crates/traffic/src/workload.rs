@@ -42,7 +42,7 @@ impl Place {
     }
 
     /// Whether `key` is this pattern with a number in place of `{}`. A `:stream` suffix is ignored.
-    pub(in crate::survival) fn matches_key(&self, key: &str) -> bool {
+    pub fn matches_key(&self, key: &str) -> bool {
         let key = key.strip_suffix(":stream").unwrap_or(key);
         let Some((prefix, suffix)) = self.key.split_once("{}") else {
             return key == self.key;

@@ -12,18 +12,18 @@ use super::{
 };
 
 /// The number of keys in one batch.
-pub(crate) const KEYS_PER_BATCH: u64 = 200;
+pub const KEYS_PER_BATCH: u64 = 200;
 /// The length of each value.
-pub(crate) const VALUE_BYTES: usize = 100;
+pub const VALUE_BYTES: usize = 100;
 /// The number of the first batch in key names. Starting here gives all numbers the same length.
-pub(crate) const FIRST_BATCH: u64 = 1_000_000;
+pub const FIRST_BATCH: u64 = 1_000_000;
 /// Stands for the seven digits of the batch number in the encoded command.
 const BATCH_NUMBER_PLACEHOLDER: &[u8] = &[0xff; 7];
 /// The number of batches that are sent before their replies are read.
 const PIPELINE_DEPTH: u64 = 8;
 
 /// Returns the name of a key. `batch` is the batch number as text, or a placeholder for it.
-pub(crate) fn key(prefix: &str, batch: &[u8], index: u64) -> Vec<u8> {
+pub fn key(prefix: &str, batch: &[u8], index: u64) -> Vec<u8> {
     [prefix.as_bytes(), b"fill:", batch, format!(":{index}").as_bytes()].concat()
 }
 

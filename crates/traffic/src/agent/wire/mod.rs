@@ -14,7 +14,7 @@ mod question;
 mod reply;
 mod write;
 
-pub(crate) use question::{CommandOutcome, CommandRequest, ReplyTree, SessionMode};
+pub use question::{CommandOutcome, CommandRequest, ReplyTree, SessionMode};
 pub use reply::{Answer, Bytes, Content, Value};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
@@ -227,7 +227,7 @@ impl Limits {
     pub const PATIENT: Self = Self { connect_ms: 15_000, answer_ms: 30_000 };
     /// Timeouts for connections through a Service. They are short because a packet to a deleted pod
     /// gets no answer, and the next attempt may reach the new pod.
-    pub(crate) const THROUGH_SERVICE: Self = Self { connect_ms: 5000, answer_ms: 5000 };
+    pub const THROUGH_SERVICE: Self = Self { connect_ms: 5000, answer_ms: 5000 };
 
     pub(crate) fn connect_timeout(self) -> Duration {
         Duration::from_millis(self.connect_ms)
@@ -238,7 +238,7 @@ impl Limits {
     }
 
     /// Returns the maximum time for connecting, the handshake and one command.
-    pub(crate) fn total_timeout(self) -> Duration {
+    pub fn total_timeout(self) -> Duration {
         // The handshake and the command each wait for a reply.
         self.connect_timeout() + self.reply_timeout() * 2
     }

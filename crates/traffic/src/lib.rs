@@ -26,15 +26,12 @@ mod workload;
 mod writing;
 
 pub use agent::{
-    NOBODYS,
+    NOBODYS, is_unresolved, was_not_sent,
     wire::{
-        Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, ServerState,
-        Standing, Tally, Tls, TlsVerification, Value, Verify, WriteKind,
+        Answer, Bytes, CommandOutcome, CommandRequest, Content, EntryId, Fate, Limits, Load,
+        NotEntryId, Place, Reply, ReplyTree, ServerState, SessionMode, Standing, Tally, Tls,
+        TlsVerification, Value, Verify, WriteKind,
     },
-};
-pub(crate) use agent::{
-    is_unresolved, was_not_sent,
-    wire::{CommandOutcome, CommandRequest, ReplyTree, SessionMode},
 };
 pub use client::{Client, Holding, HttpAnswer, HttpRequest};
 pub use comparison::{Comparison, Difference, Loss};

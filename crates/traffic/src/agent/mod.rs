@@ -11,7 +11,7 @@
 mod ask;
 mod connection;
 mod discovery;
-pub(crate) mod fill;
+pub mod fill;
 mod hold;
 mod http;
 mod observe;
@@ -29,7 +29,7 @@ mod writer;
 use ask::Sessions;
 pub(super) use connection::connect_failed;
 use connection::{ExchangeError, RedisConnection};
-pub(crate) use connection::{is_unresolved, was_not_sent};
+pub use connection::{is_unresolved, was_not_sent};
 use discovery::connect;
 pub use observe::NOBODYS;
 use output::{OutputClosed, RecordSink};

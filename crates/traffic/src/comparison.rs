@@ -84,7 +84,7 @@ impl fmt::Display for Difference {
 
 impl Comparison {
     /// Adds the comparison of other keys.
-    pub(crate) fn add(&mut self, other: &Self) {
+    pub fn add(&mut self, other: &Self) {
         self.acknowledged += other.acknowledged;
         self.kept += other.kept;
         self.lost += other.lost;
@@ -118,7 +118,7 @@ impl Comparison {
     }
 
     /// Describes the worst kind of difference, without an example.
-    pub(crate) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         match (self.lost, self.changed) {
             (0, 0) => format!("{} values were written by no client", self.phantom),
             (0, changed) => {
