@@ -2,11 +2,9 @@
 //! or with a hidden first argument.
 
 use crate::{
-    cli::this_build,
-    scenario::runbook::kubectl,
-    systems::BUILT_INS,
-    targets::{image, local::node},
+    cli::this_build, scenario::runbook::kubectl, systems::BUILT_INS, targets::local::node,
 };
+use redis_conformance_images as image;
 use redis_conformance_plan::example_server;
 use redis_conformance_traffic::agent;
 use std::{env, process::ExitCode};

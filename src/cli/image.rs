@@ -2,12 +2,9 @@
 //! the real image.
 
 use super::{CliArguments, CommandError, output::print};
-use crate::{
-    systems::BUILT_INS,
-    targets::image::{Programs, archive},
-    verdicts::Exit,
-};
+use crate::{systems::BUILT_INS, verdicts::Exit};
 use clap::Args;
+use redis_conformance_images::{Programs, archive};
 use std::path::PathBuf;
 
 /// Write an image archive for a cluster that cannot pull the image itself.

@@ -12,13 +12,13 @@ use super::{
 use crate::{
     report::{Event, size},
     scenario::selection::Selection,
-    targets::image::{Programs, cache, is_without_registries},
     verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use redis_conformance_base::{time::written, trust::Trust};
+use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Pull, Removal, Store};
 use std::{

@@ -19,12 +19,12 @@ use crate::{
     targets::{
         docker,
         docker::{ContainerCommand, NodeImage},
-        image::{Programs, is_without_registries, supply::ImageDelivery},
     },
     verdicts::Exit,
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_images::{Programs, is_without_registries, supply::ImageDelivery};
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_plan::{config_file, config_file::Config};

@@ -13,10 +13,10 @@ use crate::{
         selection::{ChartSettings, Selection, home::is_checkout},
     },
     systems::BUILT_INS,
-    targets::image::cache,
 };
 use clap::Args;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_images::cache;
 use redis_conformance_manifest::{STANDARD_INPUT, inventory::OnBuildError};
 use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},

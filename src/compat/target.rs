@@ -15,13 +15,13 @@ pub mod docker {
 }
 
 pub mod image {
-    pub use crate::targets::image::{
+    pub use redis_conformance_images::{
         CLIENT_IMAGE, GLUTTON, GREETED, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE,
         Programs, Replacement, Unpacked, VISITOR, cache, multicall, remove_leftovers,
     };
 
     pub mod archive {
-        pub use crate::targets::image::archive::{ArchiveError, Archived, write};
+        pub use redis_conformance_images::archive::{ArchiveError, Archived, write};
     }
 }
 

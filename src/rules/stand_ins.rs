@@ -5,11 +5,9 @@
 //! records it as an *assumption*: a known difference between the test run and production.
 //! `base::assumption` decides whether the failure then counts as "not tested".
 
-use crate::{
-    rules::{causes::meant_setting, context::SymptomContext},
-    targets::image::Programs,
-};
+use crate::rules::{causes::meant_setting, context::SymptomContext};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_images::Programs;
 use redis_conformance_manifest::{FactSource, FileCompatibility, ImageRef, Place};
 use redis_conformance_observation::{
     observation::EventObservation,

@@ -2,7 +2,6 @@
 
 #[cfg(feature = "docker")]
 pub mod docker;
-pub mod image;
 #[cfg(feature = "kube")]
 pub mod kube;
 pub mod local;

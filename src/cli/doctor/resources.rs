@@ -2,14 +2,7 @@
 //! place of images, cores, open files and disk space.
 
 use super::{super::CliArguments, DoctorRow};
-use crate::{
-    report::evidence::free_mebibytes,
-    systems::BUILT_INS,
-    targets::{
-        image::{Programs, cache, is_without_registries},
-        local::node,
-    },
-};
+use crate::{report::evidence::free_mebibytes, systems::BUILT_INS, targets::local::node};
 use redis_conformance_base::{
     host::{
         Host, HostCheckStatus,
@@ -18,6 +11,7 @@ use redis_conformance_base::{
     open_files,
     remedy::Os,
 };
+use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_registry::Store;
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 

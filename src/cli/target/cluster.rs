@@ -7,16 +7,14 @@
 use super::TargetArgs;
 use crate::{
     scenario::case::Provider,
-    targets::{
-        image::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier},
-        kube::{
-            Access, Cluster, Journal, source,
-            source::{ClusterTool, Existing, ManagedCluster, Source},
-        },
+    targets::kube::{
+        Access, Cluster, Journal, source,
+        source::{ClusterTool, Existing, ManagedCluster, Source},
     },
 };
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
+use redis_conformance_images::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier};
 use redis_conformance_manifest::Object;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{Target, TargetError};

@@ -7,13 +7,11 @@ use super::super::{CommandError, progress::send};
 use crate::{
     report::Event,
     scenario::case::Provider,
-    targets::{
-        image,
-        image::{Programs, Replacement, is_without_registries},
-        local::control::{LocalOptions, LocalTarget},
-    },
+    targets::local::control::{LocalOptions, LocalTarget},
 };
 use async_trait::async_trait;
+use redis_conformance_images as image;
+use redis_conformance_images::{Programs, Replacement, is_without_registries};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{Target, TargetError};
 use std::{

@@ -6,8 +6,8 @@
 use crate::{
     cli::output::print_error,
     scenario::{case::Subject, run::forecast},
-    targets::image::{Programs, is_without_registries},
 };
+use redis_conformance_images::{Programs, is_without_registries};
 
 /// The most predictions that are printed for one subject.
 const MAX_PREDICTIONS: usize = 5;

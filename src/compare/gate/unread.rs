@@ -18,9 +18,9 @@ use super::{
 };
 use crate::{
     scenario::{case::Case, steps::needs_applications},
-    targets::image::Programs,
     verdicts::change::Changes,
 };
+use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     Object, RedisContent, compose,
     inventory::{CandidateKind, is_in_excluded_folder},

@@ -7,10 +7,10 @@
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use crate::{
     scenario::protocol::{RemarkKind, RunResults},
-    targets::image::{NODE_PROGRAMS, cache, is_without_registries},
     verdicts::{Outcome, ScenarioResult, survival::Fate},
 };
 use redis_conformance_base::root::Under as _;
+use redis_conformance_images::{NODE_PROGRAMS, cache, is_without_registries};
 use redis_conformance_manifest::{
     ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path,
 };

@@ -19,13 +19,11 @@ mod starts;
 mod subject;
 mod workloads;
 
-use crate::{
-    report::evidence::slug, survival::run::why_event_cannot_happen, targets::image::Replacement,
-    verdicts::survival,
-};
+use crate::{report::evidence::slug, survival::run::why_event_cannot_happen, verdicts::survival};
 use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
+use redis_conformance_images::Replacement;
 use redis_conformance_manifest::{Object, ObjectIndex, Roles, roles::ContainerId};
 use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{

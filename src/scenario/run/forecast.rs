@@ -12,13 +12,13 @@ use crate::{
         case::Subject,
         steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
     },
-    targets::image::Programs,
     verdicts::finding::{Finding, Severity},
 };
 use redis_conformance_base::{
     assumption::{VerdictEffect, VerdictTopic},
     redact::Redactor,
 };
+use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server,
 };

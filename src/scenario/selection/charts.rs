@@ -1,6 +1,6 @@
 //! The Helm settings that apply to every chart of a run, such as `--set` and `--release-name`.
 
-use crate::targets::image::cache;
+use redis_conformance_images::cache;
 use redis_conformance_manifest::{ChartOptions, GivenSecrets};
 use redis_conformance_plan::config_file::Config;
 use std::path::PathBuf;

@@ -5,16 +5,14 @@
 //! clients.
 
 use super::{ChartSettings, Selection};
-use crate::{
-    scenario::{
-        case::{Case, Subject, Variant},
-        problem::CommandError,
-    },
-    targets::image::pull_policy,
+use crate::scenario::{
+    case::{Case, Subject, Variant},
+    problem::CommandError,
 };
 use anyhow::Context as _;
 use futures::future::join_all;
 use redis_conformance_base::trust::Trust;
+use redis_conformance_images::pull_policy;
 use redis_conformance_manifest::{
     ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError,
 };

@@ -6,7 +6,7 @@
 //! this machine failed.
 
 use super::DockerError;
-use crate::targets::image::skeleton::below_root;
+use redis_conformance_images::skeleton::below_root;
 use std::{
     collections::BTreeSet,
     fs::{self, File},

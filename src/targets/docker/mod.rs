@@ -10,11 +10,11 @@ mod files;
 mod node_image;
 mod sweep;
 
-use crate::targets::image::{IN_DOCKER_VARIABLE, NODE_IMAGE};
 pub(crate) use container::Conversation;
 use container::DockerContainer;
 pub use error::DockerError;
 pub(crate) use node_image::NodeImage;
+use redis_conformance_images::{IN_DOCKER_VARIABLE, NODE_IMAGE};
 use std::{env, ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 pub use sweep::sweep;
 use testcontainers::{bollard::Docker, core::client::docker_client_instance};

@@ -5,8 +5,8 @@
 //! [`DockerError::Here`] means that an operation on this machine failed.
 
 use super::{DockerError, error::no_image};
-use crate::targets::image::{NODE_IMAGE, build::build, cache};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_images::{NODE_IMAGE, build::build, cache};
 use std::{
     env,
     fs::{self, File, TryLockError},

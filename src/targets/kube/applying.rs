@@ -17,7 +17,6 @@ use super::{
     probe::enforcement_remark,
     scenario::ClusterScenario,
 };
-use crate::targets::image::Programs;
 use futures::future::{join, join_all, try_join_all};
 use kube::api::{Patch, PatchParams};
 use redis_conformance_base::{
@@ -25,6 +24,7 @@ use redis_conformance_base::{
     assumption::Assumption,
     wait::{Look, Until},
 };
+use redis_conformance_images::Programs;
 use redis_conformance_manifest::{Container, Object, Place, Workload, json};
 use redis_conformance_target::{
     Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,

@@ -9,8 +9,8 @@ use super::{
     scenario::ClusterScenario,
     workers::{OBSERVER_LABEL, tolerations},
 };
-use crate::targets::image::PAUSE;
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_images::PAUSE;
 use redis_conformance_manifest::{ObjectKey, json};
 use redis_conformance_target::{
     ContainerRef, RESTARTS, Target as _, TargetError, permanent_obstacle, status::ContainerStatus,

@@ -18,7 +18,6 @@ use super::{
     watches::Watches,
     workers::OBSERVER_LABEL,
 };
-use crate::targets::image::{Image, Programs};
 use anyhow::Context as _;
 use async_trait::async_trait;
 use kube::{
@@ -26,6 +25,7 @@ use kube::{
     api::{DeleteParams, ListParams, Patch, PatchParams},
 };
 use redis_conformance_base::wait::{Look, Until, at_most};
+use redis_conformance_images::{Image, Programs};
 use redis_conformance_manifest::{json, operator::CRD};
 use redis_conformance_target::TargetError;
 use serde_json::{Value, json};

@@ -11,8 +11,8 @@ use super::{
     error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
-use crate::targets::image::{Image, Programs, is_without_registries};
 use redis_conformance_base::wait::Look;
+use redis_conformance_images::{Image, Programs, is_without_registries};
 use redis_conformance_manifest::{ImageRef, Object, Place, compose::BuiltImage};
 use redis_conformance_target::{
     Applied, Capability, TargetError, Unsupported,

@@ -6,7 +6,7 @@
 
 /// Stubs for the local cluster.
 pub mod control {
-    use crate::targets::image::Programs;
+    use redis_conformance_images::Programs;
     use redis_conformance_target::{Target, TargetError};
     use std::{sync::Arc, time::Duration};
 

@@ -15,7 +15,6 @@ use super::{
     status::{StartupStage, StartupStatus},
     this_node,
 };
-use crate::targets::image::remove_leftovers;
 use nix::{
     sched::{CloneFlags, unshare},
     sys::{
@@ -28,6 +27,7 @@ use redis_conformance_base::{
     process::read_start_time,
     wait::{Look, TimedOut, Until},
 };
+use redis_conformance_images::remove_leftovers;
 use std::{
     ffi::OsString,
     fs::File,

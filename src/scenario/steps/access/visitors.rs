@@ -14,7 +14,6 @@ use crate::{
         world::runtime::ServerInstance,
     },
     survival::{fault::Canary, run::ping_from},
-    targets::image::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY},
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
@@ -22,6 +21,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::pause,
 };
+use redis_conformance_images::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY};
 use redis_conformance_manifest::{
     ObjectIndex, Place, Workload,
     network_policy::{Direction, PolicyPod, plugin_policy_message},

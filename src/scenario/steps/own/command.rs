@@ -5,13 +5,11 @@
 //! procedures. It cannot reach pods directly, so it connects to loopback ports that a client pod
 //! relays.
 
-use crate::{
-    scenario::{
-        runbook::{Block, Ended, Runbook, ToolScope},
-        steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
-    },
-    targets::image::IN_DOCKER_VARIABLE,
+use crate::scenario::{
+    runbook::{Block, Ended, Runbook, ToolScope},
+    steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
 };
+use redis_conformance_images::IN_DOCKER_VARIABLE;
 use redis_conformance_manifest::{
     ManifestSet, Place,
     json::{list, text},

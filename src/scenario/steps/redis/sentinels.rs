@@ -16,13 +16,13 @@ use crate::{
         replies,
         run::{SurvivalRun, WaitGoal},
     },
-    targets::image::Programs,
 };
 use cucumber::{given, then};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
 };
+use redis_conformance_images::Programs;
 use redis_conformance_observation::view::{HealthView, MonitoredMaster, RedisTopology};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_traffic::Ledger;

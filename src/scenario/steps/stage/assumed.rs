@@ -18,13 +18,13 @@ use crate::{
         stage::{ScenarioStage, tools, workload::RedisUnderTest},
     },
     survival::run::peers,
-    targets::image::Programs,
     verdicts::Qualifier,
 };
 use redis_conformance_base::assumption::{
     Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
     check_against_assumptions,
 };
+use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectIndex, ObjectKey, Workload,
     compose::BuiltImage,

@@ -5,11 +5,9 @@
 //! that a step runs gets an init container that waits until it can connect to Redis.
 
 use super::live::{describe_pods, pods_of};
-use crate::{
-    scenario::steps::{Failure, StepResult},
-    targets::image::{ADMISSION_COMMAND, CLIENT_IMAGE, POLICY_DELAY},
-};
+use crate::scenario::steps::{Failure, StepResult};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_images::{ADMISSION_COMMAND, CLIENT_IMAGE, POLICY_DELAY};
 use redis_conformance_manifest::{Object, ObjectKey, json::list};
 use redis_conformance_target::{Target, status::ContainerStatus};
 use redis_conformance_traffic::Endpoint;

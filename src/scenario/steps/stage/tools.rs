@@ -5,14 +5,12 @@
 //! versions of those tools, or none. Such a difference from production is recorded as an
 //! [`Assumption`].
 
-use crate::{
-    rules::push_new,
-    targets::image::{shell, shell::is_installed_on_host},
-};
+use crate::rules::push_new;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
 };
+use redis_conformance_images::{shell, shell::is_installed_on_host};
 use redis_conformance_manifest::{
     Container, ManifestSet, ObjectIndex,
     json::text,

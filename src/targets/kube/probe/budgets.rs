@@ -4,14 +4,12 @@
 //! and requests its eviction as a dry run.
 
 use super::{ProbeVerdict, failure_message};
-use crate::targets::{
-    image::PAUSE,
-    kube::{
-        cluster::{Cluster, EnforcementCheck},
-        error::{cluster_failure, is_blocked_by_budget},
-    },
+use crate::targets::kube::{
+    cluster::{Cluster, EnforcementCheck},
+    error::{cluster_failure, is_blocked_by_budget},
 };
 use redis_conformance_base::wait::Look;
+use redis_conformance_images::PAUSE;
 use redis_conformance_manifest::json;
 use redis_conformance_target::TargetError;
 use serde_json::{Value, json};

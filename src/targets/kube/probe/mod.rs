@@ -18,9 +18,9 @@ use super::{
         scheduler_message,
     },
 };
-use crate::targets::image::GLUTTON;
 use anyhow::anyhow;
 use redis_conformance_base::wait::Look;
+use redis_conformance_images::GLUTTON;
 use redis_conformance_manifest::json;
 use redis_conformance_target::{
     TargetError,

@@ -5,15 +5,13 @@
 //! attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
 
 use super::{ProbeVerdict, failure_message};
-use crate::targets::{
-    image::{GREETED, GREETER, GREETER_PORT, VISITOR},
-    kube::{
-        cluster::{Cluster, EnforcementCheck},
-        error::cluster_failure,
-        helper_pod::{HelperPod, POD_START_TIMEOUT},
-    },
+use crate::targets::kube::{
+    cluster::{Cluster, EnforcementCheck},
+    error::cluster_failure,
+    helper_pod::{HelperPod, POD_START_TIMEOUT},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_images::{GREETED, GREETER, GREETER_PORT, VISITOR};
 use redis_conformance_manifest::json;
 use redis_conformance_target::TargetError;
 use serde_json::{Value, json};

@@ -4,15 +4,13 @@
 //! A [`Source`] provides a run with its cluster, and releases the cluster afterwards.
 
 use super::rights;
-use crate::targets::{
-    image::Image,
-    kube::{
-        access::Access,
-        cluster::{ClusterInfo, Source},
-        journal::Journal,
-    },
+use crate::targets::kube::{
+    access::Access,
+    cluster::{ClusterInfo, Source},
+    journal::Journal,
 };
 use async_trait::async_trait;
+use redis_conformance_images::Image;
 
 /// An existing cluster, which the run neither creates nor deletes.
 pub struct Existing(ClusterInfo);

@@ -7,17 +7,15 @@ use super::{
     managed::{LoadedImages, ManagedCluster},
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
-use crate::targets::{
-    image::{
-        Image, NODE_IMAGE, Programs,
-        archive::{ArchiveContents, Archived, DigestedLayer},
-        build::{add_tools, build},
-    },
-    kube::program::QUICK_COMMAND_TIMEOUT,
-};
+use crate::targets::kube::program::QUICK_COMMAND_TIMEOUT;
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
 use redis_conformance_base::build::version;
+use redis_conformance_images::{
+    Image, NODE_IMAGE, Programs,
+    archive::{ArchiveContents, Archived, DigestedLayer},
+    build::{add_tools, build},
+};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
 use redis_conformance_registry::Docker;
 use std::{

@@ -7,15 +7,12 @@
 use super::tools::{
     ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,
 };
-use crate::targets::{
-    image::{CLIENT_IMAGE, Image, supply::ImageSupplier},
-    kube::{
-        access::Access,
-        cluster::{ClusterInfo, Source},
-        journal::{Debt, Journal, RepairAction},
-        nodes::Nodes,
-        program::{HostProgram, QUICK_COMMAND_TIMEOUT},
-    },
+use crate::targets::kube::{
+    access::Access,
+    cluster::{ClusterInfo, Source},
+    journal::{Debt, Journal, RepairAction},
+    nodes::Nodes,
+    program::{HostProgram, QUICK_COMMAND_TIMEOUT},
 };
 use anyhow::Context as _;
 use async_trait::async_trait;
@@ -24,6 +21,7 @@ use redis_conformance_base::{
     host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
     wait::pause,
 };
+use redis_conformance_images::{CLIENT_IMAGE, Image, supply::ImageSupplier};
 use redis_conformance_registry::{Docker, STANDS_FOR};
 use redis_conformance_target::SMALL_CLUSTER_WORKERS;
 use std::{
@@ -477,8 +475,8 @@ pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> any
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image::archive::Archived;
     use redis_conformance_base::host::recorded::RecordedHost;
+    use redis_conformance_images::archive::Archived;
     use redis_conformance_testing::recorded_host;
     use rstest::rstest;
     use std::fs;

@@ -20,12 +20,13 @@ use super::{
     store::ApiRefusal,
     users,
 };
-use crate::targets::{image::Programs, local::runtime};
+use crate::targets::local::runtime;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
     host::pods::POLLED_LIMITS_NOTE,
     products::mentions_redis,
 };
+use redis_conformance_images::Programs;
 use redis_conformance_manifest::{ImageRef, Object, compose::BuiltImage, is_built_in};
 use redis_conformance_target::{
     Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram,

@@ -12,11 +12,9 @@ use super::{
     policies,
     store::{ApiRefusal, ClusterStore},
 };
-use crate::targets::{
-    image::{Programs, pull_policy},
-    local::runtime::{Isolation, Network},
-};
+use crate::targets::local::runtime::{Isolation, Network};
 use futures::future::join_all;
+use redis_conformance_images::{Programs, pull_policy};
 use redis_conformance_manifest::{ObjectKey, defaults};
 use redis_conformance_target::{ContainerRef, Order, Skip, TargetError, links::CutLinks};
 use serde_json::{Value, json};

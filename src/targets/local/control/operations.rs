@@ -21,10 +21,10 @@ use super::{
     store::ApiRefusal,
     users,
 };
-use crate::targets::image::CLIENT_IMAGE;
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_images::CLIENT_IMAGE;
 use redis_conformance_manifest::{Object, ObjectKey, Place};
 use redis_conformance_registry::Pull;
 use redis_conformance_target::{

@@ -1,6 +1,6 @@
 //! The settings of a local cluster, which this tool imitates with processes on this machine.
 
-use crate::targets::image::Programs;
+use redis_conformance_images::Programs;
 pub use redis_conformance_manifest::{DISK, LOCAL_PATH};
 use redis_conformance_target::DEFAULT_CLASS;
 use serde_json::{Value, json};

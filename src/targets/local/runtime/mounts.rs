@@ -9,12 +9,12 @@ use super::{
     Mount,
     plan::{ContainerPlan, OverlayLayers},
 };
-use crate::targets::image::skeleton::below_root;
 use nix::{
     mount::{MntFlags, MsFlags, mount, umount2},
     sys::statvfs::{FsFlags, statvfs},
     unistd::{chdir, pivot_root},
 };
+use redis_conformance_images::skeleton::below_root;
 use std::{
     fs, io,
     os::unix::fs::{PermissionsExt as _, lchown, symlink},

@@ -10,7 +10,7 @@ use super::{
     plan::{ContainerPlan, OverlayLayers},
     virtual_env,
 };
-use crate::targets::image::skeleton::{self, below_root};
+use redis_conformance_images::{skeleton, skeleton::below_root};
 use std::{
     collections::BTreeMap,
     fs::{self, DirBuilder, Permissions},

@@ -17,11 +17,11 @@ use super::{
     helper::IdlePod,
     lifecycle::{await_dependencies, bring_up},
 };
-use crate::targets::image::shell::is_shell;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
     products,
 };
+use redis_conformance_images::shell::is_shell;
 use redis_conformance_manifest::{
     ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer,
 };

@@ -12,8 +12,8 @@ pub(super) mod pod_security;
 pub(super) mod quota;
 
 use super::{json::text, store::ApiRefusal};
-use crate::targets::image::CLIENT_IMAGE;
 pub(super) use change::check as check_change;
+use redis_conformance_images::CLIENT_IMAGE;
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::{Object, Place};
 use serde_json::Value;

@@ -9,8 +9,8 @@ use super::super::{
     json::text,
     store::ClusterStore,
 };
-use crate::targets::image::shell;
 use redis_conformance_base::products;
+use redis_conformance_images::shell;
 use redis_conformance_manifest::{ImageRef, ManifestSet, Object, ObjectIndex, Place, Workload};
 use serde_json::Value;
 use std::{io, path::Path};

@@ -15,7 +15,7 @@ use super::{
     security::{self, ImageUsers, ProcessUser},
     volumes::{self, PreparedVolume},
 };
-use crate::targets::image::Image;
+use redis_conformance_images::Image;
 use redis_conformance_manifest::{ImageRef, Quantity, expand_within_budget, guard::Guard};
 use serde_json::Value;
 use std::{

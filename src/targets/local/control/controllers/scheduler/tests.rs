@@ -1,7 +1,8 @@
 //! Where a pod goes, and why it goes nowhere.
 
 use super::{super::super::options::LocalOptions, *};
-use crate::targets::{image::Programs, local::control::node::NodePower};
+use crate::targets::local::control::node::NodePower;
+use redis_conformance_images::Programs;
 use rstest::rstest;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";

@@ -23,13 +23,13 @@ use super::{
     volumes,
     volumes::PreparedVolume,
 };
-use crate::targets::image::Image;
 use futures::{
     FutureExt, StreamExt,
     future::{BoxFuture, join_all, pending},
     stream::FuturesUnordered,
 };
 use redis_conformance_base::wait::pause;
+use redis_conformance_images::Image;
 use redis_conformance_manifest::{ObjectKey, compose, compose::ContainerLifecycle};
 use redis_conformance_target::{TargetError, Unsupported};
 pub(in super::super) use runtime::{ContainerInstance, PodRuntime};

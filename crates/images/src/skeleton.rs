@@ -4,7 +4,7 @@
 use std::path::{Component, Path, PathBuf};
 
 /// The standard directories and their modes. `/var/run` is not listed: it is a link to `/run`.
-pub(in crate::targets) const DIRECTORIES: [(&str, u32); 17] = [
+pub const DIRECTORIES: [(&str, u32); 17] = [
     ("dev", 0o755),
     ("proc", 0o555),
     ("sys", 0o555),
@@ -25,7 +25,7 @@ pub(in crate::targets) const DIRECTORIES: [(&str, u32); 17] = [
 ];
 
 /// The default files in `/etc`, as name and content. An image may replace them with its own.
-pub(in crate::targets) const ETC_FILES: [(&str, &str); 3] = [
+pub const ETC_FILES: [(&str, &str); 3] = [
     (
         "passwd",
         "root:x:0:0:root:/root:/bin/sh\nredis:x:999:1000:redis:/home/redis:/bin/sh\nnobody:x:\
@@ -41,7 +41,7 @@ pub(in crate::targets) const ETC_FILES: [(&str, &str); 3] = [
 
 /// Makes a path in an image relative to the image's root, and resolves `.` and `..`. The result
 /// cannot escape from the folder that it is joined to.
-pub(in crate::targets) fn below_root(path: &Path) -> PathBuf {
+pub fn below_root(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for component in path.components() {
         match component {

@@ -22,7 +22,7 @@ pub const GREETER: &str = "__greeter";
 pub const VISITOR: &str = "__visitor";
 /// The hidden command of an init container that waits until it can connect to the host and port in
 /// the next two arguments.
-pub(crate) const ADMISSION_COMMAND: &str = "__admission";
+pub const ADMISSION_COMMAND: &str = "__admission";
 
 /// The memory that [`exceed_memory_limit`] allocates. It is little enough not to harm a machine
 /// that enforces no limits.

@@ -9,7 +9,7 @@
 //! application images in the example manifests. A *remark* is a sentence for the report.
 
 pub mod archive;
-pub(super) mod build;
+pub mod build;
 mod built;
 mod canary;
 mod command;
@@ -26,25 +26,21 @@ mod reference;
 mod registry;
 mod released;
 mod settings;
-pub(crate) mod shell;
-pub(in crate::targets) mod skeleton;
-pub(crate) mod supply;
+pub mod shell;
+pub mod skeleton;
+pub mod supply;
 
-pub(crate) use canary::POLICY_DELAY;
-pub use canary::{GREETED, GREETER_PORT};
-pub(crate) use multicall::ADMISSION_COMMAND;
-pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
-pub use node::NODE_IMAGE;
-pub(crate) use node::NODE_PROGRAMS;
+pub use canary::{GREETED, GREETER_PORT, POLICY_DELAY};
+pub use multicall::{ADMISSION_COMMAND, GLUTTON, GREETER, PAUSE, VISITOR, multicall};
+pub use node::{NODE_IMAGE, NODE_PROGRAMS};
 use redis::RedisServer;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
 use redis_conformance_plan::{built_in::BuiltIns, example_server::ExampleServer};
 use redis_conformance_registry::{Docker, Pull, Registries};
 use redis_conformance_target::{Capability, Unsupported};
-pub(crate) use registry::pull_policy;
 use registry::{ImagePuller, PullResult};
-pub use registry::{Listener, Unpacked, cache, remove_leftovers};
+pub use registry::{Listener, Unpacked, cache, pull_policy, remove_leftovers};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -57,11 +53,11 @@ pub const CLIENT_IMAGE: &str = "redis-conformance-client";
 
 /// An environment variable that is set inside the container of `--target docker`. Its value is the
 /// container's id.
-pub(crate) const IN_DOCKER_VARIABLE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
+pub const IN_DOCKER_VARIABLE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
 /// An environment variable that turns off registries and the image cache. Stand-ins then run for
 /// all images.
-pub(crate) const WITHOUT_REGISTRY_VARIABLE: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
+pub const WITHOUT_REGISTRY_VARIABLE: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
 
 /// The uid of `redis` in the official images.
 const REDIS_UID: u32 = 999;
@@ -109,7 +105,7 @@ pub struct Image {
 
 impl Image {
     /// Returns the directories that a stand-in for `image` declares as volumes.
-    pub(in crate::targets) fn volumes_of_stand_in(&self, image: &ImageRef) -> Vec<PathBuf> {
+    pub fn volumes_of_stand_in(&self, image: &ImageRef) -> Vec<PathBuf> {
         if image.declares_data_volume() == Some(false) {
             return Vec::new();
         }
@@ -139,16 +135,16 @@ pub struct Programs {
     /// Pulls images. `None` if registries are turned off, so that only stand-ins run.
     puller: Option<Arc<ImagePuller>>,
     /// The replacements that were reported so far. All clones share them.
-    replacements: Arc<Mutex<BTreeSet<Replacement>>>,
+    pub replacements: Arc<Mutex<BTreeSet<Replacement>>>,
 }
 
 /// A record that a program of this machine ran instead of an image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Replacement {
-    pub(crate) image: String,
-    pub(crate) remark: String,
+    pub image: String,
+    pub remark: String,
     /// Whether this process tried to pull the image and failed.
-    pub(crate) pull_failed: bool,
+    pub pull_failed: bool,
 }
 
 /// A program that the user has configured for the images that match a pattern.
@@ -166,7 +162,7 @@ impl Programs {
     /// milliseconds.
     ///
     /// `images` is the config file's map from image patterns to programs. It takes precedence.
-    pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
+    pub fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
         let mut programs = Self {
             own_program: std::env::current_exe()
                 .unwrap_or_else(|_| PathBuf::from("/proc/self/exe")),
@@ -185,12 +181,12 @@ impl Programs {
     }
 
     /// Whether the `images` of a config file name a program for the image.
-    pub(crate) fn is_configured(images: &BTreeMap<String, PathBuf>, image: &str) -> bool {
+    pub fn is_configured(images: &BTreeMap<String, PathBuf>, image: &str) -> bool {
         images.keys().any(|pattern| reference::matches_pattern(&ImageRef::parse(image), pattern))
     }
 
     /// Returns an instance without Redis servers, registries or configured programs, for tests.
-    pub(crate) fn none() -> Self {
+    pub fn none() -> Self {
         Self {
             own_program: PathBuf::new(),
             built_ins: BuiltIns::default(),
@@ -266,7 +262,7 @@ impl Programs {
 
     /// Whether the image must be pulled. That is not so if this program provides it, or if the
     /// config file replaces it.
-    pub(crate) fn needs_pull(&self, image: &str) -> bool {
+    pub fn needs_pull(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
         self.configured_for(&reference).is_none() && !self.is_provided_by_us(&reference)
     }
@@ -304,7 +300,7 @@ impl Programs {
     }
 
     /// Whether the image is the official PostgreSQL image.
-    pub(crate) fn is_postgres(image: &str) -> bool {
+    pub fn is_postgres(image: &str) -> bool {
         postgres::is_postgres(&ImageRef::parse(image))
     }
 
@@ -332,7 +328,7 @@ impl Programs {
 
     /// Like [`Self::replacement`], but returns the remark as an [`Assumption`]: a recorded
     /// difference from production.
-    pub(in crate::targets) fn replacement_assumption(&self, image: &str) -> Option<Assumption> {
+    pub fn replacement_assumption(&self, image: &str) -> Option<Assumption> {
         let kind = if self.redis_for(&ImageRef::parse(image)).is_some() {
             AssumptionKind::OtherVersion
         } else {
@@ -341,7 +337,7 @@ impl Programs {
         Some(Assumption::harmless(kind, image, self.replacement(image)?))
     }
 
-    pub(crate) fn replacements(&self) -> Vec<Replacement> {
+    pub fn replacements(&self) -> Vec<Replacement> {
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
@@ -432,7 +428,7 @@ impl Programs {
 
     /// Whether the image has the name of one of our example servers, but another registry or tag.
     /// The example then runs only if the image cannot be pulled.
-    pub(in crate::targets) fn resembles_example_server(&self, image: &str) -> bool {
+    pub fn resembles_example_server(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
         let has_example_name = self.example_server(reference::repository(&reference)).is_some();
         has_example_name && !self.is_provided_by_us(&reference)
@@ -596,7 +592,7 @@ fn single_program_image(name: &str, program: &Path, command: Vec<String>) -> Ima
 }
 
 /// Whether the environment turns off registries, so that only stand-ins run.
-pub(crate) fn is_without_registries() -> bool {
+pub fn is_without_registries() -> bool {
     std::env::var_os(WITHOUT_REGISTRY_VARIABLE).is_some_and(|value| !value.is_empty())
 }
 

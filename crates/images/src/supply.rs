@@ -34,7 +34,7 @@ impl FoundImage {
 }
 
 /// Gets the images that Docker lacks.
-pub(crate) struct ImageSupplier {
+pub struct ImageSupplier {
     registries: Registries,
     /// The image cache. Without it, only Docker can pull.
     store: Option<Store>,
@@ -44,20 +44,20 @@ pub(crate) struct ImageSupplier {
 impl ImageSupplier {
     /// Creates a supplier that also uses the image cache. The cache is first shrunk to `limit`
     /// bytes.
-    pub(crate) fn new(registries: Registries, limit: u64, listener: Listener) -> Self {
+    pub fn new(registries: Registries, limit: u64, listener: Listener) -> Self {
         Self { registries, store: cache_if_usable(limit), listener: Arc::new(listener) }
     }
 
     /// Whether the config file forbids asking the image's own registry, by setting a mirror or
     /// offline mode. Docker does not know these settings, so it must not pull such an image.
-    pub(crate) fn is_own_registry_forbidden(&self, image: &str) -> bool {
+    pub fn is_own_registry_forbidden(&self, image: &str) -> bool {
         self.registries.offline
             || self.registries.mirrors.contains_key(&ImageRef::parse(image).registry)
     }
 
     /// Reports to the listener that Docker is pulling an image, until the returned guard is
     /// dropped.
-    pub(crate) fn report_pull<'a>(&'a self, image: &'a str) -> PullProgressGuard<'a> {
+    pub fn report_pull<'a>(&'a self, image: &'a str) -> PullProgressGuard<'a> {
         (self.listener)(image, Some(Progress { stage: Stage::Download, done: 0, total: 0 }));
         PullProgressGuard { listener: &self.listener, image }
     }
@@ -118,7 +118,7 @@ impl ImageSupplier {
 }
 
 /// A guard that reports the end of a pull to the listener when it is dropped.
-pub(crate) struct PullProgressGuard<'a> {
+pub struct PullProgressGuard<'a> {
     listener: &'a Listener,
     image: &'a str,
 }
@@ -178,7 +178,7 @@ async fn run_docker(arguments: &[&str]) -> anyhow::Result<()> {
 /// For kind and k3d, whose nodes get their images from Docker.
 impl ImageSupplier {
     /// Creates a supplier without a cache or registry settings, so only Docker pulls.
-    pub(in crate::targets) fn without_settings() -> Self {
+    pub fn without_settings() -> Self {
         Self {
             registries: Registries::default(),
             store: None,
@@ -186,13 +186,13 @@ impl ImageSupplier {
         }
     }
 
-    pub(in crate::targets) fn is_offline(&self) -> bool {
+    pub fn is_offline(&self) -> bool {
         self.registries.offline
     }
 
     /// Returns an error message if the image has a digest and its registry may not be asked. An
     /// archive cannot carry a name with a digest, so only that registry can provide the image.
-    pub(in crate::targets) fn digest_error(&self, image: &str) -> Option<String> {
+    pub fn digest_error(&self, image: &str) -> Option<String> {
         if !has_digest(image) || !self.is_own_registry_forbidden(image) {
             return None;
         }
@@ -204,7 +204,7 @@ impl ImageSupplier {
     }
 
     /// Gets an image that Docker lacks, and stores it in Docker. The error says why that failed.
-    pub(in crate::targets) async fn give_to_docker(&self, image: &str) -> Result<(), String> {
+    pub async fn give_to_docker(&self, image: &str) -> Result<(), String> {
         // An image that a Compose file builds is never pulled, because a registry may have an
         // unrelated image with the same name.
         if let Some(built) = redis_conformance_manifest::compose::BuiltImage::from_reference(image)
@@ -244,23 +244,20 @@ async fn load_into_docker(image: DownloadedImage) -> anyhow::Result<()> {
 
 /// The images that the host has prepared for the container of `--target docker`.
 #[derive(Default)]
-pub(crate) struct ImageDelivery {
+pub struct ImageDelivery {
     /// The images to export from Docker, if it has them.
-    pub(crate) docker_images: Vec<String>,
+    pub docker_images: Vec<String>,
     /// The files of the images that come from the cache.
-    pub(crate) files: Vec<std::path::PathBuf>,
+    pub files: Vec<std::path::PathBuf>,
     /// Environment variables that tell the command in the container where the images are, and why
     /// others are missing.
-    pub(crate) environment: Vec<(String, String)>,
+    pub environment: Vec<(String, String)>,
 }
 
 impl ImageSupplier {
     /// Gets these images concurrently. This happens on the host, because the container lacks the
     /// user's logins, CA certificates and cache.
-    pub(crate) async fn deliver(
-        &self,
-        images: Vec<(String, Pull)>,
-    ) -> anyhow::Result<ImageDelivery> {
+    pub async fn deliver(&self, images: Vec<(String, Pull)>) -> anyhow::Result<ImageDelivery> {
         let searches = images.iter().map(|(image, policy)| self.find(image, *policy));
         let results = futures::future::join_all(searches).await;
 

@@ -21,7 +21,7 @@ impl Programs {
     ///
     /// The choice holds for all containers of an image, because a replica cannot load the snapshot
     /// of a later version.
-    pub(in crate::targets) fn require_settings_of(&mut self, object: &Value) {
+    pub fn require_settings_of(&mut self, object: &Value) {
         self.needed_version = self.needed_version.max(needed_version(object));
     }
 
@@ -29,7 +29,7 @@ impl Programs {
     ///
     /// Returns the [`Assumption`] that reports this difference from production, or `None` if the
     /// object is unchanged.
-    pub(in crate::targets) fn leave_out_settings(
+    pub fn leave_out_settings(
         &self,
         images: impl FnOnce() -> Vec<String>,
         object: &mut Value,

@@ -23,7 +23,7 @@ const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date d
 
 /// Builds the image and stores it in Docker as `name`. It serves two purposes: `--target docker`
 /// runs in it (the node image), and so does the pod of the test client (the client image).
-pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
+pub async fn build(name: &str) -> anyhow::Result<()> {
     let no_configured_programs = Default::default();
     let node_image = Programs::new(BuiltIns::default(), &no_configured_programs).image(NODE_IMAGE);
     match node_image {
@@ -69,7 +69,7 @@ async fn build_from_local_programs(name: &str, mut image: Image) -> anyhow::Resu
 
 /// Returns the path of the BusyBox that will provide the image's shell and tools. If this machine
 /// has none, adds the machine's own tools to the image and returns `None`.
-pub(in crate::targets) fn add_tools(image: &mut Image) -> Option<PathBuf> {
+pub fn add_tools(image: &mut Image) -> Option<PathBuf> {
     if let Ok(busybox) = which::which("busybox") {
         return Some(busybox);
     }

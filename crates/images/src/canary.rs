@@ -17,7 +17,7 @@ pub const GREETER_PORT: u16 = 8379;
 /// The line that the visitor logs after a successful attempt. After a failed one it logs the error.
 pub const GREETED: &str = "greeted";
 /// The longest time that a network plugin may take to learn of a new pod.
-pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(20);
+pub const POLICY_DELAY: Duration = Duration::from_secs(20);
 
 /// The text that the greeter sends. A proxy may accept a connection for a pod that it then blocks,
 /// so only this text proves that the pod itself was reached.

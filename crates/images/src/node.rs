@@ -13,7 +13,7 @@ pub const NODE_IMAGE: &str = "redis-conformance-node";
 
 /// The programs that a run starts besides Redis and PostgreSQL. The image gets those that are
 /// installed on this machine.
-pub(crate) const NODE_PROGRAMS: [&str; 9] = [
+pub const NODE_PROGRAMS: [&str; 9] = [
     "bash",
     "helm",
     "kubectl",

@@ -36,7 +36,7 @@ impl Programs {
     ///
     /// Docker bind-mounts the whole source tree, and fills a new volume from the image. In a test
     /// run, the bind mount would be incomplete and the volume empty.
-    pub(in crate::targets) fn uncover_image_files(
+    pub fn uncover_image_files(
         &self,
         service: &Object,
         outgoing: &mut Value,

@@ -93,7 +93,7 @@ enum Availability {
 }
 
 /// Returns a container's `imagePullPolicy`.
-pub(crate) fn pull_policy(container: &Value) -> Pull {
+pub fn pull_policy(container: &Value) -> Pull {
     match text(container, "/imagePullPolicy") {
         "Always" => Pull::Always,
         "Never" => Pull::Never,
@@ -478,7 +478,7 @@ impl Image {
         not(target_os = "linux"),
         allow(dead_code, reason = "only targets on Linux need it")
     )]
-    pub(in crate::targets) fn with_tools(self, directory: Option<&Path>) -> Self {
+    pub fn with_tools(self, directory: Option<&Path>) -> Self {
         let Some(Unpacked { image: pulled, .. }) = &self.unpacked else { return self };
         let search_path = self
             .environment

@@ -23,11 +23,7 @@ impl Programs {
     /// program. Edits `outgoing`, the JSON that is applied for `object`.
     ///
     /// Returns an [`Assumption`], a difference from production, for each replaced command.
-    pub(in crate::targets) fn replace_commands(
-        &self,
-        object: &Object,
-        outgoing: &mut Value,
-    ) -> Vec<Assumption> {
+    pub fn replace_commands(&self, object: &Object, outgoing: &mut Value) -> Vec<Assumption> {
         let Some(workload) = Workload::of(object) else { return Vec::new() };
 
         let mut assumptions = Vec::new();

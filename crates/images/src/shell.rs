@@ -52,11 +52,11 @@ const MISSING_OPTIONS: [(&str, &str); 7] = [
 ];
 
 /// Whether the image contains only a shell and its tools.
-pub(crate) fn is_shell(image: &ImageRef) -> bool {
+pub fn is_shell(image: &ImageRef) -> bool {
     DISTRIBUTION_IMAGES.contains(&short_name(image)) || is_busybox(image)
 }
 
-pub(crate) fn is_busybox(image: &ImageRef) -> bool {
+pub fn is_busybox(image: &ImageRef) -> bool {
     BUSYBOX_IMAGES.contains(&short_name(image))
 }
 
@@ -73,10 +73,7 @@ pub(super) fn build_stand_in(image: &ImageRef) -> Image {
 
 /// Returns the BusyBox tools that would not work for the container's commands. This machine's
 /// versions run instead.
-pub(crate) fn replaced_tools(
-    set: &ObjectIndex<'_>,
-    container: &Container<'_>,
-) -> Vec<&'static str> {
+pub fn replaced_tools(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<&'static str> {
     incomplete_tools(&Script::possible_commands(set, container))
 }
 
@@ -125,11 +122,7 @@ fn is_option(word: &str, option: &str) -> bool {
 ///
 /// The shell of a static BusyBox prefers its built-in tools to those in `PATH`, and no option turns
 /// that off.
-pub(crate) fn busybox_without(
-    busybox: &Path,
-    tools: &[&str],
-    folder: &Path,
-) -> io::Result<PathBuf> {
+pub fn busybox_without(busybox: &Path, tools: &[&str], folder: &Path) -> io::Result<PathBuf> {
     // The containers of a pod start at the same time, and may ask for the same copy.
     static WRITE_LOCK: Mutex<()> = Mutex::new(());
 
@@ -185,7 +178,7 @@ fn rename_applets(program: &mut [u8], applet_names: &[&str], tools: &[&str]) -> 
 }
 
 /// Whether the tool is in one of this machine's system folders.
-pub(crate) fn is_installed_on_host(tool: &str) -> bool {
+pub fn is_installed_on_host(tool: &str) -> bool {
     ["/usr/bin", "/bin", "/usr/sbin", "/sbin"]
         .iter()
         .any(|folder| Path::new(folder).join(tool).is_file())
@@ -193,7 +186,7 @@ pub(crate) fn is_installed_on_host(tool: &str) -> bool {
 
 /// Returns a map from each tool of this machine's BusyBox to the path of that BusyBox. The map is
 /// empty if there is no usable BusyBox.
-pub(crate) fn applets() -> &'static BTreeMap<String, PathBuf> {
+pub fn applets() -> &'static BTreeMap<String, PathBuf> {
     static APPLETS: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
     APPLETS.get_or_init(find_applets)
 }

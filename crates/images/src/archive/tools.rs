@@ -15,7 +15,7 @@ use std::{
 ///
 /// # Errors
 /// The program cannot be run, or lists no shell.
-pub(in crate::targets::image) fn applets(busybox: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
+pub(crate) fn applets(busybox: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
     let names = applet_names(busybox)
         .map_err(|cause| ArchiveError::Unreadable { path: busybox.to_path_buf(), cause })?;
     let applets: Vec<PathBuf> = names.iter().map(|name| install_path(name)).collect();

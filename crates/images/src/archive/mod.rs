@@ -113,7 +113,7 @@ pub fn write(
 }
 
 /// An archive that is laid out and ready to be written.
-pub(in crate::targets) struct ArchiveContents {
+pub struct ArchiveContents {
     file: PathBuf,
     name: String,
     /// The digest of the configuration.
@@ -122,7 +122,7 @@ pub(in crate::targets) struct ArchiveContents {
     ///
     /// A caller sets this to `None` if the cluster already has that layer. The archive then leaves
     /// out its content, but the manifest still names it.
-    pub(in crate::targets) shared_layer: Option<DigestedLayer>,
+    pub shared_layer: Option<DigestedLayer>,
     /// The layer with all other files of the image. It lies on top of the shared one.
     layer: DigestedLayer,
     /// The archive's other files, by path.
@@ -131,7 +131,7 @@ pub(in crate::targets) struct ArchiveContents {
 
 /// A layer and its digest. The content is too large to keep in memory, so it is generated again
 /// when it is written.
-pub(in crate::targets) struct DigestedLayer {
+pub struct DigestedLayer {
     layer: Layer,
     blob: Blob,
 }
@@ -144,7 +144,7 @@ impl DigestedLayer {
         Ok(Self { layer, blob: writer.finish() })
     }
 
-    pub(in crate::targets) fn digest(&self) -> String {
+    pub fn digest(&self) -> String {
         self.blob.digest()
     }
 
@@ -194,7 +194,7 @@ impl ArchiveContents {
     ///
     /// If the image contains `shared_program`, that program gets a separate layer, which is the
     /// same in every image.
-    pub(in crate::targets) fn new(
+    pub fn new(
         image: &Image,
         reference: &str,
         busybox: Option<&Path>,
@@ -242,7 +242,7 @@ impl ArchiveContents {
     }
 
     /// Writes the archive atomically: a reader sees either all of it or nothing.
-    pub(in crate::targets) fn write(self) -> Result<Archived, ArchiveError> {
+    pub fn write(self) -> Result<Archived, ArchiveError> {
         // If the file is a symbolic link, replace its target and keep the link.
         let destination = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
         let mut partial = destination.clone().into_os_string();
