@@ -43,7 +43,7 @@ pub mod image {
 }
 
 pub mod monitoring {
-    pub use crate::scenario::monitoring::{
+    pub use redis_conformance_monitoring::{
         AlertExpectation, AlertMismatch, AlertSimulation, Course, Dashboard, Expected, Labels,
         Measure, Otherwise, Panel, Promtool, PromtoolError, Rule, Sample, Selector,
         SimulatedFailure, Trouble, monitored, target,

@@ -14,7 +14,6 @@
 //! run in a child process to its caller, such as the `gate` command or a fixture in a user's test.
 
 pub(crate) mod case;
-pub(crate) mod monitoring;
 pub(crate) mod named_files;
 pub(crate) mod problem;
 pub(crate) mod protocol;

@@ -8,7 +8,6 @@
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
 use crate::scenario::{
     case::{Subject, Variant},
-    monitoring::Dashboard,
     named_files::{named_files, named_folders},
 };
 use redis_conformance_manifest::{
@@ -17,6 +16,7 @@ use redis_conformance_manifest::{
     inventory::DeploymentCandidate,
     is_manifest_name, kustomize_root_under, normalize_path, significant_content,
 };
+use redis_conformance_monitoring::Dashboard;
 use redis_conformance_plan::spec::Property;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -14,7 +14,6 @@ use super::{
 use crate::{
     scenario::{
         case::Case,
-        monitoring::{Dashboard, has_rules},
         steps::phrase::{files_read_by, named_by},
     },
     verdicts::{Outcome, ScenarioResult},
@@ -22,6 +21,7 @@ use crate::{
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
+use redis_conformance_monitoring::{Dashboard, has_rules};
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::Capability;
 use std::path::Path;

@@ -5,10 +5,10 @@
 //! they build on.
 
 use super::Selection;
-use crate::scenario::monitoring::Dashboard;
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::{LoadOptions, STANDARD_INPUT, inventory};
+use redis_conformance_monitoring::Dashboard;
 use redis_conformance_plan::config_file::Config;
 use std::{
     fs,

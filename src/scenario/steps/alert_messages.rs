@@ -3,13 +3,8 @@
 //! An [`AlertMistake`] describes one problem in the user's alert rules. In a [`Failure`],
 //! `violated` means that the manifests are wrong, and `broken` that the step could not decide.
 
-use crate::{
-    scenario::{
-        monitoring::{AlertMistake, PromtoolError, Selector},
-        steps::Failure,
-    },
-    verdicts::finding::Fix,
-};
+use crate::{scenario::steps::Failure, verdicts::finding::Fix};
+use redis_conformance_monitoring::{AlertMistake, PromtoolError, Selector};
 use redis_conformance_target::Capability;
 use std::collections::BTreeSet;
 

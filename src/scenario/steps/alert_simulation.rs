@@ -8,14 +8,12 @@
 //! difference between the test and production. A failure that such a difference explains counts as
 //! skipped.
 
-use crate::scenario::{
-    monitoring::{
-        AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule, Selector,
-        explain_silence, monitored, with_worst_case_delays,
-    },
-    steps::{Failure, StepResult, stage::ScenarioStage},
-};
+use crate::scenario::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_monitoring::{
+    AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule, Selector,
+    explain_silence, monitored, with_worst_case_delays,
+};
 use redis_conformance_plan::built_in::BuiltIns;
 use std::time::Duration;
 

@@ -13,20 +13,13 @@
 //! application in such a deployment that publishes metrics of its own, such as its hit rate.
 
 use crate::{
-    scenario::{
-        monitoring::{
-            AlertExpectation, AlertSimulation, Dashboard, Labels, Measure, Promtool, Rule, Sample,
-            Selector, SimulatedFailure, fix_for_early_alert, has_monitor_without_exporter,
-            monitored, monitors_other_targets, target as labels_of_pod, wrong_labels,
+    scenario::steps::{
+        Failure, Premise, StepResult, World,
+        alert_simulation::{
+            EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
+            has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
         },
-        steps::{
-            Failure, Premise, StepResult, World,
-            alert_simulation::{
-                EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
-                has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
-            },
-            stage::{ScenarioStage, obstacles::missing_image},
-        },
+        stage::{ScenarioStage, obstacles::missing_image},
     },
     survival::run::peers,
 };
@@ -38,6 +31,11 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{
     ManifestSet, Place, Roles,
     roles::{Exporter, Server},
+};
+use redis_conformance_monitoring::{
+    AlertExpectation, AlertSimulation, Dashboard, Labels, Measure, Promtool, Rule, Sample,
+    Selector, SimulatedFailure, fix_for_early_alert, has_monitor_without_exporter, monitored,
+    monitors_other_targets, target as labels_of_pod, wrong_labels,
 };
 use redis_conformance_plan::{built_in::BuiltIns, spec::declare};
 use redis_conformance_traffic::{Client, HttpRequest};

@@ -7,21 +7,17 @@
 //! In a [`Failure`], `violated` means that the alert rules are wrong, and `broken` that the step
 //! could not decide.
 
-use crate::scenario::{
-    monitoring::{
-        AlertExpectation, AlertInputs, AlertMistake, AlertSimulation, Rule, Sample, Selector,
-        SeriesValue, explain_silence, with_worst_case_delays,
-    },
-    steps::{
-        Failure, StepResult, World,
-        alert_messages::{list_similar_names, list_sorted_names, unstated_metric_reason},
-        alert_simulation::{
-            combine_mistakes, has_fired, has_metric, prometheus_rules, run_promtool,
-        },
-        words,
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    alert_messages::{list_similar_names, list_sorted_names, unstated_metric_reason},
+    alert_simulation::{combine_mistakes, has_fired, has_metric, prometheus_rules, run_promtool},
+    words,
 };
 use cucumber::{gherkin::StepType, given, then, when};
+use redis_conformance_monitoring::{
+    AlertExpectation, AlertInputs, AlertMistake, AlertSimulation, Rule, Sample, Selector,
+    SeriesValue, explain_silence, with_worst_case_delays,
+};
 use redis_conformance_plan::spec::{Property, declare};
 use std::{collections::BTreeSet, time::Duration};
 

@@ -5,8 +5,8 @@ mod fixes;
 mod steps;
 
 use super::BUILT_INS;
-use crate::scenario::monitoring::Rule;
 use redis_conformance_manifest::ManifestSet;
+use redis_conformance_monitoring::Rule;
 use redis_conformance_plan::mutants::mistakes::MISTAKES;
 use serde_json::json;
 use std::collections::BTreeSet;

@@ -78,7 +78,7 @@ fn has_option(set: &ManifestSet, exporter: &Exporter, option: &str) -> bool {
 }
 
 /// Whether there is a PodMonitor or a ServiceMonitor that does not select the exporter.
-pub(crate) fn has_monitor_without_exporter(set: &ManifestSet, exporter: &Exporter) -> bool {
+pub fn has_monitor_without_exporter(set: &ManifestSet, exporter: &Exporter) -> bool {
     let workload = set.get(&exporter.id.workload).and_then(Workload::of);
     for monitor in set.of_kind("PodMonitor") {
         if !workload.is_some_and(|workload| selects_pods(monitor, workload)) {
@@ -96,7 +96,7 @@ pub(crate) fn has_monitor_without_exporter(set: &ManifestSet, exporter: &Exporte
 
 /// Whether a PodMonitor or a ServiceMonitor selects a workload or a Service in the manifests that
 /// is not the exporter's.
-pub(crate) fn monitors_other_targets(set: &ManifestSet, exporter: &Exporter) -> bool {
+pub fn monitors_other_targets(set: &ManifestSet, exporter: &Exporter) -> bool {
     let exporter_workload = set.get(&exporter.id.workload).and_then(Workload::of);
     for service in set.of_kind("Service") {
         let pod_selector = &service.json["spec"]["selector"];

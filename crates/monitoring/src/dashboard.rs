@@ -66,7 +66,7 @@ impl Dashboard {
     }
 
     /// Reads a dashboard, which may be wrapped as for Grafana's HTTP API. `None` for other JSON.
-    pub(crate) fn from_json(json: &Value, place: Place) -> Option<Self> {
+    pub fn from_json(json: &Value, place: Place) -> Option<Self> {
         let json = json.get("dashboard").unwrap_or(json);
         if !json["panels"].is_array() {
             return None;
@@ -77,7 +77,7 @@ impl Dashboard {
 
     /// Returns the dashboard file that is nearest to these manifests. The search does not leave
     /// their repository.
-    pub(crate) fn file_near(manifests: &Path) -> Option<PathBuf> {
+    pub fn file_near(manifests: &Path) -> Option<PathBuf> {
         let manifests = manifests.canonicalize().ok()?;
         let levels_to_root = manifests
             .ancestors()
@@ -99,7 +99,7 @@ impl Dashboard {
     }
 
     /// Returns the name of the dashboard file, without its folders.
-    pub(crate) fn file_name() -> &'static Path {
+    pub fn file_name() -> &'static Path {
         Path::new(DASHBOARD_FILE.rsplit('/').next().unwrap_or(DASHBOARD_FILE))
     }
 
@@ -259,10 +259,8 @@ mod tests {
             .expect("queries")
             .remove(0);
         let finds = |job| {
-            selector.finds(&crate::scenario::monitoring::Sample::synthetic(
-                "redis_up",
-                &[("pod", "redis-0"), ("job", job)],
-            ))
+            selector
+                .finds(&crate::Sample::synthetic("redis_up", &[("pod", "redis-0"), ("job", job)]))
         };
         assert!(finds("a") && !finds("b"));
     }

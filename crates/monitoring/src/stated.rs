@@ -7,19 +7,19 @@ use super::{AlertSimulation, Rule, Sample, Selector, diagnosis::with_recordings}
 
 /// The selectors of an alert, including those of the recording rules that it uses.
 #[derive(Debug)]
-pub(crate) struct AlertInputs<'r> {
-    pub(crate) alert: &'r Rule,
+pub struct AlertInputs<'r> {
+    pub alert: &'r Rule,
     /// The selectors that match a stated series.
     pub(crate) matched: Vec<&'r Selector>,
     /// The selectors that match no stated series.
-    pub(crate) unmatched: Vec<&'r Selector>,
+    pub unmatched: Vec<&'r Selector>,
     /// Whether a missing series may make the alert fire.
     fires_on_absence: bool,
 }
 
 impl<'r> AlertInputs<'r> {
     /// Returns the inputs of each alert among the rules.
-    pub(crate) fn all(rules: &'r [Rule], simulation: &AlertSimulation) -> Vec<Self> {
+    pub fn all(rules: &'r [Rule], simulation: &AlertSimulation) -> Vec<Self> {
         let alerts = rules.iter().filter(|rule| rule.is_alert);
         alerts.map(|alert| Self::for_alert(alert, rules, simulation)).collect()
     }
@@ -48,17 +48,17 @@ impl<'r> AlertInputs<'r> {
         Self { alert, matched, unmatched, fires_on_absence }
     }
 
-    pub(crate) fn selectors(&self) -> impl Iterator<Item = &'r Selector> {
+    pub fn selectors(&self) -> impl Iterator<Item = &'r Selector> {
         self.matched.iter().chain(&self.unmatched).copied()
     }
 
     /// Whether the alert reads the metric of this series, with any labels.
-    pub(crate) fn reads(&self, series: &Sample) -> bool {
+    pub fn reads(&self, series: &Sample) -> bool {
         self.selectors().any(|selector| selector.name() == series.name() || selector.finds(series))
     }
 
     /// Whether only the stated series can make the alert fire.
-    pub(crate) fn fires_only_by_stated_series(&self) -> bool {
+    pub fn fires_only_by_stated_series(&self) -> bool {
         let may_fire_on_missing_series = self.fires_on_absence && !self.unmatched.is_empty();
         !self.matched.is_empty() && !may_fire_on_missing_series
     }
@@ -66,7 +66,7 @@ impl<'r> AlertInputs<'r> {
     /// Returns a selector for which the steps should have stated a series, but did not. That is the
     /// case if they state another input of the alert, or if they state the selector's metric
     /// without the labels that it asks for.
-    pub(crate) fn unstated_selector(&self, simulation: &AlertSimulation) -> Option<&'r Selector> {
+    pub fn unstated_selector(&self, simulation: &AlertSimulation) -> Option<&'r Selector> {
         let has_stated_input = !self.matched.is_empty();
         self.unmatched
             .iter()
@@ -107,7 +107,7 @@ mod tests {
         set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": rules }] } }));
         course.set_series(
             Sample::parse_series(series).expect("a series"),
-            crate::scenario::monitoring::SeriesValue::Is(6.0),
+            crate::SeriesValue::Is(6.0),
             false,
         );
         let rules = Rule::all(&set).expect("rules");

@@ -187,7 +187,7 @@ fn unit_test(simulation: &AlertSimulation, expected: AlertExpectation) -> Value 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::monitoring::{Labels, SimulatedFailure};
+    use crate::{Labels, SimulatedFailure};
     use redis_conformance_manifest::ManifestSet;
 
     async fn tested(alert: &str, expected: AlertExpectation) -> Result<(), AlertMismatch> {

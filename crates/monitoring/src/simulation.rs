@@ -126,7 +126,7 @@ const LAG_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0 * 1024.0 / 60.0;
 
 /// How a series develops from one scrape to the next.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum SeriesValue {
+pub enum SeriesValue {
     /// Stays at this value.
     Is(f64),
     /// Grows by this much per second.
@@ -136,7 +136,7 @@ use SeriesValue::{Grows, Is};
 
 /// One series before and after the change. `None` means that the series does not exist then.
 #[derive(Clone, Debug)]
-struct SimulatedSeries {
+pub struct SimulatedSeries {
     sample: Sample,
     before: Option<SeriesValue>,
     after: Option<SeriesValue>,
@@ -145,7 +145,7 @@ struct SimulatedSeries {
 /// Simulated time series: ten minutes of one state, then a change to another.
 #[derive(Clone, Debug)]
 pub struct AlertSimulation {
-    series: Vec<SimulatedSeries>,
+    pub series: Vec<SimulatedSeries>,
     /// How long the series continue after the change.
     time_after_change: Duration,
     /// The time from which alerts count. An alert that has stopped firing by then is ignored.
@@ -165,7 +165,7 @@ impl AlertSimulation {
 
     /// Creates a simulation without series, to which the steps of a feature file add their own.
     /// Alerts count only from the change on.
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         Self { series: Vec::new(), time_after_change: Self::REST, alerts_count_from: Self::CHANGE }
     }
 
@@ -173,7 +173,7 @@ impl AlertSimulation {
     ///
     /// If `from_start` is set, the series also has the value before the change. Otherwise it keeps
     /// the value that it had then, and a new series only appears at the change.
-    pub(crate) fn set_series(&mut self, sample: Sample, value: SeriesValue, from_start: bool) {
+    pub fn set_series(&mut self, sample: Sample, value: SeriesValue, from_start: bool) {
         let earlier_value = match self.series.iter().position(|series| series.sample == sample) {
             Some(index) => self.series.remove(index).before,
             None => None,
@@ -183,41 +183,31 @@ impl AlertSimulation {
     }
 
     /// Makes the series continue for at least this long after the change.
-    pub(crate) fn lasting(self, time: Duration) -> Self {
+    pub fn lasting(self, time: Duration) -> Self {
         Self { time_after_change: self.time_after_change.max(time), ..self }
     }
 
     /// Simulates a measure that has this value from the beginning. `pods` has the labels of each
     /// Redis pod, the master first.
-    pub(crate) fn constant(
-        built_ins: BuiltIns,
-        pods: &[Labels],
-        measure: Measure,
-        value: f64,
-    ) -> Self {
+    pub fn constant(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
         let state = HEALTHY.with(measure, value);
         Self::between(built_ins, pods, state, state)
     }
 
     /// Simulates a healthy Redis whose measure then changes to this value.
-    pub(crate) fn changing(
-        built_ins: BuiltIns,
-        pods: &[Labels],
-        measure: Measure,
-        value: f64,
-    ) -> Self {
+    pub fn changing(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
         Self::between(built_ins, pods, HEALTHY, HEALTHY.with(measure, value))
     }
 
     /// Simulates a healthy Redis whose last pod then fails.
-    pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], failure: SimulatedFailure) -> Self {
+    pub fn failing(built_ins: BuiltIns, pods: &[Labels], failure: SimulatedFailure) -> Self {
         let failed = SimulatedState { failure: Some(failure), ..HEALTHY };
         Self::between(built_ins, pods, HEALTHY, failed)
     }
 
     /// Returns a simulation for each failure at its worst. An alert that fires in none of them
     /// probably cannot fire at all.
-    pub(crate) fn worst_cases(built_ins: BuiltIns, pods: &[Labels]) -> Vec<Self> {
+    pub fn worst_cases(built_ins: BuiltIns, pods: &[Labels]) -> Vec<Self> {
         let overloaded = SimulatedState {
             memory_ratio: 1.1,
             latency_seconds: 60.0,
@@ -278,7 +268,7 @@ impl AlertSimulation {
 
     /// Returns the series that change or appear. It leaves out those that disappear, because a
     /// comparison such as `redis_up == 0` has no result for a missing series.
-    pub(crate) fn series_with_new_value(&self) -> impl Iterator<Item = &Sample> {
+    pub fn series_with_new_value(&self) -> impl Iterator<Item = &Sample> {
         self.series
             .iter()
             .filter(|series| series.after.is_some() && series.after != series.before)
@@ -291,7 +281,7 @@ impl AlertSimulation {
     }
 
     /// Converts the client's hit rate from a fraction to percent.
-    pub(crate) fn with_hit_rate_in_percent(mut self, built_ins: BuiltIns) -> Self {
+    pub fn with_hit_rate_in_percent(mut self, built_ins: BuiltIns) -> Self {
         for series in &mut self.series {
             let name = series.sample.name();
             if built_ins.client_metrics().any(|client| client.hit_rate == name) {
@@ -302,7 +292,7 @@ impl AlertSimulation {
         self
     }
 
-    pub(crate) fn series(&self) -> impl Iterator<Item = &Sample> {
+    pub fn series(&self) -> impl Iterator<Item = &Sample> {
         self.series.iter().map(|series| &series.sample)
     }
 

@@ -13,16 +13,13 @@ mod simulation;
 mod stated;
 
 pub use dashboard::{Dashboard, Panel};
-pub(crate) use diagnosis::{
+pub use diagnosis::{
     AlertMistake, explain_silence, fix_for_early_alert, with_worst_case_delays, wrong_labels,
 };
-pub(crate) use monitor::{has_monitor_without_exporter, monitors_other_targets};
-pub use monitor::{monitored, target};
+pub use monitor::{has_monitor_without_exporter, monitored, monitors_other_targets, target};
 pub use promql::Selector;
 pub use promtool::{AlertExpectation, AlertMismatch, Expected, Otherwise, Promtool, PromtoolError};
 pub use query::{Labels, Sample};
-pub use rules::Rule;
-pub(crate) use rules::has_rules;
-pub(crate) use simulation::SeriesValue;
-pub use simulation::{AlertSimulation, Course, Measure, SimulatedFailure, Trouble};
-pub(crate) use stated::AlertInputs;
+pub use rules::{Rule, has_rules};
+pub use simulation::{AlertSimulation, Course, Measure, SeriesValue, SimulatedFailure, Trouble};
+pub use stated::AlertInputs;

@@ -119,7 +119,7 @@ impl Sample {
 
     /// Parses a metric name with exact labels, such as `jobs{queue="mail"}`. `None` for any other
     /// query.
-    pub(crate) fn parse_series(series: &str) -> Option<Self> {
+    pub fn parse_series(series: &str) -> Option<Self> {
         let selectors = Selector::of(series).ok()?;
         let [selector] = <[Selector; 1]>::try_from(selectors).ok()?;
         let is_whole_query = selector.text.trim() == series.trim();

@@ -29,7 +29,7 @@ pub struct Rule {
 }
 
 /// Whether the object holds alerting or recording rules.
-pub(crate) fn has_rules(object: &Object) -> bool {
+pub fn has_rules(object: &Object) -> bool {
     !rule_groups(object).is_empty()
 }
 
@@ -71,7 +71,7 @@ impl Rule {
 
     /// Whether the query treats a client's cache hit rate as a percentage, as in `hit_rate < 70`.
     /// The built-in example systems name that metric, but their specification gives no unit for it.
-    pub(crate) fn expects_percent(&self, built_ins: BuiltIns) -> bool {
+    pub fn expects_percent(&self, built_ins: BuiltIns) -> bool {
         let Some((left, right)) = self.query().split_once('<') else { return false };
         let reads_hit_rate =
             built_ins.client_metrics().any(|client| left.contains(client.hit_rate));
@@ -94,7 +94,7 @@ impl Rule {
     }
 
     /// Returns the alert's `for`, both as written and parsed. `None` if it is absent or invalid.
-    pub(crate) fn pending(&self) -> Option<(&str, Duration)> {
+    pub fn pending(&self) -> Option<(&str, Duration)> {
         let as_written = self.json["for"].as_str()?;
         Some((as_written, parse_duration(as_written)?))
     }
@@ -114,7 +114,7 @@ impl Rule {
     }
 
     /// Returns a copy in which an alert has this name. A recording rule keeps its own.
-    pub(crate) fn with_alert_name(&self, name: String) -> Self {
+    pub fn with_alert_name(&self, name: String) -> Self {
         let mut rule = self.clone();
         if rule.is_alert {
             rule.json["alert"] = json!(name);

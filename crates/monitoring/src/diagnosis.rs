@@ -13,17 +13,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// One mistake in the alert rules, and how to correct it.
 #[derive(Debug)]
-pub(crate) struct AlertMistake {
-    pub(crate) title: String,
-    pub(crate) text: String,
+pub struct AlertMistake {
+    pub title: String,
+    pub text: String,
     /// The suggested fix, if one is known.
-    pub(crate) fix: Option<String>,
-    pub(crate) place: Option<Place>,
+    pub fix: Option<String>,
+    pub place: Option<Place>,
 }
 
 impl AlertMistake {
     /// Describes an alert that fires when it should not.
-    pub(crate) fn for_false_alarm(alert: &Rule, fix: Option<String>) -> Self {
+    pub fn for_false_alarm(alert: &Rule, fix: Option<String>) -> Self {
         Self {
             title: format!("the alert {} fires when it should not", alert.name),
             text: format!("an alert fires: {}", alert.name),
@@ -45,7 +45,7 @@ impl AlertMistake {
 
 /// Reports each matcher that keeps a selector from matching the series of its metric. `owner` is
 /// the name of the rule or panel that has the selector.
-pub(crate) fn wrong_labels<'s>(
+pub fn wrong_labels<'s>(
     owner: &str,
     place: &Place,
     selector: &Selector,
@@ -102,7 +102,7 @@ fn reads_metric(rule: &Rule, name: &str) -> bool {
 
 /// Returns the rules with each alert's `for` extended to the worst case: a change that comes just
 /// after its groups were evaluated.
-pub(crate) fn with_worst_case_delays(rules: &[Rule]) -> Vec<Rule> {
+pub fn with_worst_case_delays(rules: &[Rule]) -> Vec<Rule> {
     rules
         .iter()
         .map(|rule| match worst_case_delay(rule, rules) {
@@ -139,7 +139,7 @@ fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
 
 /// Explains why no alert fires in a simulation. `situation` describes the simulated change for the
 /// messages, and `longest_for` is the longest `for` that would fire in time.
-pub(crate) fn explain_silence(
+pub fn explain_silence(
     rules: &[Rule],
     simulation: &AlertSimulation,
     situation: &str,
@@ -297,7 +297,7 @@ fn missing_alert(
 }
 
 /// Returns the fix for an alert that fires before `shortest_for` has passed.
-pub(crate) fn fix_for_early_alert(alert: &Rule, shortest_for: Duration) -> String {
+pub fn fix_for_early_alert(alert: &Rule, shortest_for: Duration) -> String {
     if alert.pending().is_some_and(|(_, pending)| pending >= shortest_for) {
         return format!("Correct the `expr` of {}: it is true while nothing is wrong.", alert.name);
     }
@@ -307,7 +307,7 @@ pub(crate) fn fix_for_early_alert(alert: &Rule, shortest_for: Duration) -> Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::monitoring::{Labels, SimulatedFailure};
+    use crate::{Labels, SimulatedFailure};
     use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
     use serde_json::json;
