@@ -43,7 +43,7 @@ fn remove_stale_nodes() -> Result<Vec<CleanupLine>, CommandError> {
 
 #[cfg(feature = "docker")]
 fn remove_containers() -> Result<Vec<CleanupLine>, CommandError> {
-    let removed = crate::targets::docker::sweep().map_err(anyhow::Error::from)?;
+    let removed = redis_conformance_docker::sweep().map_err(anyhow::Error::from)?;
     let lines = removed
         .into_iter()
         .map(|id| CleanupLine { text: format!("removed the container {id}"), succeeded: true });

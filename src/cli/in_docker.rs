@@ -16,14 +16,12 @@ use crate::{
         selection::{Selection, home},
         steps::own::rust_steps,
     },
-    targets::{
-        docker,
-        docker::{ContainerCommand, NodeImage},
-    },
     verdicts::Exit,
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
+use redis_conformance_docker as docker;
+use redis_conformance_docker::{ContainerCommand, NodeImage};
 use redis_conformance_images::{Programs, is_without_registries, supply::ImageDelivery};
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;

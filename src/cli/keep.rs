@@ -39,7 +39,7 @@ pub(super) fn hold(session: &RunSession, style: &Style) {
     }
 
     #[cfg(feature = "docker")]
-    if let Some(container) = crate::targets::docker::container() {
+    if let Some(container) = redis_conformance_docker::container() {
         print_error(&format!(
             "run these commands in the container: docker exec -it {container} bash"
         ));

@@ -9,7 +9,7 @@ pub use redis_conformance_target::{
 #[cfg(feature = "docker")]
 
 pub mod docker {
-    pub use crate::targets::docker::{
+    pub use redis_conformance_docker::{
         ContainerCommand, DockerError, Errand, container, run, sweep,
     };
 }

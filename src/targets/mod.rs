@@ -1,7 +1,5 @@
 //! The targets that are not crates yet.
 
-#[cfg(feature = "docker")]
-pub mod docker;
 #[cfg(feature = "kube")]
 pub mod kube;
 pub mod local;

@@ -8,9 +8,9 @@ use super::serve::read_input;
 use crate::{
     cli::progress::interruption,
     scenario::protocol::{Hidden, RunMessage, ScenarioReply},
-    targets::docker::Conversation,
 };
 use futures::FutureExt as _;
+use redis_conformance_docker::Conversation;
 use redis_conformance_target::Attached;
 use redis_conformance_traffic::{Client, Endpoint};
 use std::{

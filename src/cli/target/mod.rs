@@ -127,7 +127,7 @@ pub(super) fn check(target_args: &TargetArgs) -> anyhow::Result<()> {
         #[cfg(feature = "docker")]
         "docker" => {
             check_docker_host()?;
-            Ok(crate::targets::docker::require_daemon()?)
+            Ok(redis_conformance_docker::require_daemon()?)
         }
         #[cfg(feature = "kube")]
         "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(
@@ -177,7 +177,7 @@ impl TargetArgs {
     /// Whether the command must be started again in a container. It is false inside the container.
     #[cfg(feature = "docker")]
     pub(super) fn is_in_docker(&self) -> bool {
-        self.target == "docker" && crate::targets::docker::container().is_none()
+        self.target == "docker" && redis_conformance_docker::container().is_none()
     }
 }
 

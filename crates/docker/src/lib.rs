@@ -10,10 +10,10 @@ mod files;
 mod node_image;
 mod sweep;
 
-pub(crate) use container::Conversation;
+pub use container::Conversation;
 use container::DockerContainer;
 pub use error::DockerError;
-pub(crate) use node_image::NodeImage;
+pub use node_image::NodeImage;
 use redis_conformance_images::{IN_DOCKER_VARIABLE, NODE_IMAGE};
 use std::{env, ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 pub use sweep::sweep;
@@ -65,13 +65,13 @@ pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, Doc
 }
 
 /// Fails if Docker does not answer.
-pub(crate) fn require_daemon() -> Result<(), DockerError> {
+pub fn require_daemon() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 
 /// Like [`run`], but in the given image and with extra environment variables. If there is a
 /// `conversation`, it takes over the standard input and output of the command.
-pub(crate) fn run_in(
+pub fn run_in(
     image: NodeImage,
     container_command: &ContainerCommand,
     environment: &[(String, String)],

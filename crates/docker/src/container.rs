@@ -71,16 +71,17 @@ const KILLED_EXIT_CODE: u8 = 137;
 
 /// Lets a caller take over the standard input and output of the command, to exchange messages with
 /// it.
-pub(crate) struct Conversation {
+pub struct Conversation {
     /// Cancelled when the caller no longer waits for the command.
-    pub(crate) abandoned: CancellationToken,
-    pub(crate) converse: Converse,
+    pub abandoned: CancellationToken,
+    pub converse: Converse,
 }
 
 /// Talks to a command until its output ends. The first argument is attached to the command. The
 /// second is attached to a traffic agent: another process of this program in the container, which
 /// can reach the command's ports.
-type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
+pub type Converse =
+    Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
 /// A running container that ends with this process.
 pub(super) struct DockerContainer {

@@ -23,7 +23,7 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The image in which a command runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeImage {
+pub enum NodeImage {
     /// Built once for each version of this program.
     PerVersion,
     /// Built for each test run, because a test program changes without getting a new version.
