@@ -1,7 +1,8 @@
 //! `clean`: repairs and removes what killed runs left, and says what it did.
 
 use super::{CommandError, output::print};
-use crate::{targets::local::node, verdicts::Exit};
+use crate::verdicts::Exit;
+use redis_conformance_local::node;
 
 /// One line of the report: something that was cleaned up, or could not be.
 struct CleanupLine {

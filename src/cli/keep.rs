@@ -5,9 +5,9 @@ use super::{output::print_error, session::RunSession};
 use crate::{
     report::{InspectableScenario, InspectionCommand, KeptScenarios, Style, staying_text},
     scenario::{run::KeptScenario, runbook::Front},
-    targets::local::node,
 };
 use futures::future::join_all;
+use redis_conformance_local::node;
 use redis_conformance_manifest::LoadOptions;
 use redis_conformance_target::ContainerRef;
 use std::{env, path::Path, sync::Arc};

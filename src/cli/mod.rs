@@ -60,12 +60,12 @@ use crate::{
         protocol::{RunMessage, RunRequest},
     },
     systems::BUILT_INS,
-    targets::local::node,
     verdicts::Exit,
 };
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
 use redis_conformance_base::{build, open_files, root::BaseFolder};
+use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
 use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};

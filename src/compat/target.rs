@@ -43,32 +43,34 @@ pub mod kube {
 pub mod local {
 
     pub mod control {
-        pub use crate::targets::local::control::{LocalOptions, LocalTarget};
+        pub use redis_conformance_local::control::{LocalOptions, LocalTarget};
         #[cfg(target_os = "linux")]
         pub use {
-            crate::targets::local::control::DISK, crate::targets::local::control::LOCAL_PATH,
+            redis_conformance_local::control::DISK, redis_conformance_local::control::LOCAL_PATH,
         };
     }
 
     pub mod node {
-        pub use crate::targets::local::node::{
+        pub use redis_conformance_local::node::{
             EnterError, Scratch, dispatch, enter, list_stale, started_by_user, sweep_stale,
         };
         #[cfg(target_os = "linux")]
-        pub use {crate::targets::local::node::inside, crate::targets::local::node::run_directory};
+        pub use {
+            redis_conformance_local::node::inside, redis_conformance_local::node::run_directory,
+        };
     }
 
     #[cfg(target_os = "linux")]
 
     pub mod runtime {
-        pub use crate::targets::local::runtime::{
+        pub use redis_conformance_local::runtime::{
             Allowed, Block, CgroupVersion, ContainerSpec, Direction, ExecError, Exit, Facts,
             FreezeError, Isolation, Mount, Names, Network, Peers, Ports, ProcessInfo, Root,
             Running, Sandbox, ServiceRule, StartError, facts,
         };
 
         pub mod storage {
-            pub use crate::targets::local::runtime::storage::{
+            pub use redis_conformance_local::runtime::storage::{
                 directory, give_to_group, memory, remove,
             };
         }

@@ -2,6 +2,5 @@
 
 #[cfg(feature = "kube")]
 pub mod kube;
-pub mod local;
 
 pub use crate::compat::target::*;

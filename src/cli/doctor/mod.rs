@@ -7,13 +7,13 @@ mod resources;
 use super::{CliArguments, CommandError, output::print, target::has_feature};
 use crate::{
     report::{Paint, Style},
-    targets::local::node,
     verdicts::Exit,
 };
 use redis_conformance_base::{
     host::{Host, HostCheck, HostCheckStatus, ThisHost, docker, pods, programs},
     remedy::Os,
 };
+use redis_conformance_local::node;
 use std::fmt::Write as _;
 
 /// The checks that run on every operating system.

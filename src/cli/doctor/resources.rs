@@ -2,7 +2,7 @@
 //! place of images, cores, open files and disk space.
 
 use super::{super::CliArguments, DoctorRow};
-use crate::{report::evidence::free_mebibytes, systems::BUILT_INS, targets::local::node};
+use crate::{report::evidence::free_mebibytes, systems::BUILT_INS};
 use redis_conformance_base::{
     host::{
         Host, HostCheckStatus,
@@ -12,6 +12,7 @@ use redis_conformance_base::{
     remedy::Os,
 };
 use redis_conformance_images::{Programs, cache, is_without_registries};
+use redis_conformance_local::node;
 use redis_conformance_registry::Store;
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 

@@ -8,7 +8,7 @@ mod cluster;
 mod local;
 
 use super::{CommandError, headings};
-use crate::{report::Event, scenario::case::Provider, targets::local::node};
+use crate::{report::Event, scenario::case::Provider};
 use clap::Args;
 #[cfg(feature = "docker")]
 pub(super) use local::supplier;
@@ -17,6 +17,7 @@ use redis_conformance_base::{
     build, host,
     host::{ThisHost, pods},
 };
+use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;

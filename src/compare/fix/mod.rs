@@ -21,11 +21,11 @@ use crate::{
         problem::CommandError,
         selection::{Selection, manifest_problem},
     },
-    targets::local::node::Scratch,
     verdicts::Exit,
 };
 use anyhow::Context as _;
 use outside::OutsideDeployments;
+use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::{
     LoadOptions,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},

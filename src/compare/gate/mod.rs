@@ -55,10 +55,10 @@ use crate::{
     compare::versions::{Repository, VersionError},
     report::Compared,
     scenario::problem::CommandError,
-    targets::local::node::Scratch,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
+use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::normalize_path;
 use redis_conformance_plan::{config_file, config_file::Config};
 pub(crate) use request::GateRequest;

@@ -4,7 +4,7 @@
 //!
 //! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not
 //! known here). The other way round is a bug: the rules follow those of Kubernetes 1.34, and
-//! `src/targets/local/control/differential/` fails on a rule that the real server has not
+//! `crates/local/src/control/differential/` fails on a rule that the real server has not
 //! confirmed.
 
 mod container;
