@@ -83,8 +83,6 @@ mod rules;
 mod scenario;
 mod survival;
 mod systems;
-#[doc(hidden)]
-pub mod targets;
 mod verdicts;
 
 #[doc(hidden)]

@@ -53,8 +53,8 @@ fn remove_containers() -> Result<Vec<CleanupLine>, CommandError> {
 
 #[cfg(feature = "kube")]
 fn repair_clusters() -> Result<Vec<CleanupLine>, CommandError> {
-    use crate::targets::kube::repair_all;
     use anyhow::Context as _;
+    use redis_conformance_kube::repair_all;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -15,6 +15,8 @@ pub mod config;
 pub mod manifest;
 pub mod target;
 
+pub use target as targets;
+
 pub mod case {
     pub use crate::scenario::case::{
         Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant, order,

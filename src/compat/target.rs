@@ -28,13 +28,13 @@ pub mod image {
 #[cfg(feature = "kube")]
 
 pub mod kube {
-    pub use crate::targets::kube::{
+    pub use redis_conformance_kube::{
         Access, Cluster, ClusterInfo, Given, Healing, Journal, Mended, RepairAction, Repaired,
         mend_all, repair_all,
     };
 
     pub mod source {
-        pub use crate::targets::kube::source::{
+        pub use redis_conformance_kube::source::{
             ClusterTool, Existing, Made, Maker, ManagedCluster, Source, reach,
         };
     }

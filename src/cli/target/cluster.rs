@@ -5,16 +5,14 @@
 //! records the cleanup that is still due, in case the process is killed.
 
 use super::TargetArgs;
-use crate::{
-    scenario::case::Provider,
-    targets::kube::{
-        Access, Cluster, Journal, source,
-        source::{ClusterTool, Existing, ManagedCluster, Source},
-    },
-};
+use crate::scenario::case::Provider;
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use redis_conformance_images::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier};
+use redis_conformance_kube::{
+    Access, Cluster, Journal, source,
+    source::{ClusterTool, Existing, ManagedCluster, Source},
+};
 use redis_conformance_manifest::Object;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{Target, TargetError};

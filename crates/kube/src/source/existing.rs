@@ -4,7 +4,7 @@
 //! A [`Source`] provides a run with its cluster, and releases the cluster afterwards.
 
 use super::rights;
-use crate::targets::kube::{
+use crate::{
     access::Access,
     cluster::{ClusterInfo, Source},
     journal::Journal,

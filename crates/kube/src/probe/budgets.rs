@@ -4,7 +4,7 @@
 //! and requests its eviction as a dry run.
 
 use super::{ProbeVerdict, failure_message};
-use crate::targets::kube::{
+use crate::{
     cluster::{Cluster, EnforcementCheck},
     error::{cluster_failure, is_blocked_by_budget},
 };
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 impl Cluster {
     /// Returns whether the cluster enforces PodDisruptionBudgets. The probe runs once per run.
-    pub(in crate::targets::kube) async fn check_disruption_budgets(&self) -> EnforcementCheck {
+    pub(crate) async fn check_disruption_budgets(&self) -> EnforcementCheck {
         self.disruption_budget_check
             .get_or_init(|| async { self.probe_budget().await.map_err(failure_message) })
             .await

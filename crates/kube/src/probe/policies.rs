@@ -5,7 +5,7 @@
 //! attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
 
 use super::{ProbeVerdict, failure_message};
-use crate::targets::kube::{
+use crate::{
     cluster::{Cluster, EnforcementCheck},
     error::cluster_failure,
     helper_pod::{HelperPod, POD_START_TIMEOUT},
@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// Returns whether the cluster enforces NetworkPolicies. The probe runs once per run.
-    pub(in crate::targets::kube) async fn check_network_policies(&self) -> EnforcementCheck {
+    pub(crate) async fn check_network_policies(&self) -> EnforcementCheck {
         self.network_policy_check
             .get_or_init(|| async { self.probe_policy().await.map_err(failure_message) })
             .await

@@ -189,7 +189,7 @@ impl Cluster {
     }
 
     /// Returns the published images that were replaced by programs of this machine.
-    pub(crate) fn replaced_images(&self) -> Vec<String> {
+    pub fn replaced_images(&self) -> Vec<String> {
         self.replaced_image_names.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

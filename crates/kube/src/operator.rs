@@ -33,14 +33,11 @@ const LOG_LINES: i64 = 5;
 
 impl Cluster {
     /// Installs an operator and waits until it is ready. Implements
-    /// [`crate::scenario::case::Provider::install_operator`].
+    /// [`redis_conformance_root::scenario::case::Provider::install_operator`].
     ///
     /// Returns `None` if this run has installed the operator, now or earlier. Otherwise, returns a
     /// note for the user that says why the installation was skipped.
-    pub(crate) async fn install_operator(
-        &self,
-        objects: &[Object],
-    ) -> anyhow::Result<Option<String>> {
+    pub async fn install_operator(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {
         let first_crd =
             crds(objects).next().context("the operator has no CustomResourceDefinition")?;
 
@@ -208,8 +205,8 @@ impl Cluster {
     }
 
     /// Returns the last log lines of all operator containers as one line, or `None` if there are
-    /// none. Implements [`crate::scenario::case::Provider::operator_log`].
-    pub(crate) async fn operator_log(&self) -> Result<Option<String>, TargetError> {
+    /// none. Implements [`redis_conformance_root::scenario::case::Provider::operator_log`].
+    pub async fn operator_log(&self) -> Result<Option<String>, TargetError> {
         let mut lines = Vec::new();
         for pod in self.operator_pods().await? {
             let api: Api<Pod> =

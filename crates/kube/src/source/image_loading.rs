@@ -7,7 +7,7 @@ use super::{
     managed::{LoadedImages, ManagedCluster},
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
-use crate::targets::kube::program::QUICK_COMMAND_TIMEOUT;
+use crate::program::QUICK_COMMAND_TIMEOUT;
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
 use redis_conformance_base::build::version;

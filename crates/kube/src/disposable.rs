@@ -20,7 +20,7 @@ const SCENARIOS_THAT_LEAVE_VOLUMES: usize = 100;
 
 impl Cluster {
     /// Takes all but a few workers out of the cluster. Call it only while no scenario has pods.
-    pub(crate) async fn remove_idle_workers(&self) -> Result<(), TargetError> {
+    pub async fn remove_idle_workers(&self) -> Result<(), TargetError> {
         let nodes = self.list_cluster_wide("Node").await?;
         let pods = self.list_cluster_wide("Pod").await?;
 
@@ -104,7 +104,7 @@ fn belongs_to_daemon_set(pod: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::kube::workers::OBSERVER_LABEL;
+    use crate::workers::OBSERVER_LABEL;
 
     #[test]
     fn only_workers_without_pods_of_their_own_are_idle() {

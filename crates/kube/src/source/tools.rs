@@ -74,7 +74,7 @@ pub(super) struct ClusterToolSpec {
 
 pub(super) static KIND: ClusterToolSpec = ClusterToolSpec {
     name: "kind",
-    config: include_str!("../../../../ci/kind.yaml"),
+    config: include_str!("kind.yaml"),
     worker_line: Some("  - role: worker\n"),
     create: "create cluster --name NAME --kubeconfig KUBECONFIG --config CONFIG --wait 180s",
     list: "get clusters",
@@ -91,7 +91,7 @@ pub(super) static KIND: ClusterToolSpec = ClusterToolSpec {
 
 pub(super) static K3D: ClusterToolSpec = ClusterToolSpec {
     name: "k3d",
-    config: include_str!("../../../../ci/k3d.yaml"),
+    config: include_str!("k3d.yaml"),
     worker_line: None,
     create: "cluster create NAME --config CONFIG --wait --kubeconfig-update-default=false \
              --kubeconfig-switch-context=false",

@@ -7,7 +7,7 @@
 use super::tools::{
     ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,
 };
-use crate::targets::kube::{
+use crate::{
     access::Access,
     cluster::{ClusterInfo, Source},
     journal::{Debt, Journal, RepairAction},
@@ -55,7 +55,7 @@ pub use self::ClusterTool as Maker;
 
 impl ClusterTool {
     /// Fails if this machine can neither create such a cluster, nor has one with that name.
-    pub(crate) async fn check(self, name: &str) -> anyhow::Result<()> {
+    pub async fn check(self, name: &str) -> anyhow::Result<()> {
         // Nothing is created or written, so neither `keep` nor the folder matters.
         let keep = false;
         let cluster = ManagedCluster::named(self, name.into(), keep, PathBuf::new())?;
@@ -136,12 +136,12 @@ impl ManagedCluster {
     }
 
     /// Sets where images are pulled from.
-    pub(crate) fn with_supplier(self, supplier: Arc<ImageSupplier>) -> Self {
+    pub fn with_supplier(self, supplier: Arc<ImageSupplier>) -> Self {
         Self { supplier, ..self }
     }
 
     /// Limits a new cluster to [`SMALL_CLUSTER_WORKERS`] workers, if the tool allows that.
-    pub(crate) fn with_few_nodes(self) -> Self {
+    pub fn with_few_nodes(self) -> Self {
         Self { has_few_nodes: true, ..self }
     }
 
@@ -459,7 +459,7 @@ fn path_text(path: &Path) -> anyhow::Result<&str> {
 }
 
 /// Deletes the cluster `name` with the tool that created it, `kind` or `k3d`.
-pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn delete(tool_name: &str, name: &str) -> anyhow::Result<()> {
     let tool = [&KIND, &K3D]
         .into_iter()
         .find(|tool| tool.name == tool_name)
