@@ -81,7 +81,6 @@ mod compat;
 pub mod report;
 mod rules;
 mod scenario;
-mod survival;
 mod systems;
 mod verdicts;
 

@@ -31,7 +31,7 @@ pub mod evidence {
 }
 
 pub mod fault {
-    pub use crate::survival::fault::{
+    pub use redis_conformance_survival::fault::{
         Canary, Deletion, FaultError, cordon_node, cut_off, delete_pod, drain_node, freeze, key_of,
         kill_container, lose_node, reconnect, return_node, uncordon_node,
     };

@@ -27,7 +27,6 @@ use super::{
 };
 use crate::{
     report::{command_line, escape_ci_commands},
-    survival::run::peers,
     systems::BUILT_INS,
     verdicts::Exit,
 };
@@ -50,6 +49,7 @@ use redis_conformance_plan::{
     config_file::{Config, FILE},
     spec::Markdown,
 };
+use redis_conformance_survival::run::peers;
 use serde_json::Value;
 use std::{
     cmp::Reverse,

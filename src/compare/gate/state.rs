@@ -15,12 +15,9 @@ use super::{
     side::{ComparedSide, RenderedDeployment, render_variants},
     version::VersionCheckout,
 };
-use crate::{
-    scenario::{
-        case::{Case, Subject},
-        selection::Selection,
-    },
-    survival::run::{peers, why_event_cannot_happen},
+use crate::scenario::{
+    case::{Case, Subject},
+    selection::Selection,
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
@@ -31,6 +28,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
+use redis_conformance_survival::run::{peers, why_event_cannot_happen};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -19,7 +19,7 @@ mod starts;
 mod subject;
 mod workloads;
 
-use crate::{report::evidence::slug, survival::run::why_event_cannot_happen, verdicts::survival};
+use crate::{report::evidence::slug, verdicts::survival};
 use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
@@ -31,6 +31,7 @@ use redis_conformance_plan::{
     mutants::Mutant,
     spec::{Property, Scenario},
 };
+use redis_conformance_survival::run::why_event_cannot_happen;
 use redis_conformance_target::{Target, TargetError};
 pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
 pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS_TAG, order_for_cluster};

@@ -7,9 +7,9 @@
 //! last of them ends. A disruptive case needs the cluster for itself ([`Manner::Disturbs`]).
 
 use super::{Case, Provider, expected_time};
-use crate::survival::run::SharedInterventions;
 use redis_conformance_manifest::Object;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_survival::run::SharedInterventions;
 use redis_conformance_target::{Applied, Manner, Target, TargetError};
 use std::{
     cmp::Reverse,

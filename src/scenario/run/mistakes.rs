@@ -19,7 +19,6 @@ use super::{
 };
 use crate::{
     scenario::case::{Case, Subject},
-    survival::run::peers,
     verdicts::{
         Outcome, ScenarioResult,
         mistakes::{
@@ -35,6 +34,7 @@ use redis_conformance_plan::{
     mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
     spec::Scenario,
 };
+use redis_conformance_survival::run::peers;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The reason why a general mistake is not made on a cluster that others use.

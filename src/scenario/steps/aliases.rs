@@ -3,12 +3,10 @@
 //!
 //! Exact aliases are defined in `crates/plan/src/spec/aliases.feature`.
 
-use crate::{
-    scenario::steps::{Premise, StepResult, World, data, faults},
-    survival::run::ClientData,
-};
+use crate::scenario::steps::{Premise, StepResult, World, data, faults};
 use cucumber::{given, then};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::run::ClientData;
 use std::time::Duration;
 
 /// Same as `clients have written keys`, and stream entries too.

@@ -9,22 +9,19 @@
 //! allows a fault to lose. In a [`Failure`], `violated` means that the deployment is wrong, and
 //! `broken` that the step could not decide.
 
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World, backup, blame,
-        client_pods::client_or_new,
-        faults::{
-            CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound,
-            await_delayed_refusal, fault_caveats, watch::run_with_updated_records,
-        },
-        later_loss,
-        manifests::claims::ClaimResize,
-        redis::memory::PressureOutcome,
-        stage::admission::admit_clients,
-        survival::{diagnose, recovered_run, unless_stalled},
-        words,
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, backup, blame,
+    client_pods::client_or_new,
+    faults::{
+        CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound, await_delayed_refusal,
+        fault_caveats, watch::run_with_updated_records,
     },
-    survival::run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal},
+    later_loss,
+    manifests::claims::ClaimResize,
+    redis::memory::PressureOutcome,
+    stage::admission::admit_clients,
+    survival::{diagnose, recovered_run, unless_stalled},
+    words,
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::{
@@ -34,6 +31,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_observation::{observation::SettledState, view::ProblemKind};
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_survival::run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal};
 use redis_conformance_traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply};
 use serde_json::Value;
 use std::{

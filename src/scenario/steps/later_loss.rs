@@ -6,14 +6,12 @@
 //! A caveat is a note beside a passed check, which says that the check has proven less than its
 //! text claims. [`Roles`] says which containers are Redis servers, Sentinels or clients.
 
-use crate::{
-    scenario::steps::{StepResult, World, caveat},
-    survival::run::peers,
-};
+use crate::scenario::steps::{StepResult, World, caveat};
 use redis_conformance_manifest::{
     Container, ObjectIndex, Roles,
     roles::{HostCall, Script, ScriptCommand, Server, has_words},
 };
+use redis_conformance_survival::run::peers;
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
 const FLUSH_COMMANDS: [&str; 2] = ["flushall", "flushdb"];

@@ -12,16 +12,13 @@
 //! This program ships with example deployments, the [`BuiltIns`]. The "cache client" is an
 //! application in such a deployment that publishes metrics of its own, such as its hit rate.
 
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World,
-        alert_simulation::{
-            EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
-            has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
-        },
-        stage::{ScenarioStage, obstacles::missing_image},
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World,
+    alert_simulation::{
+        EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
+        has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
     },
-    survival::run::peers,
+    stage::{ScenarioStage, obstacles::missing_image},
 };
 use cucumber::then;
 use redis_conformance_base::{
@@ -38,6 +35,7 @@ use redis_conformance_monitoring::{
     monitors_other_targets, target as labels_of_pod, wrong_labels,
 };
 use redis_conformance_plan::{built_in::BuiltIns, spec::declare};
+use redis_conformance_survival::run::peers;
 use redis_conformance_traffic::{Client, HttpRequest};
 use serde_json::Value;
 use std::time::Duration;

@@ -13,15 +13,13 @@
 //!   value holds only if it is set and not 0.
 //! * A field of the Redis container or of its pod in backticks, such as `/livenessProbe`.
 
-use crate::{
-    scenario::steps::{stage::workload::RedisUnderTest, words},
-    survival::run::SurvivalRun,
-};
+use crate::scenario::steps::{stage::workload::RedisUnderTest, words};
 use redis_conformance_manifest::{ManifestSet, Roles, roles::Sentinel};
 use redis_conformance_observation::{
     observation::{EventObservation, InjectedFault},
     view::HealthView,
 };
+use redis_conformance_survival::run::SurvivalRun;
 use serde_json::Value;
 
 /// The deployment that conditions are evaluated against.

@@ -146,7 +146,7 @@ fn the_stage_imports_no_steps() {
 
 #[test]
 fn observations_and_checks_do_not_import_what_runs_an_event() {
-    let graph = imports("src/survival");
+    let graph = imports("crates/survival/src");
     assert!(reached("injectors", &graph).contains("check"), "the imports were not read: {graph:?}");
     for pure in ["check", "events", "observation"] {
         for live in ["deployment", "injectors", "login", "run"] {

@@ -8,14 +8,13 @@ use super::{
     routes::{ComparedRedis, routes_to},
     view::{DeploymentPair, DeploymentView},
 };
-use crate::{
-    compare::gate::loss::PredictedLoss, survival::run::peers, verdicts::finding::Severity,
-};
+use crate::{compare::gate::loss::PredictedLoss, verdicts::finding::Severity};
 use redis_conformance_manifest::{
     ObjectKey, Place,
     applications::AppConnection,
     roles::{Client, ServicePort},
 };
+use redis_conformance_survival::run::peers;
 use std::collections::BTreeSet;
 
 /// Returns the losses for the clients that move to other data or lose the address of this Redis.

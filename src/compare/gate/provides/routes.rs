@@ -11,7 +11,6 @@
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
     compare::gate::loss::PredictedLoss,
-    survival::run::peers,
     verdicts::{
         finding::Severity,
         rule_ids::{CLIENT_LEAVES_DATA, ROUTE_CLOSED},
@@ -24,6 +23,7 @@ use redis_conformance_manifest::{
     roles::{HostCall, Redis, ServicePort},
     selector,
 };
+use redis_conformance_survival::run::peers;
 
 /// The sentence that a finding ends with if the files cannot show that clients use the new address.
 const NO_CLIENT: &str =

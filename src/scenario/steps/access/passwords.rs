@@ -14,9 +14,6 @@ use crate::{
         Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,
         world::runtime::ServerInstance,
     },
-    survival::login::passwordless::{
-        AclUsers, PasswordlessUser, UnauthenticatedAccess, WRONG_PASSWORD,
-    },
 };
 use cucumber::{given, then};
 use redis_conformance_base::redact::{
@@ -28,6 +25,9 @@ use redis_conformance_manifest::{
     roles::Password,
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::login::passwordless::{
+    AclUsers, PasswordlessUser, UnauthenticatedAccess, WRONG_PASSWORD,
+};
 use serde_json::{Value, json};
 
 /// A password with the punctuation of base64, and with characters that are special to a shell or a

@@ -5,15 +5,12 @@
 //! Each visitor runs the "greeter", a small TCP server that sends a greeting to every client.
 
 use super::ingress::IngressAttempt;
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World,
-        manifests::pods::standalone_pod,
-        phrase::table_rows,
-        stage::{ScenarioStage, obstacles::missing_image},
-        world::runtime::ServerInstance,
-    },
-    survival::{fault::Canary, run::ping_from},
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World,
+    manifests::pods::standalone_pod,
+    phrase::table_rows,
+    stage::{ScenarioStage, obstacles::missing_image},
+    world::runtime::ServerInstance,
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
@@ -26,6 +23,7 @@ use redis_conformance_manifest::{
     ObjectIndex, Place, Workload,
     network_policy::{Direction, PolicyPod, plugin_policy_message},
 };
+use redis_conformance_survival::{fault::Canary, run::ping_from};
 use redis_conformance_target::{Capability, ContainerRef, Target};
 use redis_conformance_traffic::{Answer, Client, Endpoint, Limits, was_not_sent};
 use serde_json::{Map, Value, json};

@@ -8,11 +8,8 @@ use super::{
     ingress::{IngressAttempt, IngressEntryId},
     visitors::{ExpectedConnection, PolicyPeer},
 };
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World, caveat, stage::variants::access::DERIVED_POLICY,
-    },
-    survival::run::peers,
+use crate::scenario::steps::{
+    Failure, StepResult, World, caveat, stage::variants::access::DERIVED_POLICY,
 };
 use redis_conformance_base::products::mentions_redis;
 use redis_conformance_manifest::{
@@ -20,6 +17,7 @@ use redis_conformance_manifest::{
     network_policy::{Direction, PolicyPod},
     roles::{HostCall, Redis, RedisListener, Server},
 };
+use redis_conformance_survival::run::peers;
 use serde_json::json;
 use std::collections::BTreeSet;
 

@@ -4,17 +4,14 @@
 //! A violation is a failure that counts against the manifests. Other failures mean that the step
 //! was skipped or could not decide.
 
-use crate::{
-    scenario::steps::{
-        Circumstance, Failure, StepResult, World, needs_applications,
-        stage::{
-            live::{is_terminating, pods_of},
-            obstacles::missing_image,
-            services::services,
-        },
-        survival::diagnose::causes_of_lost_keys,
+use crate::scenario::steps::{
+    Circumstance, Failure, StepResult, World, needs_applications,
+    stage::{
+        live::{is_terminating, pods_of},
+        obstacles::missing_image,
+        services::services,
     },
-    survival::fault::key_of,
+    survival::diagnose::causes_of_lost_keys,
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
@@ -22,6 +19,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, Workload, json::every_text, roles::has_words,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{Obstacle, Target, status::ContainerStatus};
 use serde_json::{Value, json};
 

@@ -4,24 +4,22 @@
 //! is the name of a workload.
 
 use super::temporary_files;
-use crate::{
-    scenario::steps::{
-        StepResult, World, earlier_logs, faults,
-        stage::{
-            ScenarioStage,
-            live::{container_in, is_terminating, pods_of, restarts},
-            names,
-        },
-    },
-    survival::{
-        fault::{Deletion, delete_pod, kill_container},
-        run::RedisFaultKind,
+use crate::scenario::steps::{
+    StepResult, World, earlier_logs, faults,
+    stage::{
+        ScenarioStage,
+        live::{container_in, is_terminating, pods_of, restarts},
+        names,
     },
 };
 use cucumber::{given, then, when};
 use futures::future::try_join_all;
 use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::{
+    fault::{Deletion, delete_pod, kill_container},
+    run::RedisFaultKind,
+};
 use redis_conformance_target::{ContainerRef, Kill, status::ContainerStatus};
 use serde_json::{Value, json};
 

@@ -4,11 +4,9 @@
 //! so a scenario would have to wait that long before it injects its fault. Instead, `SAVE` makes
 //! Redis take at once the snapshot that its save rules would take within the bound.
 
-use crate::{
-    scenario::steps::{StepResult, World},
-    survival::{replies, run::SurvivalRun},
-};
+use crate::scenario::steps::{StepResult, World};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_survival::{replies, run::SurvivalRun};
 use redis_conformance_traffic::{Answer, Client, Endpoint};
 use std::time::Duration;
 

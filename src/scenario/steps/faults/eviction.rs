@@ -8,18 +8,16 @@
 //! failed step, in which `{1}` stands for the step's first argument.
 
 use super::node::last_victim;
-use crate::{
-    scenario::steps::{Failure, Premise, StepResult, World, stage::ScenarioStage},
-    survival::{
-        fault::key_of,
-        run::{SurvivalRun, Victim},
-    },
-};
+use crate::scenario::steps::{Failure, Premise, StepResult, World, stage::ScenarioStage};
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ObjectKey, Place, json::holds};
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::{
+    fault::key_of,
+    run::{SurvivalRun, Victim},
+};
 use redis_conformance_target::{Capability, Target, TargetError};
 use serde::Deserialize;
 use serde_json::Value;

@@ -9,18 +9,15 @@
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step, in which `{1}` stands for the step's first argument.
 
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World,
-        faults::{
-            inject_fault, last_fault_or_healing_time, record::record_failover, record_healing_step,
-            set_recovery_limit, watch::run_with_updated_records,
-        },
-        redis::sentinels,
-        survival::{diagnose, unless_stalled},
-        words,
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World,
+    faults::{
+        inject_fault, last_fault_or_healing_time, record::record_failover, record_healing_step,
+        set_recovery_limit, watch::run_with_updated_records,
     },
-    survival::run::{RedisFaultKind, SurvivalRun, Victim, tracker},
+    redis::sentinels,
+    survival::{diagnose, unless_stalled},
+    words,
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until, pause};
@@ -30,6 +27,7 @@ use redis_conformance_observation::{
     view::{HealthView, Member, RedisStatus, RedisTopology},
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::run::{RedisFaultKind, SurvivalRun, Victim, tracker};
 use redis_conformance_traffic::{Comparison, Ledger, Observation};
 use std::{
     cell::OnceCell,

@@ -13,10 +13,7 @@ use super::{
     retried,
     watch::poll_for_unfinished_rollout,
 };
-use crate::{
-    scenario::steps::{Failure, StepResult, World},
-    survival::run::SurvivalRun,
-};
+use crate::scenario::steps::{Failure, StepResult, World};
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{Object, ObjectKey, Workload};
@@ -27,6 +24,7 @@ use redis_conformance_observation::{
     view::Member,
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_survival::run::SurvivalRun;
 use std::collections::BTreeSet;
 
 /// Adds a caveat that leaves the pass valid. `summary` is the short text on the line of the

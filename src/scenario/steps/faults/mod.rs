@@ -27,11 +27,6 @@ mod workload;
 
 use crate::{
     scenario::steps::{Failure, StepResult, World, survival::workers, words},
-    survival,
-    survival::{
-        fault::FaultError,
-        run::{RedisFaultKind, SurvivalRun, Victim},
-    },
     verdicts::history::{Limit, Span},
 };
 use cucumber::{given, when};
@@ -44,6 +39,11 @@ pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival as survival;
+use redis_conformance_survival::{
+    fault::FaultError,
+    run::{RedisFaultKind, SurvivalRun, Victim},
+};
 use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {

@@ -4,17 +4,9 @@
 //! or Sentinel container as a poll saw it, and a *victim* is a member that a fault hits. `declare!`
 //! states the properties of a step, so that other code can tell what the step does before it runs.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World, faults::inject_fault, redis::sentinels,
-        stage::workload::RedisUnderTest, words,
-    },
-    survival,
-    survival::{
-        fault,
-        fault::{FaultError, NODE_MONITOR_TIMEOUT},
-        run::{RedisFaultKind, SurvivalRun},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World, faults::inject_fault, redis::sentinels,
+    stage::workload::RedisUnderTest, words,
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
@@ -24,6 +16,12 @@ use redis_conformance_observation::{
     view::{Member, MemberState},
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival as survival;
+use redis_conformance_survival::{
+    fault,
+    fault::{FaultError, NODE_MONITOR_TIMEOUT},
+    run::{RedisFaultKind, SurvivalRun},
+};
 use redis_conformance_target::{ContainerRef, Process, Target};
 use std::time::Duration;
 

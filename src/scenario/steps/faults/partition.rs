@@ -7,18 +7,16 @@
 //! failed step, in which `{1}` stands for the step's first argument.
 
 use super::failover::{finish_role_history, max_unreplicated_time, old_master};
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        faults::{last_fault_or_healing_time, record_healing_step},
-        redis::sentinels,
-    },
-    survival::run::{SurvivalRun, Victim},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    faults::{last_fault_or_healing_time, record_healing_step},
+    redis::sentinels,
 };
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_observation::{events::Event, view::Member};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::run::{SurvivalRun, Victim};
 use redis_conformance_target::{Link, Loss};
 use redis_conformance_traffic::{Answer, Endpoint, NOBODYS};
 use std::{

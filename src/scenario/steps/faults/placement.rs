@@ -8,16 +8,13 @@
 //! failed step.
 
 use super::separation::PodSeparation;
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World, caveat,
-        stage::{
-            ScenarioStage,
-            live::{is_terminating, last_event_of_pod, pods_of, volume_at},
-            workload::RedisUnderTest,
-        },
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, caveat,
+    stage::{
+        ScenarioStage,
+        live::{is_terminating, last_event_of_pod, pods_of, volume_at},
+        workload::RedisUnderTest,
     },
-    survival::{fault, fault::key_of},
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::{
@@ -29,6 +26,7 @@ use redis_conformance_manifest::{
     selector::{spreading_terms, spreads_its_pods},
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::{fault, fault::key_of};
 use redis_conformance_target::{Capability, Target};
 use serde_json::Value;
 use std::{

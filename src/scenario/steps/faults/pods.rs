@@ -5,14 +5,12 @@
 //! show what it did. The *old pods* are those that ran when the step began. Kubernetes raises an
 //! object's *generation* each time that its `spec` changes.
 
-use crate::{
-    scenario::steps::{StepResult, stage::live::is_terminating},
-    survival::fault::key_of,
-};
+use crate::scenario::steps::{StepResult, stage::live::is_terminating};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey,
     json::{holds, text},
 };
+use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
     RESTARTS, Target, permanent_obstacle, pod_belongs_to, status::ContainerStatus,
 };

@@ -8,20 +8,18 @@
 //! failed step.
 
 use super::node::last_victim;
-use crate::{
-    scenario::steps::{
-        Circumstance, Failure, Premise, StepResult, World,
-        faults::{
-            last_fault_or_healing_time, recovery::check_ready_within_limit_from,
-            watch::run_with_updated_records,
-        },
+use crate::scenario::steps::{
+    Circumstance, Failure, Premise, StepResult, World,
+    faults::{
+        last_fault_or_healing_time, recovery::check_ready_within_limit_from,
+        watch::run_with_updated_records,
     },
-    survival::run::SurvivalRun,
 };
 use cucumber::then;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{json::list, roles::ServicePort};
 use redis_conformance_observation::view::Member;
+use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_target::Target;
 use serde_json::Value;
 use std::time::Duration;

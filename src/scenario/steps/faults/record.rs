@@ -11,12 +11,12 @@
 use super::pods::PodWatch;
 use crate::{
     scenario::steps::World,
-    survival::run::{SurvivalRun, tracker::RecoveryTimes},
     verdicts::history::{Contents, Event, EventKind, Limit},
 };
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::observation::InjectedFault;
+use redis_conformance_survival::run::{SurvivalRun, tracker::RecoveryTimes};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},

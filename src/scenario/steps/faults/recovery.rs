@@ -15,17 +15,15 @@ use super::{
     record::{EarlierFault, FaultRecord, RedisImpact},
     watch::run_with_updated_records,
 };
-use crate::{
-    scenario::steps::{
-        Circumstance, Failure, Premise, StepResult, World, faults::set_recovery_limit,
-        survival::unless_stalled, words,
-    },
-    survival::run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes},
+use crate::scenario::steps::{
+    Circumstance, Failure, Premise, StepResult, World, faults::set_recovery_limit,
+    survival::unless_stalled, words,
 };
 use cucumber::then;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::{effect::Recovery, observation::SettledState};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

@@ -5,12 +5,9 @@
 //! here, so the crashes are read from the kubelet's events, which outlast later exits and the pod
 //! itself.
 
-use crate::{
-    scenario::steps::{
-        StepResult, World,
-        stage::{ScenarioStage, live::pods_of},
-    },
-    survival::run::cluster_setups,
+use crate::scenario::steps::{
+    StepResult, World,
+    stage::{ScenarioStage, live::pods_of},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use redis_conformance_manifest::{
@@ -19,6 +16,7 @@ use redis_conformance_manifest::{
     json::{number, text},
     roles::ScriptCommand,
 };
+use redis_conformance_survival::run::cluster_setups;
 use redis_conformance_target::status::{ContainerStatus, RETRIED_CRASH};
 use serde_json::Value;
 

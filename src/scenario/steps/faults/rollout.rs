@@ -10,12 +10,12 @@ use crate::{
     scenario::steps::{
         Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,
     },
-    survival::run::SurvivalRun,
 };
 use cucumber::{then, when};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::run::SurvivalRun;
 
 declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.

@@ -20,15 +20,15 @@ use crate::{
         survival::workers,
         words::{StepCheck, Wait},
     },
-    survival::{
-        fault::grace_period,
-        run::{SurvivalRun, WaitGoal, tracker},
-    },
 };
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::wait::{Poll, pause, poll, watched};
 use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::{Property, has_step_function};
+use redis_conformance_survival::{
+    fault::grace_period,
+    run::{SurvivalRun, WaitGoal, tracker},
+};
 use redis_conformance_target::Target;
 use serde_json::json;
 use std::{

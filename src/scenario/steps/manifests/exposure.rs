@@ -13,13 +13,13 @@ use super::openings::Openings;
 use crate::{
     rules::push_new,
     scenario::steps::{Failure, StepResult, World, caveat},
-    survival::run::peers,
 };
 use cucumber::then;
 use redis_conformance_manifest::{
     Roles,
     roles::{Redis, Server},
 };
+use redis_conformance_survival::run::peers;
 
 /// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes,
 /// tunnels, host network and published ports.

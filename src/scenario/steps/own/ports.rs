@@ -18,11 +18,11 @@ use crate::{
             services::{container_ports_behind, services},
         },
     },
-    survival::run::SurvivalRun,
 };
 use redis_conformance_base::wait::{pause, watched};
 use redis_conformance_manifest::{ManifestSet, Object, Workload};
 use redis_conformance_observation::view::RedisTopology;
+use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::json;
 use std::{

@@ -9,13 +9,11 @@
 //! one eviction. If it is not met, the step goes on and may still fail, but the scenario cannot
 //! pass.
 
-use crate::{
-    scenario::steps::{Failure, Premise, StepResult, World},
-    survival::{replies, run::SurvivalRun},
-};
+use crate::scenario::steps::{Failure, Premise, StepResult, World};
 use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_observation::view::Member;
+use redis_conformance_survival::{replies, run::SurvivalRun};
 use redis_conformance_traffic::{Answer, Client, Endpoint, Load, Tally};
 use std::{ops::Range, time::Duration};
 

@@ -19,7 +19,6 @@ use crate::{
             names,
         },
     },
-    survival::replies,
     verdicts::REFUTED_PREFIX,
 };
 use cucumber::{given, then, when};
@@ -30,6 +29,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
 use redis_conformance_observation::wordings::Logged;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::replies;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::Value;

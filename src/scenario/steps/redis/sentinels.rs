@@ -7,15 +7,9 @@
 //! A built-in scenario tests an example deployment that ships with this tool against the claims of
 //! its design document. Some steps are stricter for such a scenario than for a user's own.
 
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World, later_loss, stage::obstacles::missing_image,
-        survival::diagnose,
-    },
-    survival::{
-        replies,
-        run::{SurvivalRun, WaitGoal},
-    },
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, later_loss, stage::obstacles::missing_image,
+    survival::diagnose,
 };
 use cucumber::{given, then};
 use redis_conformance_base::{
@@ -25,6 +19,10 @@ use redis_conformance_base::{
 use redis_conformance_images::Programs;
 use redis_conformance_observation::view::{HealthView, MonitoredMaster, RedisTopology};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::{
+    replies,
+    run::{SurvivalRun, WaitGoal},
+};
 use redis_conformance_traffic::Ledger;
 use std::{rc::Rc, time::Duration};
 

@@ -6,19 +6,17 @@
 //! every member, which is a Redis or Sentinel container. A lasting fault is one that stays until a
 //! step heals it, such as a frozen process.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::names,
-        survival::{deploy, interventions},
-        words::Addressee,
-        world::runtime::ServerInstance,
-    },
-    survival::run::SurvivalRun,
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::names,
+    survival::{deploy, interventions},
+    words::Addressee,
+    world::runtime::ServerInstance,
 };
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, roles};
 use redis_conformance_observation::view::{HealthView, Member};
+use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::Endpoint;
 use std::{
     rc::Rc,

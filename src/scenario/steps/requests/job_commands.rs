@@ -4,14 +4,12 @@
 //! this compares Redis' command statistics from before and after the job. If they raise a doubt,
 //! the step still passes, but with a caveat in the report.
 
-use crate::{
-    scenario::steps::{StepResult, World, caveat, later_loss::is_for_another_redis, words},
-    survival::run::CommandStats,
-};
+use crate::scenario::steps::{StepResult, World, caveat, later_loss::is_for_another_redis, words};
 use redis_conformance_manifest::{
     ObjectIndex, ObjectKey, Workload,
     roles::{Script, ScriptCommand, Server},
 };
+use redis_conformance_survival::run::CommandStats;
 use std::collections::BTreeSet;
 
 /// Commands whose counts prove nothing: scripts repeat them until Redis is up, the run sends them

@@ -4,10 +4,8 @@
 //! A *caveat* is a limitation that the report shows beside a passed scenario.
 
 use super::{answer::RequestAnswer, question::ServerQuestion};
-use crate::{
-    scenario::steps::{World, caveat, words::StepCheck},
-    survival::replies,
-};
+use crate::scenario::steps::{World, caveat, words::StepCheck};
+use redis_conformance_survival::replies;
 
 /// A status field of `INFO` that proves nothing while another field is 0.
 struct StatusField {

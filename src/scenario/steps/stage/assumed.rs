@@ -17,7 +17,6 @@ use crate::{
         Circumstance, Failure, StepResult, needs_applications,
         stage::{ScenarioStage, tools, workload::RedisUnderTest},
     },
-    survival::run::peers,
     verdicts::Qualifier,
 };
 use redis_conformance_base::assumption::{
@@ -31,6 +30,7 @@ use redis_conformance_manifest::{
     json::text,
     roles::{Server, Volume},
 };
+use redis_conformance_survival::run::peers;
 use redis_conformance_target::Applied;
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.

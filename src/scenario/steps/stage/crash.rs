@@ -18,7 +18,6 @@ use crate::{
             live::{container_in, is_terminating, pods_of},
         },
     },
-    survival::fault::key_of,
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
@@ -26,6 +25,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 use redis_conformance_observation::wordings::Logged;
+use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
     Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
     status::{ContainerKind, ContainerStatus},

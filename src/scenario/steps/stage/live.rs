@@ -3,10 +3,7 @@
 //! The [`ScenarioStage`] holds the manifests of a scenario and its [`Target`], the cluster or
 //! machine that runs them.
 
-use crate::{
-    scenario::steps::{Failure, StepResult, stage::ScenarioStage},
-    survival::fault::key_of,
-};
+use crate::scenario::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until},
@@ -15,6 +12,7 @@ use redis_conformance_manifest::{
     ObjectKey, Workload,
     json::{condition, holds, list, text},
 };
+use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
     ContainerRef, Target, pod_belongs_to,
     status::{ContainerStatus, container_spec},

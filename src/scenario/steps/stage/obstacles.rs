@@ -4,17 +4,15 @@
 //! available, and no program on this machine can run in its place. The failures name the line in
 //! the manifests if they can.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult,
-        stage::{ScenarioStage, workload::RedisUnderTest},
-    },
-    survival::run::peers,
+use crate::scenario::steps::{
+    Failure, StepResult,
+    stage::{ScenarioStage, workload::RedisUnderTest},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
 use redis_conformance_manifest::{
     Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
 };
+use redis_conformance_survival::run::peers;
 use redis_conformance_target::{Capability, WithoutProgram};
 use std::collections::BTreeSet;
 

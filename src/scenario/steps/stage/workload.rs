@@ -4,19 +4,17 @@
 //! Redis are the Redis itself, and each Redis and Sentinel that may belong to it. The
 //! [`ScenarioStage`] holds the manifests of the scenario and the cluster or machine that runs them.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult,
-        stage::{
-            ScenarioStage,
-            live::{allowed_start_duration, container_in, is_terminating, pods_of},
-        },
+use crate::scenario::steps::{
+    Failure, StepResult,
+    stage::{
+        ScenarioStage,
+        live::{allowed_start_duration, container_in, is_terminating, pods_of},
     },
-    survival::run::peers,
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
 };
+use redis_conformance_survival::run::peers;
 use redis_conformance_target::ContainerRef;
 use serde_json::Value;
 use std::time::Duration;

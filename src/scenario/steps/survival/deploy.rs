@@ -20,7 +20,6 @@ use crate::{
             },
         },
     },
-    survival::run::{SurvivalPlan, peers, why_event_cannot_happen},
     verdicts::survival::Survival,
 };
 use futures::FutureExt as _;
@@ -33,6 +32,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds,
 };
 use redis_conformance_observation::events::{Event, EventNeeds};
+use redis_conformance_survival::run::{SurvivalPlan, peers, why_event_cannot_happen};
 use redis_conformance_target::{Skip, Target, TargetError};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;

@@ -14,7 +14,6 @@ use crate::{
         case::{Case, DEPLOYS_TAG},
         steps::{World, stage::assumed},
     },
-    survival::run::SurvivalRun,
     verdicts::finding::Finding,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
@@ -25,6 +24,7 @@ use redis_conformance_observation::{
     result::{Severity, Symptom, SymptomKind},
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_survival::run::SurvivalRun;
 
 /// Redis commands and `INFO` fields that show how a Cluster was formed.
 const LAYOUT_REQUESTS: [&str; 10] = [

@@ -17,10 +17,6 @@ use crate::{
         stage::workload::RedisUnderTest,
         survival::{deploy, workers},
     },
-    survival::{
-        deployment::obstacle,
-        run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
-    },
     verdicts::{
         Outcome, ScenarioResult,
         doubt::Doubt,
@@ -35,6 +31,10 @@ use redis_conformance_observation::{
     events::Event,
     observation::{CrashRecord, EventObservation},
     result::{EventVerdict, Fate, Severity},
+};
+use redis_conformance_survival::{
+    deployment::obstacle,
+    run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
 };
 use redis_conformance_target::RefusedObject;
 use std::collections::BTreeMap;

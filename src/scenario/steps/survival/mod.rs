@@ -1,6 +1,6 @@
 //! Steps that drive the survival engine: deploy, write, inject an event, and judge.
 //!
-//! The engine (`crate::survival`) tests whether Redis and its data survive faults, and a
+//! The engine (`redis_conformance_survival`) tests whether Redis and its data survive faults, and a
 //! [`SurvivalRun`] is its work on one Redis. An [`Event`] is a predefined disruption of one or more
 //! faults, such as `pod-deleted`. `verify PATH` runs scenarios that are tagged with an event, and
 //! reports them in its table of events.
@@ -18,11 +18,6 @@ pub(crate) mod workers;
 use crate::{
     report::evidence::Evidence,
     scenario::steps::{Failure, StepResult, World, later_loss},
-    survival,
-    survival::{
-        injectors,
-        run::{FaultInjector, SurvivalRun},
-    },
     verdicts::{history::Outage, survival::Survival},
 };
 use cucumber::{given, then, when};
@@ -30,6 +25,11 @@ pub(super) use diagnose::unless_stalled;
 use redis_conformance_manifest::{Object, roles};
 use redis_conformance_observation::{events::Event, result::EventVerdict};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_survival as survival;
+use redis_conformance_survival::{
+    injectors,
+    run::{FaultInjector, SurvivalRun},
+};
 use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
 use std::rc::Rc;
 

@@ -6,13 +6,10 @@
 //! set of manifests under test, and the stage holds the manifests that the scenario currently works
 //! with. An [`Assumption`] is a recorded difference between the test and production.
 
-use crate::{
-    scenario::steps::{
-        Circumstance, Failure, StepResult, World,
-        stage::{admission::admit_clients, assumed},
-        survival::deploy,
-    },
-    survival::run::SurvivalRun,
+use crate::scenario::steps::{
+    Circumstance, Failure, StepResult, World,
+    stage::{admission::admit_clients, assumed},
+    survival::deploy,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
@@ -22,6 +19,7 @@ use redis_conformance_manifest::{
     take_known_values,
 };
 use redis_conformance_observation::result::OLD_MANIFESTS_DO_NOT_RUN;
+use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_target::{Capability, apply_accepted};
 use std::{rc::Rc, sync::Arc};
 

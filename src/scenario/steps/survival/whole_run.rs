@@ -10,7 +10,6 @@
 use crate::{
     rules,
     scenario::steps::{StepResult, World, survival::judge, words},
-    survival::run::{SurvivalPlan, SurvivalRun},
     verdicts::{
         doubt::Doubt,
         finding::{Basis, Finding},
@@ -25,6 +24,7 @@ use redis_conformance_observation::{
     result::{Severity, Symptom, SymptomKind},
 };
 use redis_conformance_plan::spec::{Property, has_step_function};
+use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
 use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are

@@ -18,10 +18,6 @@ use crate::{
         stage::{assumed, live::pods_of, names},
         words,
     },
-    survival::{
-        fault,
-        run::{SurvivalRun, WaitGoal, listening::new_listener},
-    },
     verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
 };
 use cucumber::{given, then};
@@ -34,6 +30,10 @@ use redis_conformance_observation::{
     result::{Fate, Severity},
 };
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_survival::{
+    fault,
+    run::{SurvivalRun, WaitGoal, listening::new_listener},
+};
 use redis_conformance_target::{Skip, TargetError, apply_accepted};
 use std::{collections::BTreeSet, time::Duration};
 

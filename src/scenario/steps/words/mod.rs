@@ -12,7 +12,6 @@ mod command_line;
 mod grammar;
 mod meaning;
 
-use crate::survival::{run, run::RedisFaultKind};
 pub(super) use amount::{ExpectedValue, ImplicitUnit, SuffixConvention};
 pub(super) use command::{CommandScope, ReplyLayout, StepCommand};
 use cucumber::Parameter;
@@ -20,6 +19,7 @@ use grammar::Grammar;
 pub(crate) use grammar::{ParameterType, unescaped};
 pub(super) use meaning::{AbsenceMarker, NO_SUCH_KEY, ValueMeaning};
 use redis_conformance_manifest::applications;
+use redis_conformance_survival::{run, run::RedisFaultKind};
 use redis_conformance_traffic::WorkloadKind;
 use std::{str::FromStr, time};
 

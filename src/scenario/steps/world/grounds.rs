@@ -8,9 +8,10 @@
 //! premise of a recommendation only adds a note.
 
 use super::World;
-use crate::{scenario::steps::StepResult, survival::run::peers};
+use crate::scenario::steps::StepResult;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_survival::run::peers;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},

@@ -12,12 +12,12 @@
 use crate::{
     report::evidence::Clock,
     scenario::steps::World,
-    survival::run::SurvivalRun,
     verdicts::history::{
         Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters,
         Writes,
     },
 };
+use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,13 +5,10 @@
 //! client is the pod that sends commands to Redis. Each poll gives a view: the state of every
 //! member, which is a Redis or Sentinel container.
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::obstacles,
-        survival::{deploy, diagnose, interventions, judge},
-    },
-    survival::run::{SurvivalPlan, SurvivalRun, WaitGoal, peers},
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::obstacles,
+    survival::{deploy, diagnose, interventions, judge},
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, Place, roles};
@@ -20,6 +17,7 @@ use redis_conformance_observation::{
     observation::SettledState,
     view::{Member, RedisTopology},
 };
+use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, WaitGoal, peers};
 use redis_conformance_target::ContainerRef;
 use redis_conformance_traffic::{Endpoint, Limits};
 use std::{

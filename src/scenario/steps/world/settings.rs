@@ -4,11 +4,9 @@
 //! else from the manifests or the defaults of Redis.
 
 use super::{World, runtime::ServerInstance};
-use crate::{
-    scenario::steps::{Failure, StepResult},
-    survival::replies,
-};
+use crate::scenario::steps::{Failure, StepResult};
 use redis_conformance_manifest::roles;
+use redis_conformance_survival::replies;
 use redis_conformance_traffic::Answer;
 use serde_json::Value;
 

@@ -1,11 +1,9 @@
 //! Steps of the built-in system `aikernel` that are aliases of the general steps that write keys.
 //! They use the key prefix of its cache.
 
-use crate::{
-    scenario::steps::{StepResult, World, data},
-    survival::run,
-};
+use crate::scenario::steps::{StepResult, World, data};
 use cucumber::given;
+use redis_conformance_survival::run;
 use redis_conformance_traffic::WorkloadKind;
 
 /// String values in database 0, under keys that begin with `aikernel_`.

@@ -3,11 +3,9 @@
 //! The MCP servers share one Redis. Each stores its tenants, the customers that are registered with
 //! it, in a database of its own.
 
-use crate::{
-    scenario::steps::{StepResult, World, data},
-    survival::run,
-};
+use crate::scenario::steps::{StepResult, World, data};
 use cucumber::given;
+use redis_conformance_survival::run;
 use redis_conformance_traffic::WorkloadKind;
 
 /// The data to write: many small string values. Each entry of `keys` is the database number and the

@@ -9,8 +9,8 @@
 //! does not count against the script.
 
 use super::super::{CallError, ToolCall, fields, flags::Args};
-use crate::survival::fault::key_of;
 use redis_conformance_manifest::Object;
+use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
     ContainerRef, TargetError, pod_belongs_to, status::ContainerStatus,
 };

@@ -5,9 +5,9 @@ use super::{
     super::{CallError, ToolCall, fields::text},
     lifecycle::CONTAINER_TIMEOUT,
 };
-use crate::survival::fault::{FaultError, await_pod_gone};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_survival::fault::{FaultError, await_pod_gone};
 use redis_conformance_target::{Applied, ContainerRef, TargetError};
 use serde_json::{Value, json};
 use std::{

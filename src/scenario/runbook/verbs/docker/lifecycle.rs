@@ -14,15 +14,15 @@ use super::{
     dependencies::{also_restarts, depends_on, startup_groups, with_related_services},
     variables,
 };
-use crate::survival::fault::{
-    FaultError, await_container, grace_period, start_container, stop_container, terminate_container,
-};
 use futures::future::try_join_all;
 use redis_conformance_base::{
     assumption::{Assumption, VerdictEffect},
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{Object, Roles, compose::DependencyCondition};
+use redis_conformance_survival::fault::{
+    FaultError, await_container, grace_period, start_container, stop_container, terminate_container,
+};
 use redis_conformance_target::{Order, TargetError, status::ContainerStatus};
 use serde_json::json;
 use std::time::Duration;

@@ -20,9 +20,9 @@ mod run;
 mod variables;
 
 use super::{CallError, ToolCall, flags::Args};
-use crate::survival::fault::FaultError;
 use containers::{ComposeContainer, DockerNameKind};
 use redis_conformance_manifest::Object;
+use redis_conformance_survival::fault::FaultError;
 use std::path::Path;
 
 /// Every verb with its flags. `name|n` has a short form, and a flag that ends in `=` takes a value.

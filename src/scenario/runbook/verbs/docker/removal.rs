@@ -15,12 +15,12 @@ use super::{
         CONTAINER_TIMEOUT, StopMethod, print_names, select_services, stop_containers, stop_services,
     },
 };
-use crate::survival::fault::{FaultError, await_pod_gone};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey};
+use redis_conformance_survival::fault::{FaultError, await_pod_gone};
 use serde_json::json;
 
 /// Runs `docker compose down`.

@@ -1,0 +1,22 @@
+//! Injects the event `container-terminated`: the Redis container gets SIGTERM and restarts.
+//!
+//! The victims are the servers that the event hits, usually the master of the workload under test.
+
+use crate::{
+    Result, fault,
+    run::{RedisFaultKind, SurvivalRun},
+};
+use redis_conformance_manifest::Object;
+
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
+    // Compose has two commands for this event, `restart` and `up --force-recreate`. If the data is
+    // in the container itself, recreating the container loses more. That worse case is tested, by
+    // deleting the pod gracefully.
+    let workload = run.plan.set.get(&run.plan.redis.server.id.workload);
+    if workload.is_some_and(Object::has_data_in_container) {
+        run.begin_fault(&run.victims(), "is terminated");
+        return run.delete(&run.victims(), fault::Deletion::InOrder).await;
+    }
+
+    run.inject_fault(RedisFaultKind::Terminate, &run.victims()).await
+}

@@ -1,0 +1,28 @@
+//! Injects the event `node-drained`: the node of a Redis pod is cordoned and its pods are evicted.
+
+use crate::{
+    Result, SurvivalError,
+    fault::FaultError,
+    run::{RedisFaultKind, SurvivalRun},
+};
+
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
+    let is_daemon_set = run.plan.redis.server.id.workload.kind == "DaemonSet";
+
+    match run.inject_fault(RedisFaultKind::DrainNode, &run.victims()).await {
+        Ok(()) if is_daemon_set => {
+            run.skip_event("a drain leaves the pods of a DaemonSet running".into());
+        }
+        Ok(()) => run.await_rescheduling().await?,
+        Err(SurvivalError::Fault(error)) => match *error {
+            // A pod cannot be evicted, for example because a disruption budget protects it.
+            FaultError::Kept(reason) => {
+                run.skip_event(format!("its node cannot be drained: {reason}"));
+            }
+            other => return Err(other.into()),
+        },
+        Err(error) => return Err(error),
+    }
+    // Healing uncordons the node.
+    run.heal().await
+}

@@ -1,0 +1,12 @@
+//! Injects the event `pod-force-deleted`: a Redis pod is deleted with `--grace-period=0 --force`.
+//!
+//! The victims are the servers that the event hits, usually the master of the workload under test.
+
+use crate::{
+    Result,
+    run::{RedisFaultKind, SurvivalRun},
+};
+
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
+    run.inject_fault(RedisFaultKind::ForceDelete, &run.victims()).await
+}

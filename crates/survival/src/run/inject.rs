@@ -1,0 +1,524 @@
+//! Injects one fault on its victims, with proof that it happened, and heals the faults that do not
+//! heal by themselves.
+//!
+//! A killed container or a deleted pod comes back without help. A frozen process, a cut link or a
+//! stopped node does not, so the run keeps each as a [`LastingFault`] until it is healed.
+//!
+//! A victim is a `Member`: one running Redis or Sentinel container. A link is one direction of the
+//! network between two pods.
+
+use super::SurvivalRun;
+use crate::{
+    Result, SurvivalError, fault,
+    fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
+};
+use futures::future::try_join_all;
+use redis_conformance_observation::{events::Event, view::Member};
+use redis_conformance_target::{Capability, ContainerRef, Link, Loss, Target, TargetError};
+use redis_conformance_traffic::{Answer, Endpoint, Limits};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+/// The timeouts for a `PING` that checks a link. A Redis within reach answers in milliseconds.
+const PING_LIMITS: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
+/// How long the drain of a single pod may be blocked. A disruption budget lets the next pod go once
+/// another one is ready, and a single pod has no other to wait for.
+const SINGLE_POD_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The role by which a step names the servers that a fault hits. [`SurvivalRun::choose_victims`]
+/// finds the members that have it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Victim {
+    /// The same members that an event hits: see [`SurvivalRun::victims`].
+    Redis,
+    Master,
+    /// The master that an earlier fault hit.
+    OldMaster,
+    Replica,
+    /// A Sentinel outside the master's pod, if there is one.
+    Sentinel,
+}
+
+impl Victim {
+    /// The name of this victim in an error message.
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Redis => "pod of Redis",
+            Self::Master => "master",
+            Self::OldMaster => "old master",
+            Self::Replica => "replica",
+            Self::Sentinel => "Sentinel",
+        }
+    }
+}
+
+/// A fault that can be injected into a Redis or a Sentinel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RedisFaultKind {
+    Kill,
+    Terminate,
+    Delete,
+    ForceDelete,
+    Freeze,
+    /// Stops the whole pod and keeps it from coming back.
+    Stop,
+    /// Cuts the pod off from the other Redis and Sentinel pods.
+    Isolate,
+    /// Cuts the pod off from all pods, clients included.
+    Disconnect,
+    DrainNode,
+    LoseNode,
+}
+
+impl RedisFaultKind {
+    /// Returns the event that is as severe as this fault. It decides which loss the manifests
+    /// allow.
+    pub fn event(self) -> Event {
+        match self {
+            Self::Kill | Self::Freeze => Event::ContainerKilled,
+            Self::Terminate => Event::ContainerTerminated,
+            Self::Delete => Event::PodDeleted,
+            Self::ForceDelete | Self::Stop => Event::PodForceDeleted,
+            Self::Isolate | Self::Disconnect => Event::MasterIsolated,
+            Self::DrainNode => Event::NodeDrained,
+            Self::LoseNode => Event::NodeLost,
+        }
+    }
+}
+
+/// A connection that shows whether links are cut, also called the witness of the cut. The proof is
+/// a `PING` over it that gets no answer (`Canary::Lost`) where it got one before (`Canary::Heard`).
+pub struct LinkCheck {
+    /// The container that sends `PING`; `None` for the client pod.
+    from: Option<ContainerRef>,
+    to: Endpoint,
+}
+
+/// A fault that lasts until it is healed.
+pub(super) enum LastingFault {
+    /// The processes of this container are paused.
+    Frozen(ContainerRef),
+    /// These links lose packets.
+    Cut {
+        links: Vec<Link>,
+        /// Which packets are lost: all, or a share of them.
+        loss: Loss,
+        /// The connection that proved the cut, and that later proves the healing.
+        witness: Option<Box<LinkCheck>>,
+    },
+    /// The node of this name is cordoned.
+    NodeCordoned(String),
+    /// The node of this name is stopped.
+    NodeStopped(String),
+    /// Pods are stopped and kept from coming back.
+    KeptStopped(RestartBarrier),
+}
+
+/// The means by which stopped pods are kept from coming back.
+pub(super) enum RestartBarrier {
+    /// The pods are deleted, and their workload cannot replace them. `None` if an earlier fault has
+    /// already suspended the workload.
+    Workload(Option<Box<fault::Suspension>>),
+    /// The pods are deleted, and these nodes take no pods. This is for a Redis with an operator,
+    /// which would undo a change of its workload.
+    Nodes(Vec<String>),
+    /// The pods stay frozen, and are replaced when the fault is healed.
+    Frozen,
+    /// This container of a Compose service is stopped until a command starts it.
+    Container(ContainerRef),
+}
+
+/// Sends `PING` from within a container. Returns `Canary::Lost` only if nothing comes back within a
+/// second. An error such as `NOAUTH` also shows that packets get through, so any output counts as
+/// `Canary::Heard`.
+pub async fn ping_from(
+    target: &dyn Target,
+    from: &ContainerRef,
+    to: &Endpoint,
+) -> std::result::Result<Canary, FaultError> {
+    let port = to.port.to_string();
+    let command = ["timeout", "1", "redis-cli", "-h", &to.host, "-p", &port, "PING"];
+    let output = target.exec(from, &command, b"").await?;
+
+    let printed = [output.stdout, output.stderr].concat();
+    let answer = String::from_utf8_lossy(&printed).trim().to_owned();
+    Ok(if answer.is_empty() {
+        Canary::Lost(format!("{} is silent", to.host))
+    } else {
+        Canary::Heard(answer)
+    })
+}
+
+impl SurvivalRun {
+    /// Returns the members that currently have the victim's role. Fails if there are none.
+    pub async fn choose_victims(&self, victim: Victim) -> Result<Vec<Member>> {
+        let view = self.poll().await?;
+        let master = self.master();
+        let old_master = self.old_masters().pop();
+        let mut running = view.members.iter().filter(|member| !member.terminating);
+
+        let chosen = match victim {
+            Victim::Redis => {
+                let mut victims = self.victims();
+                victims.retain(|victim| running.clone().any(|member| member.uid == victim.uid));
+                if !victims.is_empty() {
+                    return Ok(victims);
+                }
+                // Those pods are gone or terminating, for example after an earlier fault. Take any
+                // other pod of the Redis under test.
+                running.find(|member| self.server_under_test().runs(member))
+            }
+            Victim::Master => {
+                view.masters().map(|(member, _)| member).find(|member| member.uid == master.uid)
+            }
+            Victim::OldMaster => match &old_master {
+                Some(old) => running.find(|member| !member.is_sentinel && member.pod == old.pod),
+                None => None,
+            },
+            Victim::Replica => view.replicas_of(&master).map(|(member, _)| member).next(),
+            Victim::Sentinel => {
+                let sentinels = view.sentinels().map(|(member, _)| member);
+                // `false` sorts first, so a Sentinel in another pod is preferred.
+                sentinels.min_by_key(|member| member.uid == master.uid)
+            }
+        };
+
+        match chosen {
+            Some(member) => Ok(vec![member.clone()]),
+            None => Err(SurvivalError::Untested(format!("there is no {}: {view}", victim.noun()))),
+        }
+    }
+
+    /// Prepares the run for a fault that a step injects on its own, and not as a part of an event.
+    /// `equivalent_event` decides which data loss the manifests allow. It is `None` for a procedure
+    /// of a runbook.
+    pub async fn prepare_fault(&self, equivalent_event: Option<Event>) -> Result {
+        let view = self.poll().await?;
+        let before_event = !self.has_faults();
+        self.logs.follow(&self.deployment, &view, before_event).await;
+        self.start_recording_roles(&view).await?;
+
+        let mut observation = self.observation.borrow_mut();
+        // The result of an earlier wait for recovery is out of date once a new fault begins.
+        observation.after = None;
+        if let Some(event) = equivalent_event {
+            observation.set_event(event);
+        }
+        Ok(())
+    }
+
+    /// Injects the fault, and returns when it has taken effect.
+    pub async fn inject_fault(&self, kind: RedisFaultKind, victims: &[Member]) -> Result {
+        let first_victim = victims
+            .first()
+            .ok_or_else(|| SurvivalError::Undecided(format!("no pod answers: {}", self.view())))?;
+
+        match kind {
+            RedisFaultKind::Kill => {
+                self.begin_fault(victims, "is killed");
+                self.kill(victims).await
+            }
+            RedisFaultKind::Terminate => {
+                self.begin_fault(victims, "is terminated");
+                self.terminate(victims).await
+            }
+            RedisFaultKind::Delete => {
+                self.begin_fault(victims, "is deleted");
+                self.delete(victims, Deletion::InOrder).await
+            }
+            RedisFaultKind::ForceDelete => {
+                self.begin_fault(victims, "is deleted by force");
+                self.delete(victims, Deletion::ByForce).await
+            }
+            RedisFaultKind::Freeze => {
+                self.begin_fault(victims, "is frozen");
+                self.freeze_victims(victims).await
+            }
+            RedisFaultKind::Stop => Box::pin(self.stop(victims, first_victim)).await,
+            RedisFaultKind::Isolate => {
+                let Some((peer, links)) = self.links_to_peers(first_victim) else {
+                    return Err(SurvivalError::Untested(format!(
+                        "{} has no peer",
+                        first_victim.pod
+                    )));
+                };
+                self.begin_fault(victims, "is isolated");
+                let link_check = self.link_check(&peer, first_victim)?;
+                self.cut(victims, links, Loss::Every, Some(link_check)).await
+            }
+            RedisFaultKind::Disconnect => self.disconnect(first_victim).await,
+            RedisFaultKind::DrainNode => {
+                let is_single = self.view().members.len() == 1;
+                let timeout =
+                    if is_single { SINGLE_POD_DRAIN_TIMEOUT } else { fault::DRAIN_TIMEOUT };
+                self.drain(first_victim, timeout).await
+            }
+            RedisFaultKind::LoseNode => self.stop_node(first_victim, "is lost").await,
+        }
+    }
+
+    async fn freeze_victims(&self, victims: &[Member]) -> Result {
+        let containers: BTreeSet<_> =
+            victims.iter().map(|victim| self.deployment.container(victim)).collect();
+        try_join_all(containers.iter().map(|container| fault::freeze(self.target(), container)))
+            .await?;
+
+        for container in containers {
+            self.add_lasting_fault(victims, LastingFault::Frozen(container));
+        }
+        Ok(())
+    }
+
+    /// Sends SIGTERM to one victim after the other, and records those that needed SIGKILL.
+    async fn terminate(&self, victims: &[Member]) -> Result {
+        // A stopped Compose container may stay down. So first ask the target to start it again
+        // after its exit, as `docker compose up` would.
+        self.request_compose_restarts(victims).await?;
+
+        for victim in victims {
+            let grace = fault::grace_period(&self.deployment.pod(victim).json);
+            let container = self.deployment.container(victim);
+            let outlived_grace = self
+                .poll_during(fault::terminate_container(self.target(), &container, grace))
+                .await?;
+
+            if outlived_grace {
+                self.update_fault(|fault| {
+                    fault.outlived_grace = true;
+                    fault.overdue.push((container.pod, container.container));
+                });
+            }
+            // Remember this process, because the status of its pod may still show it as ready.
+            self.deployment.ended_by_faults.borrow_mut().push(victim.clone());
+        }
+        Ok(())
+    }
+
+    /// Drains the victim's node. `limit` is how long a disruption budget may block an eviction.
+    pub async fn drain(&self, victim: &Member, limit: Duration) -> Result {
+        let members = self.begin_node_fault(victim, "is drained").await?;
+        self.add_lasting_fault(&members, LastingFault::NodeCordoned(victim.node.clone()));
+        self.poll_during(fault::drain_node(self.target(), &victim.node, limit)).await
+    }
+
+    /// Stops the victim's node. `verb` describes the fault in reports: `is lost`.
+    pub(crate) async fn stop_node(&self, victim: &Member, verb: &str) -> Result {
+        let members = self.begin_node_fault(victim, verb).await?;
+        let pods = members.iter().map(|member| member.pod.clone());
+        self.tracker.borrow_mut().pods_on_stopped_nodes.extend(pods);
+
+        self.add_lasting_fault(&members, LastingFault::NodeStopped(victim.node.clone()));
+        self.poll_during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR_TIMEOUT)).await
+    }
+
+    /// Records a fault of the victim's node, and returns the members that run there.
+    async fn begin_node_fault(&self, victim: &Member, verb: &str) -> Result<Vec<Member>> {
+        fault::require_node_faults(self.target()).await?;
+
+        let members: Vec<Member> =
+            self.view().members.into_iter().filter(|member| member.node == victim.node).collect();
+        self.begin_fault(&members, verb);
+        // `begin_fault` has described a fault of the pods. Reports must name their node instead.
+        self.update_fault(|fault| {
+            fault.what = format!("the node of {} {verb}", fault.pods.join(" and "));
+        });
+        Ok(members)
+    }
+
+    /// Returns one peer of the victim, preferably one that answers, and the links between the
+    /// victim's pod and all other Redis and Sentinel pods. `None` if there is no other pod.
+    pub(crate) fn links_to_peers(&self, victim: &Member) -> Option<(Member, Vec<Link>)> {
+        let mut peers = self.view().members;
+        peers.retain(|member| member.uid != victim.uid);
+
+        let pods: BTreeSet<_> = peers.iter().map(|peer| self.deployment.key(peer)).collect();
+        let links =
+            pods.iter().flat_map(|pod| Link::both(&self.deployment.key(victim), pod)).collect();
+
+        let peer = peers.into_iter().max_by_key(Member::answers)?;
+        Some((peer, links))
+    }
+
+    /// Cuts the links between the victim's pod and every other running pod.
+    async fn disconnect(&self, victim: &Member) -> Result {
+        let victim_pod = self.deployment.key(victim);
+        let pods = self.target().list("Pod", None).await?;
+        let other_pods = pods
+            .iter()
+            .filter(|pod| pod["status"]["phase"] == "Running")
+            .map(fault::key_of)
+            .filter(|pod| *pod != victim_pod);
+        let links = other_pods.flat_map(|other| Link::both(&victim_pod, &other)).collect();
+
+        let victims = std::slice::from_ref(victim);
+        self.begin_fault(victims, "is cut off from all other pods");
+        let witness = LinkCheck { from: None, to: self.deployment.endpoint(victim)? };
+        self.cut(victims, links, Loss::Every, Some(witness)).await
+    }
+
+    /// Returns a connection between two members that shows whether their link is cut.
+    pub fn link_check(&self, from: &Member, to: &Member) -> Result<LinkCheck> {
+        Ok(LinkCheck {
+            from: Some(self.deployment.container(from)),
+            to: self.deployment.endpoint(to)?,
+        })
+    }
+
+    /// Makes links lose packets. `witness` is a connection over one of them, which is tried before
+    /// and after as proof. Without one, the caller must prove that the links are cut.
+    pub async fn cut(
+        &self,
+        victims: &[Member],
+        links: Vec<Link>,
+        loss: Loss,
+        witness: Option<LinkCheck>,
+    ) -> Result {
+        self.target().capability(Capability::Partition).await?;
+
+        match &witness {
+            Some(witness) => {
+                // On a cluster the links are cut one node after the other. The fault counts from
+                // the time when all are cut.
+                let cutting = fault::cut_off(self.target(), &links, loss, || self.ping(witness));
+                let all_cut_at = self.poll_during(cutting).await?;
+                self.tracker.borrow_mut().injected_at = Some(all_cut_at);
+            }
+            None => self.poll_during(self.target().cut(&links, loss)).await?,
+        }
+
+        self.add_lasting_fault(
+            victims,
+            LastingFault::Cut { links, loss, witness: witness.map(Box::new) },
+        );
+        Ok(())
+    }
+
+    async fn ping(&self, witness: &LinkCheck) -> std::result::Result<Canary, FaultError> {
+        if let Some(from) = &witness.from {
+            return ping_from(self.target(), from, &witness.to).await;
+        }
+
+        let began = Instant::now();
+        let reply =
+            self.deployment.client.command_within(&witness.to, &["PING"], PING_LIMITS).await?;
+        // A cut link drops packets, so only a timeout proves it. A quick error does not.
+        let is_silent = began.elapsed() >= Duration::from_millis(PING_LIMITS.answer_ms)
+            && !matches!(reply.answer, Answer::Value(_));
+        Ok(if is_silent {
+            Canary::Lost(reply.to_string())
+        } else {
+            Canary::Heard(reply.to_string())
+        })
+    }
+
+    /// Remembers a fault that must be healed later.
+    pub(super) fn add_lasting_fault(&self, victims: &[Member], fault: LastingFault) {
+        self.lasting_faults.borrow_mut().push((victims.to_vec(), fault));
+    }
+
+    pub fn has_lasting_fault(&self) -> bool {
+        !self.lasting_faults.borrow().is_empty()
+    }
+
+    /// Whether a lasting fault still affects this member.
+    pub fn is_under_lasting_fault(&self, member: &Member) -> bool {
+        for (victims, fault) in &*self.lasting_faults.borrow() {
+            // A freeze affects one process. The other faults affect every process of the pod.
+            let affects_whole_pod = !matches!(fault, LastingFault::Frozen(_));
+            let is_affected = victims.iter().any(|victim| {
+                victim.uid == member.uid && (affects_whole_pod || victim.run_id == member.run_id)
+            });
+            if is_affected {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the names of the pods that lasting faults have hit.
+    pub fn pods_under_lasting_faults(&self) -> Vec<String> {
+        self.lasting_faults
+            .borrow()
+            .iter()
+            .flat_map(|(victims, _)| victims)
+            .map(|victim| victim.pod.clone())
+            .collect()
+    }
+
+    /// Heals every lasting fault, the latest first.
+    pub async fn heal(&self) -> Result {
+        self.heal_where(|_any_fault| true).await
+    }
+
+    /// Restores the links that were cut. A frozen process stays frozen, and a node stays down.
+    pub async fn heal_links(&self) -> Result {
+        self.heal_where(|fault| matches!(fault, LastingFault::Cut { .. })).await
+    }
+
+    async fn heal_where(&self, should_heal: impl Fn(&LastingFault) -> bool) -> Result {
+        let faults: Vec<_> = self
+            .lasting_faults
+            .borrow_mut()
+            .extract_if(.., |(_, fault)| should_heal(fault))
+            .collect();
+        if faults.is_empty() {
+            return Err(SurvivalError::Undecided(
+                "there is no such fault to heal: only a freeze, a stop, cut links, and a drained \
+                 or lost node last"
+                    .into(),
+            ));
+        }
+
+        for (victims, fault) in faults.into_iter().rev() {
+            self.heal_one_fault(&victims, fault).await?;
+        }
+        // The deployment may now recover, so the result of an earlier wait for that is out of date.
+        self.observation.borrow_mut().after = None;
+        Ok(())
+    }
+
+    async fn heal_one_fault(&self, victims: &[Member], lasting: LastingFault) -> Result {
+        let target = self.target();
+        match lasting {
+            // A liveness probe may have replaced the frozen process.
+            LastingFault::Frozen(container) => match target.is_frozen(&container).await {
+                Ok(true) => target.thaw(&container).await?,
+                Ok(false) | Err(TargetError::Missing(_)) => {}
+                Err(error) => return Err(error.into()),
+            },
+            LastingFault::Cut { links, loss, witness: Some(witness) } => {
+                self.poll_during(fault::reconnect(target, &links, loss, || self.ping(&witness)))
+                    .await?;
+            }
+            LastingFault::Cut { links, witness: None, .. } => {
+                self.poll_during(target.heal(&links)).await?;
+            }
+            LastingFault::NodeCordoned(node) => fault::uncordon_node(target, &node).await?,
+            LastingFault::NodeStopped(node) => {
+                self.poll_during(fault::return_node(target, &node, NODE_MONITOR_TIMEOUT)).await?;
+            }
+            LastingFault::KeptStopped(barrier) => {
+                Box::pin(self.lift_barrier(victims, barrier)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the masters that faults have hit, each as it was before its fault.
+    pub fn old_masters(&self) -> Vec<Member> {
+        let observation = self.observation.borrow();
+        let mut old_masters = Vec::new();
+        for fault in &observation.faults {
+            if fault.pods.contains(&fault.master)
+                && let Some(before) = observation.view_before(fault)
+                && let Some((master, _)) =
+                    before.masters().find(|(master, _)| master.pod == fault.master)
+            {
+                old_masters.push(master.clone());
+            }
+        }
+        old_masters
+    }
+}

@@ -1,0 +1,106 @@
+//! Runs the probes of a Redis container as the kubelet would, to learn whether they pass while
+//! Redis is in a certain state, such as loading its data.
+//!
+//! A [`Member`] is a Redis or Sentinel container of a pod. A [`Probe`] is the result for one probe:
+//! whether it passes, and for how long it may fail before the kubelet acts.
+
+use super::SurvivalRun;
+use crate::Result;
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::Probe as ProbeSpec;
+use redis_conformance_base::wait;
+use redis_conformance_observation::{capacity::Probe, view::Member};
+use redis_conformance_target::TargetError;
+use std::time::Duration;
+
+// Kubernetes' defaults for the fields of a probe.
+const DEFAULT_PERIOD_SECONDS: u64 = 10;
+const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
+const DEFAULT_INITIAL_DELAY_SECONDS: u64 = 0;
+const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
+
+/// Returns a numeric field of a probe. `default` is Kubernetes' value for a field that is not set.
+pub(super) fn field_or(value: Option<i32>, default: u64) -> u64 {
+    value.map_or(default, |value| u64::from(value.unsigned_abs()))
+}
+
+impl SurvivalRun {
+    /// Runs all probes of the member's container at once. The result of a command counts only if
+    /// `is_in_same_state` confirms afterwards that the state of Redis has not changed.
+    pub(crate) async fn try_probes(
+        &self,
+        member: &Member,
+        is_in_same_state: impl AsyncFn() -> Result<bool>,
+    ) -> Result<Vec<Probe>> {
+        let pod = self.deployment.pod(member);
+        let Some(pod_spec) = &pod.typed.spec else { return Ok(Vec::new()) };
+        let containers =
+            pod_spec.containers.iter().chain(pod_spec.init_containers.iter().flatten());
+
+        let mut attempts = Vec::new();
+        for container in containers.filter(|container| container.name == member.container) {
+            let probes = [
+                ("startup", &container.startup_probe),
+                ("liveness", &container.liveness_probe),
+                ("readiness", &container.readiness_probe),
+            ];
+            for (kind, spec) in probes {
+                if let Some(spec) = spec {
+                    attempts.push(self.try_probe(member, kind, spec, &is_in_same_state));
+                }
+            }
+        }
+        try_join_all(attempts).await
+    }
+
+    /// Runs one probe once. In the result, `passes` is `None` if it is unknown whether the probe
+    /// passes.
+    async fn try_probe(
+        &self,
+        member: &Member,
+        kind: &str,
+        spec: &ProbeSpec,
+        is_in_same_state: &impl AsyncFn() -> Result<bool>,
+    ) -> Result<Probe> {
+        let period_s = field_or(spec.period_seconds, DEFAULT_PERIOD_SECONDS);
+        let timeout_s = field_or(spec.timeout_seconds, DEFAULT_TIMEOUT_SECONDS);
+        let command: Vec<&str> = match &spec.exec {
+            Some(exec) => exec.command.iter().flatten().map(String::as_str).collect(),
+            None => Vec::new(),
+        };
+
+        let passes = if !command.is_empty() {
+            let passes = self.exec_probe(member, &command, Duration::from_secs(timeout_s)).await?;
+            if is_in_same_state().await? { passes } else { None }
+        } else if spec.tcp_socket.is_some() {
+            // Redis accepts connections while it loads and while it refuses writes.
+            Some(true)
+        } else {
+            None
+        };
+
+        // A probe without a result may use up its timeout in every round.
+        let round_s = if passes.is_some() { period_s } else { period_s.max(timeout_s) };
+        let initial_delay_s = field_or(spec.initial_delay_seconds, DEFAULT_INITIAL_DELAY_SECONDS);
+        let failure_threshold = field_or(spec.failure_threshold, DEFAULT_FAILURE_THRESHOLD);
+        let tolerated_s = initial_delay_s + failure_threshold * round_s;
+        Ok(Probe { kind: kind.into(), passes, allows_ms: tolerated_s.saturating_mul(1000) })
+    }
+
+    /// Returns whether the command succeeds. `None` if it times out or the container is gone.
+    async fn exec_probe(
+        &self,
+        member: &Member,
+        command: &[&str],
+        timeout: Duration,
+    ) -> Result<Option<bool>> {
+        let container = self.deployment.container(member);
+        let execution = self.target().exec(&container, command, b"");
+        match wait::at_most(timeout, "a probe", execution).await {
+            Some(Ok(output)) => Ok(Some(output.code == 0)),
+            // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy.
+            Some(Err(TargetError::Missing(_))) | None => Ok(None),
+            Some(Err(error)) => Err(error.into()),
+        }
+    }
+}
