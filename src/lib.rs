@@ -82,7 +82,6 @@ pub mod report;
 mod rules;
 mod scenario;
 mod systems;
-mod verdicts;
 
 #[doc(hidden)]
 pub use compat::*;

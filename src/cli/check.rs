@@ -16,12 +16,6 @@ use crate::{
     report::{ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line},
     rules,
     scenario::selection::{manifest_problem, similar_names},
-    verdicts::{
-        Exit, Reported,
-        excerpt::Excerpts,
-        finding::{Basis, Finding, Severity},
-        outlook::Outlook,
-    },
 };
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
@@ -36,6 +30,12 @@ use redis_conformance_manifest::{
     unanalyzable_servers,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::{
+    Exit, Reported,
+    excerpt::Excerpts,
+    finding::{Basis, Finding, Severity},
+    outlook::Outlook,
+};
 use std::{
     collections::BTreeSet,
     io,

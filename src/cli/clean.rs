@@ -1,8 +1,8 @@
 //! `clean`: repairs and removes what killed runs left, and says what it did.
 
 use super::{CommandError, output::print};
-use crate::verdicts::Exit;
 use redis_conformance_local::node;
+use redis_conformance_verdicts::Exit;
 
 /// One line of the report: something that was cleaned up, or could not be.
 struct CleanupLine {

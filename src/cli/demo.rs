@@ -18,13 +18,13 @@ use crate::{
     },
     scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements},
     systems::BUILT_INS,
-    verdicts::{Exit, ScenarioResult},
 };
 use anyhow::Context as _;
 use clap::Args;
 use redis_conformance_base::wait::{at_most, pause};
 use redis_conformance_images::{WITHOUT_REGISTRY_VARIABLE, is_without_registries};
 use redis_conformance_plan::config_file::Systems;
+use redis_conformance_verdicts::{Exit, ScenarioResult};
 use std::{
     collections::BTreeSet,
     env,

@@ -11,11 +11,11 @@ use crate::{
     compare::fix::FixRequest,
     report::{FIXED_FORMATS, Style, WholeReport},
     scenario::selection::EventChoice,
-    verdicts::{Exit, survival::Event},
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::{Exit, survival::Event};
 use std::io;
 
 /// Find changes that make the manifests pass, test each one, and print a diff.

@@ -16,10 +16,10 @@ use crate::{
     report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line},
     scenario::selection::{EventChoice, Selection},
     systems::BUILT_INS,
-    verdicts::{Ending, Exit},
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_verdicts::{Ending, Exit};
 use std::{env, io, path::Path};
 use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 

@@ -2,9 +2,10 @@
 //! the real image.
 
 use super::{CliArguments, CommandError, output::print};
-use crate::{systems::BUILT_INS, verdicts::Exit};
+use crate::systems::BUILT_INS;
 use clap::Args;
 use redis_conformance_images::{Programs, archive};
+use redis_conformance_verdicts::Exit;
 use std::path::PathBuf;
 
 /// Write an image archive for a cluster that cannot pull the image itself.

@@ -12,7 +12,6 @@ use super::{
 use crate::{
     report::{Event, size},
     scenario::selection::Selection,
-    verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -21,6 +20,7 @@ use redis_conformance_base::{time::written, trust::Trust};
 use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Pull, Removal, Store};
+use redis_conformance_verdicts::Exit;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,

@@ -16,7 +16,6 @@ use crate::{
         selection::{Selection, home},
         steps::own::rust_steps,
     },
-    verdicts::Exit,
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
@@ -27,6 +26,7 @@ use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_registry::Pull;
+use redis_conformance_verdicts::Exit;
 use std::{
     env, fs, io,
     path::{Path, PathBuf},

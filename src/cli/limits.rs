@@ -5,13 +5,11 @@
 //! event.
 
 use super::{CommandError, headings, session::RunSession};
-use crate::{
-    report::RunReport,
-    verdicts::{SurvivalLimits, survival::Event},
-};
+use crate::report::RunReport;
 use clap::Args;
 use redis_conformance_base::time::duration;
 use redis_conformance_plan::config_file::{Config, PathLimits};
+use redis_conformance_verdicts::{SurvivalLimits, survival::Event};
 use std::{path::Path, time::Duration};
 
 #[derive(Debug, Args)]

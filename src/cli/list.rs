@@ -4,7 +4,6 @@ use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::pr
 use crate::{
     report::{DeploymentList, LIST_FORMATS, Style},
     scenario::selection::manifest_problem,
-    verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
@@ -14,6 +13,7 @@ use redis_conformance_manifest::{
     inventory::{Inventory, OnBuildError},
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::Exit;
 use std::{io, path::PathBuf};
 
 /// List the deployments that have a Redis, each with the command that tests it.

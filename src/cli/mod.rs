@@ -60,13 +60,13 @@ use crate::{
         protocol::{RunMessage, RunRequest},
     },
     systems::BUILT_INS,
-    verdicts::Exit,
 };
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
 use redis_conformance_base::{build, open_files, root::BaseFolder};
 use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::Exit;
 use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
 use tracing::Level;

@@ -31,10 +31,6 @@ use crate::{
         selection::similar_names,
     },
     systems::BUILT_INS,
-    verdicts::{
-        Exit,
-        mistakes::{MutationRun, MutationScope},
-    },
 };
 use clap::{Args, ValueEnum};
 use redis_conformance_observation::events::EventNeeds;
@@ -43,6 +39,10 @@ use redis_conformance_plan::{
     config_file::Config,
     mutants,
     mutants::mistakes::{GeneralMistake, MISTAKES},
+};
+use redis_conformance_verdicts::{
+    Exit,
+    mistakes::{MutationRun, MutationScope},
 };
 use std::{io, sync::Arc, time::Duration};
 

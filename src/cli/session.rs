@@ -30,12 +30,12 @@ use crate::{
         selection::Subjects,
         steps::own::rust_steps,
     },
-    verdicts::{ScenarioResult, SurvivalLimits, Verdict},
 };
 use anyhow::Context as _;
 use redis_conformance_base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339};
 use redis_conformance_manifest::LoadOptions;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::{ScenarioResult, SurvivalLimits, Verdict};
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},

@@ -5,12 +5,10 @@
 //! Cases are grouped into units, and the units are spread over the shards by their expected load.
 
 use super::CommandError;
-use crate::{
-    scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time},
-    verdicts::ShardScope,
-};
+use crate::scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time};
 use redis_conformance_manifest::Roles;
 use redis_conformance_target::Manner;
+use redis_conformance_verdicts::ShardScope;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -160,32 +160,32 @@ pub mod traffic {
 }
 
 pub mod verdict {
-    pub use crate::verdicts::{
+    pub use redis_conformance_verdicts::{
         Cause, Counts, Ending, Exit, Fate, History, MutantResult, Mutation, Outcome, Reported,
         Standing, StepResult,
         released::{Guarantee, ScenarioResult, Verdict},
     };
 
     pub mod change {
-        pub use crate::verdicts::{
+        pub use redis_conformance_verdicts::{
             change::{Change, Found, Turn},
             released::change::Changes,
         };
     }
 
     pub mod finding {
-        pub use crate::verdicts::finding::{Basis, Finding, Fix, Severity};
+        pub use redis_conformance_verdicts::finding::{Basis, Finding, Fix, Severity};
     }
 
     pub mod history {
-        pub use crate::verdicts::history::{
+        pub use redis_conformance_verdicts::history::{
             Contents, Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood,
             TwoMasters, Writes,
         };
     }
 
     pub mod survival {
-        pub use crate::verdicts::{
+        pub use redis_conformance_verdicts::{
             released::survival::Event,
             survival::{
                 Capacity, Cause, Details, Failover, Fate, InFlight, Outcome, Probe, Rollback,

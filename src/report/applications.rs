@@ -4,11 +4,11 @@
 //! The report has a table for each Redis, with a row for each tested event, such as a deleted pod.
 //! These lines appear below that table.
 
-use crate::verdicts::{
+use redis_conformance_observation::observation::{ConnectionAttempt, ConnectionOutcome};
+use redis_conformance_verdicts::{
     finding::{Basis, Severity},
     survival::Survivals,
 };
-use redis_conformance_observation::observation::{ConnectionAttempt, ConnectionOutcome};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of lines that remain of a shortened list.

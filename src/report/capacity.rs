@@ -4,11 +4,11 @@
 //! The report has a table for each Redis, with a row for each event. These lines appear below the
 //! event's row.
 
-use crate::verdicts::survival::{Capacity, Event, WhenFull};
 use redis_conformance_observation::{
     capacity::{format_duration, format_size},
     events::FilledResource,
 };
+use redis_conformance_verdicts::survival::{Capacity, Event, WhenFull};
 
 /// Returns a line for each thing that was measured.
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {

@@ -9,10 +9,10 @@ use super::{
     mark::OutcomeMark,
     style::{Paint, strip_control_chars},
 };
-use crate::verdicts::{
+use redis_conformance_verdicts::{
     Cause, Guarantee, Outcome, ScenarioResult, Standing, Verdict, id_order, sorted_ids,
 };
-pub(super) use crate::verdicts::{CauseKey, mask_numbered_words, step_and_message};
+pub(super) use redis_conformance_verdicts::{CauseKey, mask_numbered_words, step_and_message};
 
 /// The number of ids that a shortened list of guarantees names.
 const MAX_NAMED_IDS: usize = 3;

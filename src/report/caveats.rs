@@ -5,7 +5,7 @@
 //! deployment that this tool ships for a built-in system. The section "Not asked" lists the members
 //! that a step left out when it queried the servers.
 
-use crate::verdicts::{
+use redis_conformance_verdicts::{
     DEPARTURE_PREFIX, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Verdict,
 };
 use std::collections::{BTreeMap, BTreeSet};

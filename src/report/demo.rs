@@ -14,7 +14,7 @@ use super::{
     style::{Paint, capitalize, seconds, strip_control_chars},
     survival::{detail_lines, progress_line},
 };
-use crate::verdicts::{History, Outcome, ScenarioResult, Standing};
+use redis_conformance_verdicts::{History, Outcome, ScenarioResult, Standing};
 use std::{
     collections::VecDeque,
     time::{Duration, Instant},
@@ -511,7 +511,7 @@ mod tests {
     fn the_last_step_has_the_time_that_the_page_gives_it() {
         let (mut narrator, now) = scene();
         step(&mut narrator, "Then it works", now);
-        let steps = vec![crate::verdicts::StepResult {
+        let steps = vec![redis_conformance_verdicts::StepResult {
             text: "Then it works".into(),
             took: Duration::from_secs(1),
         }];

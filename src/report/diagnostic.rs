@@ -8,9 +8,9 @@ use super::{
     shared::{self, FindingGroup, FindingNumbers},
     style::{Paint, Style, plural, strip_control_chars, wrap_to_width},
 };
-use crate::verdicts::{Reported, finding::Severity};
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use redis_conformance_manifest::Place;
+use redis_conformance_verdicts::{Reported, finding::Severity};
 use std::collections::BTreeSet;
 
 /// Up to this many further locations get a line each. More than that share a paragraph.

@@ -5,7 +5,7 @@
 //! of the test clients' writes.
 
 use super::style::{plural, seconds};
-use crate::verdicts::{
+use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
     history::{Contents, EventKind, History},
 };
@@ -165,7 +165,7 @@ pub(super) fn before_and_after(contents: &Contents) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::history::{Event, Loss, Span, Writes};
+    use redis_conformance_verdicts::history::{Event, Loss, Span, Writes};
 
     fn history(events: &[(u64, EventKind, &str)]) -> History {
         let event = |&(at, kind, what): &(u64, EventKind, &str)| Event {

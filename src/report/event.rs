@@ -4,10 +4,10 @@
 //! promise about a system, or a "survival event", such as a deleted pod. A mutant is a copy of the
 //! manifests with a deliberate mistake, which the scenarios should notice.
 
-use crate::verdicts::ScenarioResult;
 use redis_conformance_base::wait::Waiting;
 use redis_conformance_manifest::Place;
 use redis_conformance_registry as image_store;
+use redis_conformance_verdicts::ScenarioResult;
 
 /// A scenario that was selected for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,13 +14,13 @@ use super::{
     style::strip_control_chars,
     terminal::nearby,
 };
-use crate::verdicts::{
+use redis_conformance_base::build;
+use redis_conformance_manifest::{Place, normalize_path};
+use redis_conformance_verdicts::{
     Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
     change::{Change, Turn},
     finding::Severity,
 };
-use redis_conformance_base::build;
-use redis_conformance_manifest::{Place, normalize_path};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
@@ -468,7 +468,7 @@ fn percent_encode(byte: u8) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{
+    use redis_conformance_verdicts::{
         Outcome, Verdict,
         survival::{Event, Fate, Survival},
     };

@@ -5,7 +5,7 @@
 //! them, and tests the manifests again.
 
 use super::{Format, Paint, Style, diagnostic, escape_ci_commands, json, style::plural, survival};
-use crate::verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
+use redis_conformance_verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
 use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
 

@@ -5,9 +5,9 @@ use super::{
     causes::cause_text,
     problems::{ProblemInputs, ReportedProblem, Urgency},
 };
-use crate::verdicts::{Ending, sorted_ids};
 use redis_conformance_base::build;
 use redis_conformance_plan::spec::Coverage;
+use redis_conformance_verdicts::{Ending, sorted_ids};
 use serde_json::{Value, json};
 use std::time::Duration;
 

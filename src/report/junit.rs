@@ -12,16 +12,16 @@ use super::{
     shared,
     terminal::nearby,
 };
-use crate::verdicts::{
+use quick_junit::{
+    NonSuccessKind::{Error, Failure},
+    Report, TestCase, TestCaseStatus as Status, TestSuite,
+};
+use redis_conformance_verdicts::{
     Outcome, Reported, ScenarioResult,
     change::Change,
     finding::Severity,
     rule_ids,
     survival::{Event, Survival},
-};
-use quick_junit::{
-    NonSuccessKind::{Error, Failure},
-    Report, TestCase, TestCaseStatus as Status, TestSuite,
 };
 use std::collections::BTreeMap;
 
@@ -388,7 +388,7 @@ fn xml(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{Verdict, survival::Fate};
+    use redis_conformance_verdicts::{Verdict, survival::Fate};
 
     #[test]
     fn a_loss_at_a_required_event_is_a_failure() {

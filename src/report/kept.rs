@@ -6,7 +6,7 @@ use super::{
     causes::sign,
     style::{Paint, plural, strip_control_chars},
 };
-use crate::verdicts::{Outcome, ScenarioResult};
+use redis_conformance_verdicts::{Outcome, ScenarioResult};
 use std::fmt::Write as _;
 
 /// The scenarios that `--keep` leaves running after a run.

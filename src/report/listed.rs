@@ -5,7 +5,6 @@
 //! Kubernetes kind of that name.
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
-use crate::verdicts::outlook::Outlook;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
     ObjectIndex, Roles,
@@ -14,6 +13,7 @@ use redis_conformance_manifest::{
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::outlook::Outlook;
 use serde::Serialize;
 use std::fmt::Write as _;
 

@@ -5,11 +5,11 @@
 //! what else the scenarios observed.
 
 use super::style::Paint;
-use crate::verdicts::{
+use maud::{Markup, html};
+use redis_conformance_verdicts::{
     ScenarioResult, Standing,
     survival::{Fate, Survival},
 };
-use maud::{Markup, html};
 
 /// An outcome as reports show it. The variants are in the order of the HTML report's summary bar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

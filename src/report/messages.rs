@@ -11,8 +11,8 @@
 //! The id of a step adds the step's position, as in `0/2/1/pickle/3`.
 
 use super::{RunReport, Style};
-use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
 use redis_conformance_base::build;
+use redis_conformance_verdicts::{Guarantee, Outcome, ScenarioResult};
 use serde_json::{Value, json};
 use std::{
     env::consts,

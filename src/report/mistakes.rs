@@ -12,7 +12,7 @@ use super::{
     style::{Paint, strip_control_chars, wrap_to_width},
     terminal::shell_words,
 };
-use crate::verdicts::{
+use redis_conformance_verdicts::{
     Standing, Verdict,
     mistakes::{
         ChallengedGuarantee, MistakeFate, MistakeResult, Mistakes, MutationScope, Proof, Reaction,

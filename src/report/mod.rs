@@ -50,7 +50,6 @@ mod terminal;
 mod tour;
 mod violation;
 
-use crate::verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};
 pub use change::Compared;
 pub use demo::Narrator;
 pub use event::{Event, Purpose, Selected};
@@ -66,6 +65,7 @@ pub(crate) use predicted::{PREDICTED_FORMATS, Predicted, predictions};
 pub use progress::{Progress, Screen, show};
 pub(crate) use pulls::size;
 pub use recording::Recording;
+use redis_conformance_verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};
 pub(crate) use remarks::{NOT_RESTARTED, NOT_STARTED, workers_not_run};
 pub(crate) use saved::WholeReport;
 use serde::{Deserialize, Serialize};
@@ -88,7 +88,7 @@ pub struct RunReport {
     /// When it began, as RFC 3339 in UTC.
     pub started: String,
     /// Wall time of the whole run.
-    #[serde(rename = "took_ms", with = "crate::verdicts::milliseconds")]
+    #[serde(rename = "took_ms", with = "redis_conformance_verdicts::milliseconds")]
     pub took: Duration,
     /// Whether a guarantee that cannot be proven on this target counts as undecided.
     pub strict: bool,

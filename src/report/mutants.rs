@@ -13,7 +13,7 @@ use super::{
     mistakes::{self, BAD, GOOD, NO_VERDICT, NOT_TESTED},
     style::{Paint, plural, seconds, strip_control_chars},
 };
-use crate::verdicts::{
+use redis_conformance_verdicts::{
     Exit, Fate, Mutation,
     finding::Finding,
     mistakes::{MistakeFate, MutationRun},

@@ -14,7 +14,7 @@ use super::{
     shared::{self, FindingGroup},
     style::plural,
 };
-use crate::verdicts::{Ending, Exit, Reported, finding::Severity};
+use redis_conformance_verdicts::{Ending, Exit, Reported, finding::Severity};
 use std::{
     collections::{BTreeSet, HashMap},
     fmt::Write as _,

@@ -17,8 +17,8 @@ use super::{
     style::{Paint, strip_control_chars},
     violation,
 };
-use crate::verdicts::{Guarantee, ScenarioResult, Standing};
 use redis_conformance_manifest::Place;
+use redis_conformance_verdicts::{Guarantee, ScenarioResult, Standing};
 use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
 
 /// The file in the evidence folder that has the report as `-v` prints it.

@@ -15,11 +15,11 @@ use super::{
     style::strip_control_chars,
     survival::has_event_table,
 };
-use crate::verdicts::{
+use redis_conformance_manifest::Place;
+use redis_conformance_verdicts::{
     Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
     finding::{Finding, Severity},
 };
-use redis_conformance_manifest::Place;
 use std::cmp::Reverse;
 
 /// The number of problems that are shown in full, unless the user asks for all.
@@ -533,10 +533,8 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        report::causes::ids,
-        verdicts::{Cause, finding::Fix},
-    };
+    use crate::report::causes::ids;
+    use redis_conformance_verdicts::{Cause, finding::Fix};
 
     fn finding(id: &str, severity: Severity, text: &str) -> Finding {
         Finding {

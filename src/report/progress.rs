@@ -15,8 +15,8 @@ use super::{
     style::{Paint, escape_ci_commands, plural, seconds, strip_control_chars},
     survival::progress_line,
 };
-use crate::verdicts::{Outcome, ScenarioResult, Standing, survival};
 use redis_conformance_base::wait::Waiting;
+use redis_conformance_verdicts::{Outcome, ScenarioResult, Standing, survival};
 use std::{
     collections::BTreeMap,
     io::Write,

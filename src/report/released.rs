@@ -5,7 +5,7 @@ use super::{
     Event, Paint, Progress, Screen, Style,
     evidence::{Evidence, EvidenceError, Store},
 };
-use crate::verdicts::released::ScenarioResult;
+use redis_conformance_verdicts::released::ScenarioResult;
 use std::{path::PathBuf, time::Instant};
 
 impl Progress {

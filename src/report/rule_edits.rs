@@ -1,7 +1,7 @@
 //! Shows a reviewer how a change edits the Gherkin `Rule`s, each of which states a guarantee. This
 //! is part of the report of `gate`, which compares two versions of a project.
 
-use crate::verdicts::change::{EditKind, RuleEdit};
+use redis_conformance_verdicts::change::{EditKind, RuleEdit};
 
 /// The maximum number of lines shown from each version of a Rule. The JSON report has all of them.
 const MAX_DIFF_LINES: usize = 8;

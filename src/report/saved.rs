@@ -12,7 +12,7 @@ use super::{
     problems::ProblemInputs,
     terminal,
 };
-use crate::verdicts::Exit;
+use redis_conformance_verdicts::Exit;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -91,7 +91,7 @@ impl WholeReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{
+    use redis_conformance_verdicts::{
         Ending, Verdict,
         finding::Severity,
         survival::{Event, Fate, Survival},

@@ -3,8 +3,8 @@
 //! A finding is an error or warning about one object (its subject) in one set of manifests (its
 //! system). Variants of the manifests and sibling services often repeat a fault.
 
-use crate::verdicts::{Reported, finding::ASSUMPTION_PREFIX};
 use redis_conformance_manifest::Place;
+use redis_conformance_verdicts::{Reported, finding::ASSUMPTION_PREFIX};
 use serde::Serialize;
 use std::collections::HashMap;
 

@@ -15,11 +15,11 @@ use super::{
     shared::FindingNumbers,
     style::{Paint, plural, seconds, strip_control_chars, wrap_to_width},
 };
-use crate::verdicts::{
+use redis_conformance_manifest::compose::in_compose_words;
+use redis_conformance_verdicts::{
     Guarantee, Reported, Standing,
     survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
 };
-use redis_conformance_manifest::compose::in_compose_words;
 use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
 /// The width of the table if the terminal's is unknown.
@@ -572,10 +572,8 @@ pub(super) fn counts(run: &RunReport) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        report::FORMATS,
-        verdicts::{Verdict, finding::Severity},
-    };
+    use crate::report::FORMATS;
+    use redis_conformance_verdicts::{Verdict, finding::Severity};
 
     fn run() -> RunReport {
         let mut failover = Survival::sample(Event::Failover, Fate::Keeps, None)

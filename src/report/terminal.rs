@@ -19,11 +19,11 @@ use super::{
     style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
-use crate::verdicts::{
+use redis_conformance_plan::spec::Coverage;
+use redis_conformance_verdicts::{
     DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
     sorted_ids,
 };
-use redis_conformance_plan::spec::Coverage;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
@@ -726,8 +726,8 @@ pub fn nearby(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{Qualifier, Verdict, finding::Finding};
     use redis_conformance_manifest::Place;
+    use redis_conformance_verdicts::{Qualifier, Verdict, finding::Finding};
 
     fn report(width: Option<usize>) -> String {
         let long = "the Service leads to a replica, which refuses writes; ".repeat(3);

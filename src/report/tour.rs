@@ -10,7 +10,7 @@ use super::{
     pulls::Pulls,
     style::{Paint, plural, seconds, strip_control_chars},
 };
-use crate::verdicts::{History, Outcome, ScenarioResult, history::EventKind};
+use redis_conformance_verdicts::{History, Outcome, ScenarioResult, history::EventKind};
 use std::{collections::BTreeMap, time::Instant};
 
 /// The screen of the tour. The scenarios run at the same time, and are printed in the order of

@@ -5,7 +5,7 @@ use super::{
     causes::{cause_text, step_and_message},
     nearby,
 };
-use crate::verdicts::{Outcome, ScenarioResult, finding::Finding};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, finding::Finding};
 
 /// A line with more characters than this is cut in the middle.
 const MAX_LINE_CHARS: usize = 480;

@@ -242,13 +242,11 @@ impl ManifestFacts<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{
-        rules::{failed_start, repairs},
-        verdicts::finding::Finding,
-    };
+    use crate::rules::{failed_start, repairs};
     use redis_conformance_manifest::{
         Edit, ManifestSet, Roles, applications::RedisUsage, roles::Volume,
     };
+    use redis_conformance_verdicts::finding::Finding;
     use rstest::rstest;
 
     const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: jobs}\nspec:\n  containers:\n  \

@@ -7,7 +7,6 @@ use super::{
     logs::message,
     stand_ins::{ImageStandIn, StandInGap},
 };
-use crate::verdicts::Cause;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload, WorkloadReference,
@@ -17,6 +16,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::wordings::{Logged, refused_lines};
 use redis_conformance_target::{Applied, Obstacle};
+use redis_conformance_verdicts::Cause;
 
 /// How many lines of a log are reported.
 const LOG_LINES: usize = 6;

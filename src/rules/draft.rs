@@ -5,16 +5,14 @@
 //! impact says how serious the cause is if all its facts are true, and each `FactSource` says how
 //! certain one fact is. The severity follows from both.
 
-use crate::{
-    rules::{
-        Category, CauseRule,
-        explanation::Explanation,
-        push_new,
-        severity::{FindingImpact, severity},
-    },
-    verdicts::finding::{ASSUMPTION_PREFIX, Basis, Finding, Fix},
+use crate::rules::{
+    Category, CauseRule,
+    explanation::Explanation,
+    push_new,
+    severity::{FindingImpact, severity},
 };
 use redis_conformance_manifest::FactSource;
+use redis_conformance_verdicts::finding::{ASSUMPTION_PREFIX, Basis, Finding, Fix};
 
 /// The first words that get a capital letter. Any other may be the name of a pod or a setting,
 /// which keeps its case.

@@ -4,12 +4,10 @@
 //! A rule detects one cause of failures in a Redis deployment. An event is a disruption, such as a
 //! deleted pod.
 
-use crate::{
-    rules::{logs, severity::FindingImpact},
-    verdicts::{finding::FixKind, survival::Cause},
-};
+use crate::rules::{logs, severity::FindingImpact};
 use redis_conformance_manifest::{FactSource, Object, Place, roles::Server};
 use redis_conformance_observation::{events::Event, view::HealthView};
+use redis_conformance_verdicts::{finding::FixKind, survival::Cause};
 
 /// A rule's account of one cause in one deployment.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@
 //! A *member* is such a container as a run saw it, and a *shard* is one master with its data. An
 //! *observation* is the record of a run.
 
-use crate::{rules::logs, verdicts::finding::Finding};
+use crate::rules::logs;
 use redis_conformance_manifest::{
     Container, Object, ObjectIndex, Place, Roles, Workload,
     applications::RedisUsage,
@@ -16,6 +16,7 @@ use redis_conformance_observation::{
     observation::{EventObservation, ShardRecord},
     view::Member,
 };
+use redis_conformance_verdicts::finding::Finding;
 use std::sync::{Arc, OnceLock};
 
 /// The fields of a container that hold a command line.

@@ -43,15 +43,12 @@ mod tests;
 mod uses;
 mod workers;
 
-use crate::{
-    rules::{
-        context::SymptomContext,
-        draft::FindingDraft,
-        explanation::Explanation,
-        severity::FindingImpact,
-        signs::{Sign, SignOrigin},
-    },
-    verdicts::{finding::Finding, rule_ids, survival::Cause},
+use crate::rules::{
+    context::SymptomContext,
+    draft::FindingDraft,
+    explanation::Explanation,
+    severity::FindingImpact,
+    signs::{Sign, SignOrigin},
 };
 pub(crate) use category::Category;
 pub(crate) use causes::{Exposure, container_does_not_start::crash_advice, loopback_bind};
@@ -64,6 +61,7 @@ use redis_conformance_observation::{
     observation::EventObservation,
     result::Symptom,
 };
+use redis_conformance_verdicts::{finding::Finding, rule_ids, survival::Cause};
 pub(crate) use repairs::{
     LineShift, TrialDeployment, advise_corrections, advise_values, apply_repair_to_copy,
     concerned_redis, guard, is_sentinel_option, new_findings, repair, try_advice,
@@ -580,7 +578,7 @@ pub(crate) fn is_override(finding: &Finding) -> bool {
 /// Returns the finding for a crash-looping container that is not part of any observation.
 pub(crate) fn crash_loop_finding(
     subject: String,
-    crash: &crate::verdicts::Cause,
+    crash: &redis_conformance_verdicts::Cause,
     place: Option<Place>,
 ) -> Finding {
     // `last_words` are the last lines of the container's log.

@@ -5,12 +5,9 @@
 //! drafts, which are findings without a severity yet. So [`RULE`] holds only texts, and takes empty
 //! defaults for its other fields.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts, connections::attempt_source, draft::FindingDraft,
-        explanation::Explanation,
-    },
-    verdicts::rule_ids::WORKLOAD_NOT_RESTARTED,
+use crate::rules::{
+    CauseRule, ManifestFacts, connections::attempt_source, draft::FindingDraft,
+    explanation::Explanation,
 };
 use redis_conformance_manifest::{
     FactSource,
@@ -20,6 +17,7 @@ use redis_conformance_observation::{
     events::Event,
     observation::{ConnectionAttempt, ConnectionOutcome, EventObservation, Upgrade},
 };
+use redis_conformance_verdicts::rule_ids::WORKLOAD_NOT_RESTARTED;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: WORKLOAD_NOT_RESTARTED,

@@ -8,15 +8,9 @@
 //! Each row of `CASES.tsv` has a set, an event, the allowed fates, the worst severity, the id of
 //! the worst finding, and a text on the line that this finding points at.
 
-use crate::{
-    rules::{
-        ManifestFacts, diagnose, signs,
-        signs::{SignKind, SignOrigin},
-    },
-    verdicts::{
-        finding::{Basis, Finding},
-        outlook::KeptWrites,
-    },
+use crate::rules::{
+    ManifestFacts, diagnose, signs,
+    signs::{SignKind, SignOrigin},
 };
 use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage};
 use redis_conformance_observation::{
@@ -27,6 +21,10 @@ use redis_conformance_observation::{
     result::{Fate, Severity, Symptom, SymptomKind},
     topology::HealthExpectations,
     view::{MemberState, ProblemKind},
+};
+use redis_conformance_verdicts::{
+    finding::{Basis, Finding},
+    outlook::KeptWrites,
 };
 use std::{collections::BTreeSet, fs, path::PathBuf};
 

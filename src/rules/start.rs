@@ -4,16 +4,14 @@
 //! A *finding* is a problem as the report shows it, and a [`Refusal`] is one refused field with the
 //! reason. `facts` describes the manifests from the view of one Redis.
 
-use crate::{
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    verdicts::{
-        finding::{Finding, Fix},
-        rule_ids,
-    },
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
     BuildRepair, Container, Edit, FactSource, Object, ObjectIndex, ObjectKey, Refusal, Workload,
     json::every_text, service_selects,
+};
+use redis_conformance_verdicts::{
+    finding::{Finding, Fix},
+    rule_ids,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -15,8 +15,9 @@
 //! * `successors`: not empty if the Sentinels know a replica that they could promote.
 //! * `role`: the result, as options for `redis-server`.
 
-use crate::{rules::ManifestFacts, verdicts::finding::Finding};
+use crate::rules::ManifestFacts;
 use redis_conformance_manifest::{Edit, roles::Sentinel};
+use redis_conformance_verdicts::finding::Finding;
 
 /// The advice that describes the script to the user. Asking once is not enough: until a failover
 /// ends, the Sentinels name the master that is gone.

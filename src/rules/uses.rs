@@ -8,21 +8,15 @@
 //! still open. The draft's *impact* says how serious it is: a hint, a risk or a failure. An *event*
 //! is a fault that a run injects, such as a kill, and a *symptom* is what then went wrong.
 
-use crate::{
-    rules::{
-        Category, ManifestFacts, category,
-        causes::{
-            data_on_temporary_volume, memory_unbounded, snapshot_only, split_brain_writes,
-            too_few_sentinels,
-        },
-        context::SymptomContext,
-        draft::FindingDraft,
-        severity::FindingImpact,
+use crate::rules::{
+    Category, ManifestFacts, category,
+    causes::{
+        data_on_temporary_volume, memory_unbounded, snapshot_only, split_brain_writes,
+        too_few_sentinels,
     },
-    verdicts::{
-        Verdict,
-        finding::{Basis, Finding},
-    },
+    context::SymptomContext,
+    draft::FindingDraft,
+    severity::FindingImpact,
 };
 use redis_conformance_manifest::{
     FactSource,
@@ -33,6 +27,10 @@ use redis_conformance_manifest::{
 use redis_conformance_observation::{
     events::{Event, EventNeeds, FilledResource},
     result::{Severity, SymptomKind},
+};
+use redis_conformance_verdicts::{
+    Verdict,
+    finding::{Basis, Finding},
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 

@@ -4,12 +4,9 @@
 //! A run samples the connections of each worker before and after it injects a fault, and stores the
 //! samples in its observation. This file turns them into a finding for the report.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts, draft::FindingDraft, explanation::Explanation,
-        severity::FindingImpact,
-    },
-    verdicts::{finding::Finding, rule_ids},
+use crate::rules::{
+    CauseRule, ManifestFacts, draft::FindingDraft, explanation::Explanation,
+    severity::FindingImpact,
 };
 use redis_conformance_manifest::{FactSource, ObjectKey, Place, Workload};
 use redis_conformance_observation::{
@@ -18,6 +15,7 @@ use redis_conformance_observation::{
     listening::{ListeningRecord, ListeningWorkload, SlowestPodState},
     observation::EventObservation,
 };
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 const NEVER_LISTENS_AGAIN: CauseRule = CauseRule {
     id: "worker-never-listens-again",

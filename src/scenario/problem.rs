@@ -1,7 +1,7 @@
 //! Defines [`CommandError`], which a subcommand returns if it could not do its work. It carries the
 //! exit code of the program.
 
-use crate::verdicts::Exit;
+use redis_conformance_verdicts::Exit;
 
 /// A subcommand failed before it could say whether the manifests pass.
 #[derive(Debug)]

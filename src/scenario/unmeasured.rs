@@ -5,7 +5,7 @@
 //! test. A run may be split into *shards*, each of which runs a part of the cases.
 
 use super::{case::Case, selection::Subjects};
-use crate::verdicts::{Verdict, survival::Event};
+use redis_conformance_verdicts::{Verdict, survival::Event};
 
 /// The options of a run that require something to be measured, beyond its scenarios.
 #[derive(Default)]

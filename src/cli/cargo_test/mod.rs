@@ -14,12 +14,9 @@ use super::{
     CliArguments, CliCommand, CommandError, hidden, output::print_error, parse, print_problem,
     shard, target,
 };
-use crate::{
-    scenario::{
-        case::Case,
-        protocol::{PROGRAM_NAME, RunRequest, TestFilter, TestOutcome},
-    },
-    verdicts::Exit,
+use crate::scenario::{
+    case::Case,
+    protocol::{PROGRAM_NAME, RunRequest, TestFilter, TestOutcome},
 };
 use anyhow::Context as _;
 use child::TargetRun;
@@ -27,6 +24,7 @@ use clap::Parser as _;
 use flags::Flags;
 use libtest_mimic::{Completion, Trial};
 pub(super) use plan::TestPlan;
+use redis_conformance_verdicts::Exit;
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,

@@ -7,8 +7,8 @@
 use crate::{
     report::{Format, RunReport, Style},
     scenario::protocol::TestOutcome,
-    verdicts::{Exit, Outcome, ScenarioResult, Verdict},
 };
+use redis_conformance_verdicts::{Exit, Outcome, ScenarioResult, Verdict};
 use std::collections::BTreeSet;
 
 /// Judges a run that holds only the scenarios of one test.

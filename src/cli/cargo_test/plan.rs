@@ -12,8 +12,8 @@ use crate::{
         case::{Case, VARIANT_TAG},
         protocol::{RunMessage, TestFilter},
     },
-    verdicts::{ScenarioResult, survival::Event},
 };
+use redis_conformance_verdicts::{ScenarioResult, survival::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

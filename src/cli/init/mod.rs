@@ -28,7 +28,6 @@ use super::{
 use crate::{
     report::{command_line, escape_ci_commands},
     systems::BUILT_INS,
-    verdicts::Exit,
 };
 use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
@@ -50,6 +49,7 @@ use redis_conformance_plan::{
     spec::Markdown,
 };
 use redis_conformance_survival::run::peers;
+use redis_conformance_verdicts::Exit;
 use serde_json::Value;
 use std::{
     cmp::Reverse,

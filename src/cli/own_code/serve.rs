@@ -20,7 +20,6 @@ use crate::{
         run::ScenarioKeeper,
         steps::own::{STEP_SYNTAX_ADVICE, parse_steps},
     },
-    verdicts::{Exit, Outcome, step_and_message},
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
@@ -30,6 +29,7 @@ use redis_conformance_plan::{
     spec,
     spec::{definitions, expand},
 };
+use redis_conformance_verdicts::{Exit, Outcome, step_and_message};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{
     Mutex,

@@ -4,7 +4,7 @@
 mod commands;
 mod steps;
 
-use crate::verdicts::Exit;
+use redis_conformance_verdicts::Exit;
 use std::fmt::Write as _;
 
 /// Asserts that `docs/reference/{name}.md` holds `page`. `source` tells readers of that file what
@@ -48,5 +48,5 @@ If several apply, the exit code is the first of 70, 130, 1, 3 and 4. To let a CI
 * `doctor`: 3 if `verify` cannot run on this machine.
 ",
     );
-    assert_current("exit-codes", "src/verdicts/exit.rs", &page);
+    assert_current("exit-codes", "crates/verdicts/src/exit.rs", &page);
 }

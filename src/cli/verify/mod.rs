@@ -34,7 +34,6 @@ use crate::{
         run::dry_run,
         selection::{EventChoice, Subjects},
     },
-    verdicts::{Exit, is_generic, survival::Event},
 };
 use anyhow::Context as _;
 use bytesize::ByteSize;
@@ -45,6 +44,7 @@ use redis_conformance_plan::{
     config_file::{Config, Exemption},
     spec::{Coverage, Scenario, Tags},
 };
+use redis_conformance_verdicts::{Exit, is_generic, survival::Event};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.

@@ -29,11 +29,11 @@ use crate::{
         run::{ScenarioKeeper, add_other_findings},
         unmeasured::{RequestedApplications, RunRequirements},
     },
-    verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event},
 };
 use anyhow::Context as _;
 use redis_conformance_manifest::applications::likely_workers;
 use redis_conformance_plan::{config_file::Config, spec::Coverage};
+use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 

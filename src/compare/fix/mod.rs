@@ -21,7 +21,6 @@ use crate::{
         problem::CommandError,
         selection::{Selection, manifest_problem},
     },
-    verdicts::Exit,
 };
 use anyhow::Context as _;
 use outside::OutsideDeployments;
@@ -32,6 +31,7 @@ use redis_conformance_manifest::{
     relative,
 };
 use redis_conformance_plan::{config_file, config_file::Config};
+use redis_conformance_verdicts::Exit;
 pub(crate) use request::FixRequest;
 use search::{FixSearch, FixTarget};
 use std::{

@@ -12,7 +12,6 @@ use crate::{
     rules,
     rules::{guard, guard::AcceptedRepair},
     scenario::problem::CommandError,
-    verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{
     ChartOptions, Edit, LoadOptions, ManifestSet,
@@ -22,6 +21,7 @@ use redis_conformance_manifest::{
     roles::Redis,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::finding::Finding;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -19,11 +19,6 @@ use crate::{
     rules,
     rules::{guard, guard::AcceptedRepair, push_new},
     scenario::{problem::CommandError, protocol::CompareOptions},
-    verdicts::{
-        Ending, Exit, Reported,
-        finding::{Basis, Finding, Fix as Advice},
-        survival::Event,
-    },
 };
 use anyhow::Context as _;
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
@@ -32,6 +27,11 @@ use redis_conformance_manifest::{
     compose::STAND_IN_PASSWORD,
     inventory::{DeploymentCandidate, DiscoveredDeployment},
     normalize_path,
+};
+use redis_conformance_verdicts::{
+    Ending, Exit, Reported,
+    finding::{Basis, Finding, Fix as Advice},
+    survival::Event,
 };
 use std::{
     collections::BTreeSet,

@@ -12,15 +12,15 @@ use crate::{
         problem::CommandError,
         protocol::{CompareOptions, RunRequest, VerifyCommand},
     },
-    verdicts::{
-        Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
-        change::{Changes, Turn},
-        finding::{Basis, Finding, Severity},
-        survival::{Details, Event, Survival},
-    },
 };
 use redis_conformance_base::trust::Trust;
 use redis_conformance_manifest::applications::UseOrigin;
+use redis_conformance_verdicts::{
+    Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
+    change::{Changes, Turn},
+    finding::{Basis, Finding, Severity},
+    survival::{Details, Event, Survival},
+};
 use std::{cmp::Reverse, collections::BTreeSet, path::Path};
 
 /// The order in which exit codes outweigh each other when results are merged. A code that is not in

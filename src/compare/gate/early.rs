@@ -9,10 +9,8 @@
 use super::{
     rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState, version::Side,
 };
-use crate::{
-    scenario::case::Case,
-    verdicts::{Outcome, ScenarioResult},
-};
+use crate::scenario::case::Case;
+use redis_conformance_verdicts::{Outcome, ScenarioResult};
 use std::collections::BTreeMap;
 
 /// The results that the runs of both sides have sent so far.

@@ -11,19 +11,17 @@ use super::{
     side::{ComparedSide, RenderedDeployment},
     version::Side,
 };
-use crate::{
-    scenario::problem::CommandError,
-    verdicts::{
-        Reported,
-        change::Changes,
-        finding::{Finding, Severity},
-    },
-};
+use crate::scenario::problem::CommandError;
 use redis_conformance_manifest::{
     ManifestSet, Object, Place, ReleaseSummary, Untested, is_kustomization_file, normalize_path,
     operator::referenced_objects, significant_content,
 };
 use redis_conformance_plan::config_file::{Acceptance, Config};
+use redis_conformance_verdicts::{
+    Reported,
+    change::Changes,
+    finding::{Finding, Severity},
+};
 use sha2::{Digest as _, Sha256};
 use std::{
     collections::BTreeSet,

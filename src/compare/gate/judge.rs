@@ -27,17 +27,17 @@ use crate::{
         run::mark_untried,
         selection::EventChoice,
     },
-    verdicts::{
-        Outcome, Reported, Standing, Verdict,
-        change::{Change, Changes, Found, GuaranteeRuns, Turn},
-        finding::{Finding, GuaranteeGap, Severity},
-        rule_ids::{ROUTE_CLOSED, WORKLOAD_NOT_RESTARTED},
-        survival::Survival,
-    },
 };
 use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
 use redis_conformance_observation::{events::Event, result::Fate};
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::{
+    Outcome, Reported, Standing, Verdict,
+    change::{Change, Changes, Found, GuaranteeRuns, Turn},
+    finding::{Finding, GuaranteeGap, Severity},
+    rule_ids::{ROUTE_CLOSED, WORKLOAD_NOT_RESTARTED},
+    survival::Survival,
+};
 use std::path::{Path, PathBuf};
 
 /// Turns results into [`Changes`]. It runs nothing.

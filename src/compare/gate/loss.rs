@@ -1,8 +1,8 @@
 //! A finding of `gate` about something that the manifests provide before a change and no longer
 //! after it, such as a volume. It is predicted from the manifests alone, without a run.
 
-use crate::verdicts::finding::{Basis, Finding, Fix, Severity};
 use redis_conformance_manifest::{ObjectKey, Place};
+use redis_conformance_verdicts::finding::{Basis, Finding, Fix, Severity};
 
 /// Something that the change takes away from a Redis or its clients.
 #[derive(Clone, Debug, PartialEq)]

@@ -5,8 +5,8 @@
 //! decides its outcome, for example the memory limit.
 
 use super::set::ComparedSet;
-use crate::verdicts::survival::Event;
 use redis_conformance_manifest::{ManifestSet, Roles, roles::Redis};
+use redis_conformance_verdicts::survival::Event;
 
 impl ComparedSet {
     /// Returns the optional events for which the change alters a deciding setting.

@@ -16,15 +16,13 @@ use super::{
     state::DeploymentState,
     version::Side,
 };
-use crate::{
-    scenario::{case::Case, problem::CommandError, selection::EventChoice},
-    verdicts::{
-        Outcome, ScenarioResult, Standing,
-        change::{Change, Changes, Turn},
-    },
-};
+use crate::scenario::{case::Case, problem::CommandError, selection::EventChoice};
 use futures::future::join_all;
 use redis_conformance_observation::events::Event;
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult, Standing,
+    change::{Change, Changes, Turn},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

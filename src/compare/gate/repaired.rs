@@ -13,8 +13,8 @@ use super::{
     systems::is_feature,
     version::{Side, VersionCheckout},
 };
-use crate::verdicts::change::Changes;
 use redis_conformance_manifest::{inventory::DeploymentCandidate, is_kustomization_file};
+use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,
     fs,

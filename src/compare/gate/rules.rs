@@ -6,12 +6,12 @@
 //! expanded steps, so it stays the same scenario if it moves or if its Rule is renamed.
 
 use super::version::Side;
-use crate::verdicts::{
+use redis_conformance_base::redact::Redactor;
+use redis_conformance_plan::spec::{Document, Scenario};
+use redis_conformance_verdicts::{
     ScenarioResult, Verdict,
     change::{EditKind, RuleEdit},
 };
-use redis_conformance_base::redact::Redactor;
-use redis_conformance_plan::spec::{Document, Scenario};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// One scenario of a Rule. A draft Rule has a placeholder without steps.

@@ -17,15 +17,13 @@ use super::{
     sharing,
     version::Side,
 };
-use crate::{
-    scenario::{problem::CommandError, selection::EventChoice},
-    verdicts::{
-        ScenarioResult,
-        change::{Changes, NotRun, Turn},
-        id_order,
-    },
-};
+use crate::scenario::{problem::CommandError, selection::EventChoice};
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use redis_conformance_verdicts::{
+    ScenarioResult,
+    change::{Changes, NotRun, Turn},
+    id_order,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;

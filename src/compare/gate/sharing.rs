@@ -16,12 +16,12 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use crate::verdicts::{ScenarioResult, change::Changes};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use redis_conformance_manifest::{
     ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, pointer,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::{ScenarioResult, change::Changes};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,10 +8,10 @@ use super::{
     set::ComparedSet,
     version::{Side, VersionCheckout},
 };
-use crate::verdicts::change::Changes;
 use redis_conformance_manifest::{
     Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative,
 };
+use redis_conformance_verdicts::change::Changes;
 use std::{
     fs,
     path::{Path, PathBuf},

@@ -5,10 +5,7 @@
 //! the base of the next, so the next `gate` need not run it again.
 
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
-use crate::{
-    scenario::protocol::{RemarkKind, RunResults},
-    verdicts::{Outcome, ScenarioResult, survival::Fate},
-};
+use crate::scenario::protocol::{RemarkKind, RunResults};
 use redis_conformance_base::root::Under as _;
 use redis_conformance_images::{NODE_PROGRAMS, cache, is_without_registries};
 use redis_conformance_manifest::{
@@ -16,6 +13,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Docker, Store};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, survival::Fate};
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},

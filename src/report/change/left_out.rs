@@ -1,13 +1,11 @@
 //! Renders the findings that only the verbose report of `gate` shows. `gate` compares the manifests
 //! before and after a change, and a finding is an error or warning about them.
 
-use crate::{
-    report::{
-        diagnostic, shared,
-        style::{Paint, Style},
-    },
-    verdicts::{Reported, change::Changes},
+use crate::report::{
+    diagnostic, shared,
+    style::{Paint, Style},
 };
+use redis_conformance_verdicts::{Reported, change::Changes};
 use std::fmt::Write as _;
 
 /// The findings with these indices.

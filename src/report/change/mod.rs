@@ -18,12 +18,12 @@ use super::{
     shared::{self, FindingGroup, FindingNumbers},
     style::{Paint, escape_ci_commands, plural, strip_control_chars},
 };
-use crate::verdicts::{
+use left_out::findings_at;
+use redis_conformance_verdicts::{
     Ending, Exit, Reported, Standing,
     change::{Change, Changes, Found, Turn},
     finding::{Finding, Severity},
 };
-use left_out::findings_at;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -662,7 +662,7 @@ fn escape_for_fence(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{
+    use redis_conformance_verdicts::{
         Outcome, ScenarioResult, Verdict,
         survival::{Event, Fate, Survival},
     };
@@ -810,8 +810,10 @@ violated (exit 1): worse than before: StatefulSet shop/redis
                 .count(),
             2
         );
-        compared.changes.error =
-            Some(crate::verdicts::Ending { exit: Exit::Unusable, reason: "no such commit".into() });
+        compared.changes.error = Some(redis_conformance_verdicts::Ending {
+            exit: Exit::Unusable,
+            reason: "no such commit".into(),
+        });
         let text = crate::report::junit::change(&compared, &Style::PLAIN);
         assert!(
             text.contains(r#" errors="1""#)

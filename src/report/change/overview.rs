@@ -5,14 +5,12 @@
 //! after the change. Its [`Turn`] says whether it got better or worse.
 
 use super::tables::{describe_change, folder_list, row_label};
-use crate::{
-    report::style::plural,
-    verdicts::{
-        Ending, Exit,
-        change::{Change, Changes, Found, Turn},
-        finding::Severity,
-        survival::Fate,
-    },
+use crate::report::style::plural;
+use redis_conformance_verdicts::{
+    Ending, Exit,
+    change::{Change, Changes, Found, Turn},
+    finding::Severity,
+    survival::Fate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

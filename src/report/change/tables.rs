@@ -7,18 +7,16 @@
 //! [`Fate`], and a guarantee's is its [`Standing`]. A system is the name under which manifests were
 //! tested.
 
-use crate::{
-    report::{
-        diagnostic::references_to,
-        problem_list::{Detail, FULL_REPORT_FILE},
-        shared::FindingNumbers,
-        style::plural,
-    },
-    verdicts::{
-        Standing,
-        change::{Change, Changes, Found, Turn},
-        survival::{Event, Fate},
-    },
+use crate::report::{
+    diagnostic::references_to,
+    problem_list::{Detail, FULL_REPORT_FILE},
+    shared::FindingNumbers,
+    style::plural,
+};
+use redis_conformance_verdicts::{
+    Standing,
+    change::{Change, Changes, Found, Turn},
+    survival::{Event, Fate},
 };
 use std::path::Path;
 

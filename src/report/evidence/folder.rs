@@ -5,7 +5,6 @@ use super::{
     Clock, EvidenceError,
     writer::{self, WriterMessage},
 };
-use crate::verdicts::ScenarioResult;
 use redis_conformance_base::{
     redact::{
         Redactor,
@@ -14,6 +13,7 @@ use redis_conformance_base::{
     time::rfc3339,
 };
 use redis_conformance_manifest::ManifestSet;
+use redis_conformance_verdicts::ScenarioResult;
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -144,7 +144,7 @@ impl Evidence {
 #[cfg(test)]
 mod tests {
     use super::{super::writer::MAX_FILE_BYTES, *};
-    use crate::verdicts::Outcome;
+    use redis_conformance_verdicts::Outcome;
     use std::fs;
 
     fn begin(folder: &Path) -> Evidence {
@@ -191,7 +191,7 @@ mod tests {
             assert_eq!(file["sha256"], format!("{:x}", Sha256::digest(&bytes)), "{file}");
             assert!(!String::from_utf8_lossy(&bytes).contains("hunter22"), "{file}");
         }
-        crate::verdicts::redaction::redact(&evidence.redactor, &mut result);
+        redis_conformance_verdicts::redaction::redact(&evidence.redactor, &mut result);
         assert_eq!(
             result.outcome,
             Outcome::Failed { step: "Then x".into(), message: "[redacted] refused".into() }

@@ -11,18 +11,16 @@ use super::{
     row::PageRow,
     text::{facts, place, prose, sentence},
 };
-use crate::{
-    report::{
-        Style, capitalize,
-        causes::{Reason, reasons},
-        mark::OutcomeMark,
-        problems::{ProblemInputs, ProblemSource, ReportedProblem, Urgency, urgency_of_finding},
-        shared::FindingGroup,
-    },
-    verdicts::{Guarantee, Outcome, ScenarioResult, finding::Finding, id_order},
+use crate::report::{
+    Style, capitalize,
+    causes::{Reason, reasons},
+    mark::OutcomeMark,
+    problems::{ProblemInputs, ProblemSource, ReportedProblem, Urgency, urgency_of_finding},
+    shared::FindingGroup,
 };
 use maud::{Markup, html};
 use redis_conformance_manifest::Place;
+use redis_conformance_verdicts::{Guarantee, Outcome, ScenarioResult, finding::Finding, id_order};
 
 /// The maximum width of a card's lead, in columns. The lead is the first line of the card's text,
 /// and is shown right below the heading.

@@ -6,18 +6,16 @@ use super::{
     Page, document, svg,
     text::{prose, sentence},
 };
-use crate::{
-    report::{
-        Extras, capitalize,
-        mark::OutcomeMark,
-        style::{plural, seconds},
-        survival,
-    },
-    verdicts::{Ending, Exit},
+use crate::report::{
+    Extras, capitalize,
+    mark::OutcomeMark,
+    style::{plural, seconds},
+    survival,
 };
 use maud::{Markup, html};
 use redis_conformance_manifest::{GitRevision, LoadOptions, sources};
 use redis_conformance_plan::spec::System;
+use redis_conformance_verdicts::{Ending, Exit};
 use std::path::PathBuf;
 
 /// The most names that are listed. If there are more, only their number is shown.

@@ -24,11 +24,11 @@ use super::{
     style::{plural, strip_control_chars},
     terminal::common_notes,
 };
-use crate::verdicts::{Ending, Guarantee, Reported};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
 pub(crate) use header::SystemOrigin;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use redis_conformance_verdicts::{Ending, Guarantee, Reported};
 use row::{PageRow, RowGroup};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};

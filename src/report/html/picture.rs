@@ -6,13 +6,11 @@
 //! a phone and a wide screen. Labels are placed for the narrowest screen. On a wider one they only
 //! move apart.
 
-use crate::{
-    report::{
-        effects::{brief_duration, summary},
-        style::{Style, plural},
-    },
-    verdicts::history::{Event, EventKind, History, Server, Span, State, Writes},
+use crate::report::{
+    effects::{brief_duration, summary},
+    style::{Style, plural},
 };
+use redis_conformance_verdicts::history::{Event, EventKind, History, Server, Span, State, Writes};
 use std::{cmp::Ordering, ops::RangeInclusive, time::Duration};
 
 /// The narrowest width in points: that of a phone without its margins.
@@ -444,7 +442,7 @@ fn tick_text(step: Duration, count: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::history::{Limit, Loss, Outage, Stood, TwoMasters};
+    use redis_conformance_verdicts::history::{Limit, Loss, Outage, Stood, TwoMasters};
     use rstest::rstest;
 
     fn span(from: u64, until: u64) -> Span {

@@ -8,13 +8,13 @@ use super::{
     scenario, svg,
     text::{prose, unstressed},
 };
-use crate::{
-    report::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes},
-    verdicts::{
-        Guarantee, REFUTED_PREFIX, Reported, ScenarioResult, is_generic, survival::Survivals,
-    },
+use crate::report::{
+    RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes,
 };
 use maud::{Markup, html};
+use redis_conformance_verdicts::{
+    Guarantee, REFUTED_PREFIX, Reported, ScenarioResult, is_generic, survival::Survivals,
+};
 use std::collections::BTreeSet;
 
 /// The guarantees of a feature, or the events of a Redis.

@@ -6,17 +6,15 @@ use super::{
     svg,
     text::{facts, place, prose, sentence},
 };
-use crate::{
-    report::{
-        RunReport, causes::step_and_message, command_line, effects, mark::OutcomeMark, nearby,
-        style::seconds, violation,
-    },
-    verdicts::{
-        History, Outcome, ScenarioResult, Standing,
-        history::{Contents, State},
-    },
+use crate::report::{
+    RunReport, causes::step_and_message, command_line, effects, mark::OutcomeMark, nearby,
+    style::seconds, violation,
 };
 use maud::{Markup, html};
+use redis_conformance_verdicts::{
+    History, Outcome, ScenarioResult, Standing,
+    history::{Contents, State},
+};
 use std::{collections::BTreeSet, time::Duration};
 
 /// On a page with at most this many guarantees or scenarios, such as that of a demo, their

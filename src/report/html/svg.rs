@@ -5,8 +5,8 @@ use super::{
     picture::{ChartLabel, Flag, LABEL_GAP, Lane, MeasuredSpan, Picture, WriteHistogram, XRange},
     text::plain,
 };
-use crate::verdicts::history::{EventKind, State};
 use maud::{Markup, html};
+use redis_conformance_verdicts::history::{EventKind, State};
 use std::fmt::Write as _;
 
 /// The height of a line of text.

@@ -1,11 +1,9 @@
 //! Turns the sentences of a report, which are written for a terminal, into text for a page.
 
-use crate::{
-    report::{capitalize, nearby},
-    verdicts::title::capitalized,
-};
+use crate::report::{capitalize, nearby};
 use maud::{Markup, html};
 use redis_conformance_manifest::Place;
+use redis_conformance_verdicts::title::capitalized;
 
 /// The words that the table of events has in capitals, because a terminal may lack colour.
 const STRESSED: [&str; 9] = [

@@ -2,14 +2,12 @@
 //!
 //! The rule for `appendfsync no` shares the detection in this file.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::{finding::Finding, rule_ids},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::result::SymptomKind;
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_EVERYSEC,

@@ -1,13 +1,11 @@
 //! Rule: Redis does not sync its append-only file, and leaves that to the kernel.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::{finding::Finding, rule_ids},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::events::Event;
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_NO,

@@ -1,14 +1,12 @@
 //! Rule: a Redis that serves as a cache has no eviction policy, so it refuses writes when it is
 //! full.
 
-use crate::{
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
     Edit,
     applications::{Use, UseOrigin},
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cache-without-eviction",

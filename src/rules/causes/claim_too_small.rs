@@ -1,13 +1,11 @@
 //! Rule: the PersistentVolumeClaim cannot hold a full data set and its rewrite.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::{
     capacity::format_size, events::Event, result::CapacityLimit, wordings::Logged,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "claim-too-small",

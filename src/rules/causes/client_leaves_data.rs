@@ -3,7 +3,8 @@
 //! The `gate` command detects this by comparing the old and the new manifests. This file has only
 //! the rule's texts.
 
-use crate::{rules::CauseRule, verdicts::rule_ids};
+use crate::rules::CauseRule;
+use redis_conformance_verdicts::rule_ids;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::CLIENT_LEAVES_DATA,

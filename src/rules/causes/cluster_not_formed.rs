@@ -3,15 +3,13 @@
 //! A *set-up* is the Job or Compose service that should run `redis-cli --cluster create`. If there
 //! is none, or if it fails, the test run forms the cluster itself and reports this finding.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand};
 use redis_conformance_observation::{
     observation::ContainerLog, result::SymptomKind, view::HealthView,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-not-formed",

@@ -3,12 +3,10 @@
 //! A test run injects an *event*, such as the deletion of all pods. A *view* is the state of all
 //! servers at one moment of the run, and a *member* is one server in a view.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::view::{ClusterNode, HealthView, Member};
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -1,11 +1,9 @@
 //! Rule: Docker does not start the Compose service of Redis again after a reboot.
 
-use crate::{
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    verdicts::{finding::Finding, rule_ids},
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{Edit, Object};
 use redis_conformance_observation::events::Event;
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::COMPOSE_NO_RESTART_POLICY,

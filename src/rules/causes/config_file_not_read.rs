@@ -6,15 +6,13 @@
 //! In a server's parsed `config`, `files` are the files that it reads. `missing` are the files that
 //! it is asked to read, but that the manifests do not contain.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::{finding::Finding, survival::Cause},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Container, Edit, FactSource, LooseEnd, Workload, json, pointer,
     roles::{ScriptCommand, Server, Setting},
 };
 use redis_conformance_observation::observation::EventObservation;
+use redis_conformance_verdicts::{finding::Finding, survival::Cause};
 use std::path::Path;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -3,17 +3,15 @@
 //! This is the general rule for a crash. The rules for particular crashes are tried before it, and
 //! use the functions here to read the log.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::{
     view::ProblemKind,
     wordings::{Logged, refused_lines},
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "container-does-not-start",

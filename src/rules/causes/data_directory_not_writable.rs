@@ -4,10 +4,7 @@
 //! root file system is read-only, or the image of Redis 8 leaves a new disk owned by the user root.
 //! [`explain_lost_and_found`] describes the last one.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::{finding::Finding, survival::Cause},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Edit, provisions_disks,
     roles::{Data, ScriptCommand, Volume},
@@ -15,6 +12,7 @@ use redis_conformance_manifest::{
 use redis_conformance_observation::{
     events::Event, observation::ContainerLog, view::ProblemKind, wordings::Logged,
 };
+use redis_conformance_verdicts::{finding::Finding, survival::Cause};
 use std::path::Path;
 
 pub(super) const RULE: CauseRule = CauseRule {

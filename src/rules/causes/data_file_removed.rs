@@ -1,21 +1,19 @@
 //! Rule: Redis wrote a snapshot or an append-only file, and the file is gone at the next start.
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts,
-        context::SymptomContext,
-        data_files,
-        data_files::{DataFileEffect, DataFiles},
-        explanation::Explanation,
-        logs,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    CauseRule, ManifestFacts,
+    context::SymptomContext,
+    data_files,
+    data_files::{DataFileEffect, DataFiles},
+    explanation::Explanation,
+    logs,
 };
 use redis_conformance_manifest::{
     Edit,
     roles::{Script, ScriptCommand},
 };
 use redis_conformance_observation::{events::Event, observation::ShardRecord, wordings::Logged};
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "data-file-removed",

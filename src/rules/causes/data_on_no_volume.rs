@@ -3,14 +3,12 @@
 //! A *claim* is a PersistentVolumeClaim. A StatefulSet makes one for each pod from a *claim
 //! template*.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, FactSource, Workload, roles::Volume};
 use redis_conformance_observation::persistence::StorageKind;
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -5,11 +5,8 @@
 //! servers at one moment of the run, and a *member* is one server in a view. A *shard* is one
 //! master with its data.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, FactSource, roles::Volume};
 use redis_conformance_observation::{
@@ -18,6 +15,7 @@ use redis_conformance_observation::{
     persistence::StorageKind,
     view::{HealthView, Member},
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "data-on-temporary-volume",

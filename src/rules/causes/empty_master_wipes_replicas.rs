@@ -4,11 +4,8 @@
 //! at one moment of the run, and a *member* is one server in a view. The `run_id` of a member
 //! identifies its process, and the `uid` its pod.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::{finding::Finding, rule_ids},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{
     Edit,
@@ -20,6 +17,7 @@ use redis_conformance_observation::{
     view::{HealthView, Member},
     wordings::Logged,
 };
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: rule_ids::EMPTY_MASTER_WIPES_REPLICAS,

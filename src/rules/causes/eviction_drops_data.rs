@@ -1,16 +1,14 @@
 //! Rule: a full Redis evicts keys that are meant to be kept.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, applications::Use};
 use redis_conformance_observation::{
     capacity::{WhenFull, format_size},
     events::Event,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "eviction-drops-data",

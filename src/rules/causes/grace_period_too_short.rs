@@ -1,15 +1,13 @@
 //! Rule: the termination grace period ends before Redis has saved.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::{
     capacity::format_size, events::Event, result::CapacityLimit, wordings::Logged,
 };
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::Value;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {

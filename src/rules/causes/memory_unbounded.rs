@@ -1,14 +1,12 @@
 //! Rule: nothing limits the memory of Redis.
 
-use crate::{
-    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{Edit, applications::Use};
 use redis_conformance_observation::{
     events::{Event, FilledResource},
     observation::EventObservation,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "memory-unbounded",

@@ -1,11 +1,9 @@
 //! Rule: every Redis is a replica, so none accepts writes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Edit, Place};
 use redis_conformance_observation::view::ProblemKind;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "no-master",

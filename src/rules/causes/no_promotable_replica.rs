@@ -3,12 +3,10 @@
 //! A *view* is the state of all servers at one moment of a test run. Its *monitors* are the reports
 //! of each Sentinel on each master that it watches.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::wordings::Logged;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "no-promotable-replica",

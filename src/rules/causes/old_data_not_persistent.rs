@@ -1,10 +1,8 @@
 //! Rule: the running Redis is not persistent, so the restart that applies a change loses its data.
 
-use crate::{
-    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
-    verdicts::rule_ids,
-};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::result::SymptomKind;
+use redis_conformance_verdicts::rule_ids;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::OLD_DATA_NOT_PERSISTENT,

@@ -6,10 +6,7 @@
 //! `confirm` explains a symptom that a test run has seen, `predict` finds the risk in the manifests
 //! alone, and `repair` returns the edits that remove the cause.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Edit, FactSource, applications::Use};
 use redis_conformance_observation::{
     capacity::{Capacity, format_size},
@@ -18,6 +15,7 @@ use redis_conformance_observation::{
     view::ProblemKind,
     wordings::Logged,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "out-of-memory",

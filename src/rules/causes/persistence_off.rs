@@ -6,13 +6,11 @@
 //! This file also has the advice and the repair that turn on the append-only file. Other rules
 //! share them.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, Object, roles::ScriptCommand};
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

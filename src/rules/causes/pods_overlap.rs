@@ -8,11 +8,8 @@
 //! Sentinel containers, at one poll of a run. A hint is a finding of low severity.
 
 use super::rollout_waits_for_volume;
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
-    },
-    verdicts::{finding::Finding, rule_ids, survival::Cause},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::{
@@ -21,6 +18,7 @@ use redis_conformance_observation::{
     view::{HealthView, Member},
     wordings::Logged,
 };
+use redis_conformance_verdicts::{finding::Finding, rule_ids, survival::Cause};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::PODS_OVERLAP,

@@ -4,12 +4,10 @@
 //! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
 //! that remove the cause.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::result::CapacityLimit;
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

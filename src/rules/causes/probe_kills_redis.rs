@@ -4,15 +4,13 @@
 //! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
 //! that remove the cause.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::{Finding, FixKind},
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::{
     capacity::format_size, events::Event, result::CapacityLimit, view::ProblemKind,
     wordings::Logged,
 };
+use redis_conformance_verdicts::finding::{Finding, FixKind};
 use serde_json::{Value, json};
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -6,14 +6,12 @@
 //!
 //! A hint is a finding of low severity.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::result::CapacityLimit;
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {

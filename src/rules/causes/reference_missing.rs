@@ -5,11 +5,9 @@
 //!
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-    verdicts::rule_ids,
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{FactSource, LooseEnd};
+use redis_conformance_verdicts::rule_ids;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: rule_ids::REFERENCE_MISSING,

@@ -6,15 +6,13 @@
 //!
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Edit, FactSource, Place,
     roles::{Script, ScriptCommand},
 };
 use redis_conformance_observation::{view::ProblemKind, wordings::Logged};
+use redis_conformance_verdicts::finding::Finding;
 use std::collections::BTreeSet;
 
 pub(super) const RULE: CauseRule = CauseRule {

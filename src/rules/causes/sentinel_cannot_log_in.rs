@@ -7,14 +7,12 @@
 //! A [`Member`] is a running Redis or Sentinel container, and a [`Server`] is that container as the
 //! manifests describe it. A `monitor` is what one running Sentinel reports about its master.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, FactSource, Place, roles::Server};
 use redis_conformance_observation::view::{Member, MonitoredMaster, ProblemKind};
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-log-in",

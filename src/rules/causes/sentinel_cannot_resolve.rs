@@ -7,11 +7,8 @@
 //! A monitor in the manifests is a `sentinel monitor` line. A [`FactSource`] says how certain a
 //! finding is; its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_base::products;
 use redis_conformance_manifest::{
@@ -19,6 +16,7 @@ use redis_conformance_manifest::{
     roles::{Monitor, ScriptCommand, Server},
 };
 use redis_conformance_observation::wordings::Logged;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-resolve",

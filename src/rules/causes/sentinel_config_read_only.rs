@@ -4,14 +4,12 @@
 //! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
 //! that remove the cause.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, roles::Server};
 use redis_conformance_observation::wordings::Logged;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-config-read-only",

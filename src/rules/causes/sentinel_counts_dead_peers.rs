@@ -8,11 +8,8 @@
 //! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
 //! about its master.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{
     Edit, Place,
@@ -24,6 +21,7 @@ use redis_conformance_observation::{
     view::{Member, MonitoredMaster},
     wordings::Logged,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-counts-dead-peers",

@@ -8,11 +8,8 @@
 //! Sentinel containers, at one poll of a run. A monitor in the manifests is a `sentinel monitor`
 //! line.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{
     Edit,
@@ -22,6 +19,7 @@ use redis_conformance_observation::{
     events::Event,
     view::{HealthView, Member, ProblemKind},
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-knows-redis-twice",

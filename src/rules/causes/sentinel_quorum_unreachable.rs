@@ -9,14 +9,12 @@
 //! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
 //! about its master. A monitor in the manifests is a `sentinel monitor` line.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, roles::Sentinel};
 use redis_conformance_observation::view::ProblemKind;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-quorum-unreachable",

@@ -9,16 +9,14 @@
 //!
 //! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{
     Edit, FactSource, Place,
     roles::{Server, Setting},
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-setting-refused",

@@ -7,11 +7,8 @@
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
 //! monitor in a view is what one Sentinel reports about its master.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
 };
 use redis_conformance_manifest::{
     Edit, Place,
@@ -21,6 +18,7 @@ use redis_conformance_observation::{
     view::{Member, ProblemKind},
     wordings::Logged,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinels-share-id",

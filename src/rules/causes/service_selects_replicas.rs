@@ -8,15 +8,13 @@
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
 //! [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Edit, FactSource,
     roles::{ScriptCommand, ServicePort},
 };
 use redis_conformance_observation::result::SymptomKind;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "service-selects-replicas",

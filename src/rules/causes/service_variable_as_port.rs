@@ -7,15 +7,13 @@
 //!
 //! A [`FactSource`] says how certain a finding is.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Container, Edit, FactSource,
     roles::{ScriptCommand, ServicePort},
 };
 use redis_conformance_observation::wordings::Logged;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "service-variable-as-port",

@@ -7,20 +7,18 @@
 //!
 //! The event is the disruption that a run tests. A hint is a finding of low severity.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts,
-        context::SymptomContext,
-        explanation::Explanation,
-        signs::{Sign, SignKind},
-    },
-    verdicts::{finding::Finding, survival::Cause},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts,
+    context::SymptomContext,
+    explanation::Explanation,
+    signs::{Sign, SignKind},
 };
 use redis_conformance_manifest::{
     Edit, Place,
     roles::{ParentProcess, Server, server_commands},
 };
 use redis_conformance_observation::{events::Event, observation::ContainerLog, wordings::Logged};
+use redis_conformance_verdicts::{finding::Finding, survival::Cause};
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "sigterm-not-delivered",

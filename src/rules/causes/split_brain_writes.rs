@@ -7,16 +7,14 @@
 //! The event is the disruption that a run tests. A view is the state of all members, the Redis and
 //! Sentinel containers, at one poll of a run. A shard is the run's record of one master.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
-    },
-    verdicts::finding::Finding,
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::Edit;
 use redis_conformance_observation::{
     observation::EventObservation, result::SymptomKind, view::RedisTopology,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "split-brain-writes",

@@ -7,15 +7,13 @@
 //! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use super::{cluster_not_formed, container_does_not_start};
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{
     Edit, FactSource, Place,
     roles::{Script, ScriptCommand, Sentinel},
 };
 use redis_conformance_observation::result::SymptomKind;
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "start-order",

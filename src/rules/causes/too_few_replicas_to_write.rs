@@ -6,11 +6,9 @@
 //!
 //! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Edit, FactSource};
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "too-few-replicas-to-write",

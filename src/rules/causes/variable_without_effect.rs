@@ -7,14 +7,12 @@
 //!
 //! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, explanation::Explanation},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
     Edit, FactSource, Workload,
     roles::{Config, Script, Setting, Variable},
 };
+use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "variable-without-effect",

@@ -6,12 +6,10 @@
 //! A [`ShardRecord`] describes one master before or after the upgrade. Its `persistence.source`
 //! names the storage that outlives the pod, such as `claim data-redis-0`.
 
-use crate::{
-    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
-    verdicts::rule_ids,
-};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Workload, roles::Server};
 use redis_conformance_observation::{observation::ShardRecord, persistence::StorageKind};
+use redis_conformance_verdicts::rule_ids;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::VOLUME_REPLACED,

@@ -4,7 +4,8 @@
 //! by comparing the old and the new manifests. So this file has only the rule's texts, and takes
 //! all functions from the default rule, where they find nothing.
 
-use crate::{rules::CauseRule, verdicts::rule_ids};
+use crate::rules::CauseRule;
+use redis_conformance_verdicts::rule_ids;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::ROUTE_CLOSED,

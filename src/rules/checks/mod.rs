@@ -13,12 +13,9 @@ mod outlook;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    rules::{
-        CauseRule, ManifestFacts, causes::sentinel_monitors_wrong_address, connections,
-        draft::FindingDraft, explanation::Explanation, finish_with_connection_findings,
-    },
-    verdicts::{finding::Finding, outlook::Outlook},
+use crate::rules::{
+    CauseRule, ManifestFacts, causes::sentinel_monitors_wrong_address, connections,
+    draft::FindingDraft, explanation::Explanation, finish_with_connection_findings,
 };
 use redis_conformance_manifest::{
     FactSource, LooseEnd, LooseEndFinder, Object, ObjectIndex, Roles, Workload,
@@ -26,6 +23,7 @@ use redis_conformance_manifest::{
     json, parallel_map,
     roles::{Redis, ScriptCommand, Server, commands_of},
 };
+use redis_conformance_verdicts::{finding::Finding, outlook::Outlook};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -5,14 +5,11 @@
 //! unknown, with the reason. An *event* is a fault that a run would inject, such as a kill. `facts`
 //! describes the manifests from the view of the one Redis.
 
-use crate::{
-    rules::{
-        Category, CauseRule, ManifestFacts,
-        data_files::{DataFileEffect, DataFiles},
-        explanation::Explanation,
-        severity::FindingImpact,
-    },
-    verdicts::outlook::{KeptWrites, Outlook},
+use crate::rules::{
+    Category, CauseRule, ManifestFacts,
+    data_files::{DataFileEffect, DataFiles},
+    explanation::Explanation,
+    severity::FindingImpact,
 };
 use redis_conformance_base::assumption::{
     ProposedVerdict, VerdictTopic, check_against_assumptions,
@@ -23,6 +20,7 @@ use redis_conformance_manifest::{
     roles::{ParentProcess, Script, ServicePort, Volume},
 };
 use redis_conformance_observation::events::Event;
+use redis_conformance_verdicts::outlook::{KeptWrites, Outlook};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

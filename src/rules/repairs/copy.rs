@@ -6,10 +6,10 @@
 //! [`LineShift`] maps the lines of a repaired copy back to those of the user's files.
 
 use super::{concerned_redis, guard, repair_edits_of_rule};
-use crate::verdicts::finding::Finding;
 use redis_conformance_manifest::{
     ManifestSet, Place, Roles, applications::ApplicationAnalysis, with_field_addresses,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 /// Returns a copy of the set with the repair of this finding. `None` if the rule knows no repair,
 /// the guard rejects it, or it changes nothing.

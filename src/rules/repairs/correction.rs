@@ -15,12 +15,10 @@ use super::{
     proposal::{Proposal, set_rollout_steps},
     values::advise_values,
 };
-use crate::{
-    rules::{ManifestFacts, causes, check, push_new},
-    verdicts::finding::{Correction, Finding, Fix},
-};
+use crate::rules::{ManifestFacts, causes, check, push_new};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{Place, Releases, pointer};
+use redis_conformance_verdicts::finding::{Correction, Finding, Fix};
 use serde_json::Value;
 
 /// Returns the advice for the corrections of a step that failed at `place`, and the line to edit.

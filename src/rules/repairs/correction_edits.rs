@@ -6,13 +6,11 @@
 //! deployment, and `facts` describes a set from the view of the Redis under test.
 
 use super::concerned_redis;
-use crate::{
-    rules::ManifestFacts,
-    verdicts::finding::{Correction, Finding},
-};
+use crate::rules::ManifestFacts;
 use redis_conformance_manifest::{
     Edit, ManifestSet, ObjectIndex, Roles, pointer, roles, roles::Server,
 };
+use redis_conformance_verdicts::finding::{Correction, Finding};
 
 /// The options of Sentinel whose line names a master.
 pub(super) const PER_MASTER_OPTIONS: [&str; 4] =

@@ -18,10 +18,7 @@ mod trial;
 mod values;
 mod wanted;
 
-use crate::{
-    rules::{CauseRule, ManifestFacts, RepairFn},
-    verdicts::finding::Finding,
-};
+use crate::rules::{CauseRule, ManifestFacts, RepairFn};
 pub(crate) use copy::{LineShift, apply_repair_to_copy};
 pub(crate) use correction::advise_corrections;
 pub(crate) use correction_edits::is_sentinel_option;
@@ -32,6 +29,7 @@ use redis_conformance_manifest::{
     applications::{ApplicationAnalysis, RedisUsage},
     roles::{Monitor, Redis, Server, Setting, StartedProgram, server_commands, with_arguments},
 };
+use redis_conformance_verdicts::finding::Finding;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 pub(crate) use trial::{TrialDeployment, new_findings, try_advice};

@@ -10,13 +10,11 @@
 //! The *guard* then judges the edits, and lists their risks to existing data.
 
 use super::{correction_edits, guard, run_repair};
-use crate::{
-    rules::{CauseRule, ManifestFacts, push_new},
-    verdicts::finding::{Basis, Finding, Fix, Severity},
-};
+use crate::rules::{CauseRule, ManifestFacts, push_new};
 use redis_conformance_manifest::{
     Edit, ManifestSet, Object, ObjectIndex, json::every_text, with_field_addresses,
 };
+use redis_conformance_verdicts::finding::{Basis, Finding, Fix, Severity};
 use std::collections::BTreeMap;
 
 /// The edits for a finding, and the objects after these edits.

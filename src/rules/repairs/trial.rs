@@ -14,10 +14,7 @@ use super::{
         Proposal, has_shown_repair, has_shown_trial_repair, is_correction, with_references,
     },
 };
-use crate::{
-    rules::{Category, ManifestFacts, category, check, priority},
-    verdicts::finding::{Finding, Fix, Severity},
-};
+use crate::rules::{Category, ManifestFacts, category, check, priority};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
     Difference, Edit, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
@@ -26,6 +23,7 @@ use redis_conformance_manifest::{
     roles::Redis,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_verdicts::finding::{Finding, Fix, Severity};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

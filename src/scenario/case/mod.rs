@@ -19,7 +19,7 @@ mod starts;
 mod subject;
 mod workloads;
 
-use crate::{report::evidence::slug, verdicts::survival};
+use crate::report::evidence::slug;
 use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
@@ -33,6 +33,7 @@ use redis_conformance_plan::{
 };
 use redis_conformance_survival::run::why_event_cannot_happen;
 use redis_conformance_target::{Target, TargetError};
+use redis_conformance_verdicts::survival;
 pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
 pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS_TAG, order_for_cluster};
 pub(crate) use starts::{FailedStart, StartKey};
@@ -383,7 +384,7 @@ impl Case {
     /// so the manifests alone decide what is guaranteed.
     #[must_use]
     pub fn is_generic(&self) -> bool {
-        crate::verdicts::is_generic(&self.guarantee)
+        redis_conformance_verdicts::is_generic(&self.guarantee)
     }
 
     /// Whether the guarantee comes with the program, and not from a user's own feature.

@@ -8,10 +8,7 @@
 //! *tree* of a system is the folder with its manifests.
 
 use super::{sets::SetRepresentatives, starts::StartHistory};
-use crate::{
-    rules,
-    verdicts::{Cause, finding::Finding, survival::Survival},
-};
+use crate::rules;
 use redis_conformance_base::{redact::Redactor, root::Under as _};
 use redis_conformance_manifest::{
     BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
@@ -23,6 +20,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::{config_file::Config, spec::System};
 use redis_conformance_target::WithoutProgram;
+use redis_conformance_verdicts::{Cause, finding::Finding, survival::Survival};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

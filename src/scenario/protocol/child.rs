@@ -4,7 +4,7 @@
 //! its standard error is its log.
 
 use super::{DecodeError, RunMessage, RunRequest, RunResults, TestOutcome, decode};
-use crate::{report::escape_ci_commands, verdicts::Exit};
+use crate::report::escape_ci_commands;
 use anyhow::Context as _;
 use futures::future::try_join;
 use nix::{
@@ -12,6 +12,7 @@ use nix::{
     unistd::Pid,
 };
 use redis_conformance_base::trust::Trust;
+use redis_conformance_verdicts::Exit;
 use std::{
     convert::Infallible,
     env,

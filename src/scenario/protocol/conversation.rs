@@ -4,7 +4,7 @@
 //! deployment, sends them over a pipe to a child process.
 
 use super::{DecodeError, decode, encode};
-use crate::verdicts::finding::Finding;
+use redis_conformance_verdicts::finding::Finding;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{fmt, net::SocketAddr, str::FromStr};

@@ -6,7 +6,7 @@
 //! after a change. A remark is a note on the whole run for the reader of the report.
 
 use super::{DecodeError, conversation::ReplyResult, decode, encode};
-use crate::verdicts::{ScenarioResult, Verdict};
+use redis_conformance_verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

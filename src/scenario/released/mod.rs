@@ -8,14 +8,14 @@ use super::{
     run::{Runner, Trial},
     steps::World,
 };
-use crate::verdicts::{
-    MutantResult, SurvivalLimits,
-    released::{ScenarioResult, survival::Event},
-    survival::Survival,
-};
 use redis_conformance_manifest::LoadOptions;
 use redis_conformance_plan::{
     built_in::BuiltIns, config_file::Config, mutants::Mutant, spec::System,
+};
+use redis_conformance_verdicts::{
+    MutantResult, SurvivalLimits,
+    released::{ScenarioResult, survival::Event},
+    survival::Survival,
 };
 use std::{path::PathBuf, sync::Arc};
 

@@ -10,18 +10,18 @@
 //! measured during the event.
 
 use super::{Round, end::ScenarioEnd, load::Throttle};
-use crate::{
-    scenario::{
-        case::Case,
-        steps::{
-            Circumstance, World,
-            survival::{whole_run, whole_run::WritesOutcome},
-        },
+use crate::scenario::{
+    case::Case,
+    steps::{
+        Circumstance, World,
+        survival::{whole_run, whole_run::WritesOutcome},
     },
-    verdicts::{Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_observation::result::Severity;
+use redis_conformance_verdicts::{
+    Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding,
+};
 
 /// A retry after a stall or an overload may use the usual number of jobs divided by this.
 const RETRY_JOBS_DIVISOR: usize = 4;
@@ -344,12 +344,10 @@ fn append_to_message(outcome: &mut Outcome, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        scenario::steps::Failure,
-        verdicts::{
-            Exit, Verdict,
-            survival::{Event, Fate, Survival},
-        },
+    use crate::scenario::steps::Failure;
+    use redis_conformance_verdicts::{
+        Exit, Verdict,
+        survival::{Event, Fate, Survival},
     };
     use rstest::rstest;
 

@@ -5,12 +5,9 @@
 //! other steps. So one step can have several lines: the line in the scenario, then one in each
 //! definition that leads to the step.
 
-use crate::{
-    scenario::{
-        case::Case,
-        steps::{BoundStep, inspect, nearest_step, own::registration_errors},
-    },
-    verdicts::Outcome,
+use crate::scenario::{
+    case::Case,
+    steps::{BoundStep, inspect, nearest_step, own::registration_errors},
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_base::root::BaseFolder;
@@ -18,6 +15,7 @@ use redis_conformance_plan::{
     built_in::BuiltIns,
     spec::{SpecError, StepLine, System, definitions, definitions::Definition},
 };
+use redis_conformance_verdicts::Outcome;
 
 /// Returns the function of each step, or else an outcome that names every step that cannot run.
 pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {

@@ -8,12 +8,10 @@
 //! the run has fixed in a copy of the manifests in order to get further.
 
 use super::side_checks::ScenarioDepth;
-use crate::{
-    scenario::case::{Case, DEPLOYS_TAG, METRICS_TAG},
-    verdicts::{Outcome, ScenarioResult, mask_numbered_words, step_and_message},
-};
+use crate::scenario::case::{Case, DEPLOYS_TAG, METRICS_TAG};
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_verdicts::{Outcome, ScenarioResult, mask_numbered_words, step_and_message};
 
 /// A case that has failed, with its result.
 struct FailedCase<'a> {
@@ -200,8 +198,8 @@ pub(super) fn ended_in_precondition(case: &Case, result: &ScenarioResult) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{StepResult, finding::Finding};
     use redis_conformance_plan::spec::Scenario;
+    use redis_conformance_verdicts::{StepResult, finding::Finding};
     use std::{sync::Arc, time::Duration};
 
     fn failed(

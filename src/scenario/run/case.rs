@@ -23,7 +23,6 @@ use crate::{
         case::{Case, Environments},
         steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
     },
-    verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult, redaction::redact},
 };
 use futures::FutureExt as _;
 use redis_conformance_base::{
@@ -31,6 +30,7 @@ use redis_conformance_base::{
     wait::{pause, watched},
 };
 use redis_conformance_plan::spec::Guarantee;
+use redis_conformance_verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult, redaction::redact};
 use std::{
     cell::RefCell,
     slice,

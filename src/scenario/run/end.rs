@@ -7,11 +7,11 @@
 //! the steps after all definitions are expanded.
 
 use super::final_checks::QualifiedPass;
-use crate::{
-    scenario::steps::{Circumstance, Failure},
-    verdicts::{Outcome, PassedCheck, ScenarioResult, StepResult, finding::Finding},
-};
+use crate::scenario::steps::{Circumstance, Failure};
 use redis_conformance_plan::spec::{Scenario, StepLine};
+use redis_conformance_verdicts::{
+    Outcome, PassedCheck, ScenarioResult, StepResult, finding::Finding,
+};
 use std::time::Duration;
 
 /// The outcome of a scenario so far, with the steps that led to it.

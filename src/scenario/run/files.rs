@@ -9,10 +9,10 @@ use crate::{
         case::Case,
         steps::{BoundStep, Failure, World, recommendations},
     },
-    verdicts::{Outcome, step_and_message},
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_plan::spec::Scenario;
+use redis_conformance_verdicts::{Outcome, step_and_message};
 use std::time::Duration;
 
 /// After a failed start, runs the checks that follow the start, on the manifest files alone. If the

@@ -4,17 +4,15 @@
 //! warnings, qualify the pass (limit what it proves) or withdraw it. An assumption is a way in
 //! which the run differed from production.
 
-use crate::{
-    scenario::{
-        case::{Case, DEPLOYS_TAG, ExporterCrash},
-        steps::{
-            Failure, StepResult, World, faults::fault_caveats, recommendations, stage::assumed,
-            survival::whole_run,
-        },
+use crate::scenario::{
+    case::{Case, DEPLOYS_TAG, ExporterCrash},
+    steps::{
+        Failure, StepResult, World, faults::fault_caveats, recommendations, stage::assumed,
+        survival::whole_run,
     },
-    verdicts::{Qualifier, ScenarioResult},
 };
 use redis_conformance_base::assumption::Assumption;
+use redis_conformance_verdicts::{Qualifier, ScenarioResult};
 
 /// The reservations with which a scenario passes.
 #[derive(Debug, Default)]

@@ -12,7 +12,6 @@ use crate::{
         case::Subject,
         steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
     },
-    verdicts::finding::{Finding, Severity},
 };
 use redis_conformance_base::{
     assumption::{VerdictEffect, VerdictTopic},
@@ -22,6 +21,7 @@ use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server,
 };
+use redis_conformance_verdicts::finding::{Finding, Severity};
 
 /// Returns one line for each fault that `check` predicts, with the errors first.
 pub(crate) async fn predicted_faults(subject: &Subject) -> Vec<String> {

@@ -5,14 +5,12 @@
 //!
 //! A scenario's `World` owns its deployment. A scenario is broken if the test itself failed.
 
-use crate::{
-    scenario::{
-        case::Case,
-        steps::{StepResult, World},
-    },
-    verdicts::{Outcome, ScenarioResult},
+use crate::scenario::{
+    case::Case,
+    steps::{StepResult, World},
 };
 use redis_conformance_target::{ContainerRef, Target};
+use redis_conformance_verdicts::{Outcome, ScenarioResult};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeSet,

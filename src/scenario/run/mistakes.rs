@@ -17,17 +17,7 @@ use super::{
     side_checks::ScenarioDepth,
     targeted::{self, TargetedMutant},
 };
-use crate::{
-    scenario::case::{Case, Subject},
-    verdicts::{
-        Outcome, ScenarioResult,
-        mistakes::{
-            ChallengedGuarantee, MistakeAttempt, MistakeFate, MistakeResult, MutationRun,
-            MutationScope, Reaction,
-        },
-        step_and_message,
-    },
-};
+use crate::scenario::case::{Case, Subject};
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_manifest::{ManifestSet, Roles};
 use redis_conformance_plan::{
@@ -35,6 +25,14 @@ use redis_conformance_plan::{
     spec::Scenario,
 };
 use redis_conformance_survival::run::peers;
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult,
+    mistakes::{
+        ChallengedGuarantee, MistakeAttempt, MistakeFate, MistakeResult, MutationRun,
+        MutationScope, Reaction,
+    },
+    step_and_message,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The reason why a general mistake is not made on a cluster that others use.
@@ -719,9 +717,9 @@ mod tests {
     use crate::{
         report::Purpose,
         scenario::run::{Executor, Experiments},
-        verdicts::mistakes::Proof,
     };
     use redis_conformance_plan::mutants::mistakes::MISTAKES;
+    use redis_conformance_verdicts::mistakes::Proof;
     use rstest::rstest;
     use std::cell::RefCell;
 

@@ -38,7 +38,6 @@ pub use crate::scenario::case::{
 use crate::{
     report::{Event, evidence::Store},
     scenario::case::order_for_cluster,
-    verdicts::{Outcome, ScenarioResult, SurvivalLimits},
 };
 use attempt::CaseAttempt;
 pub(crate) use binding::shadowing_definition_errors;
@@ -55,6 +54,7 @@ use redis_conformance_base::{
     wait::{Waiting, pause},
 };
 use redis_conformance_traffic::Progress;
+use redis_conformance_verdicts::{Outcome, ScenarioResult, SurvivalLimits};
 pub(crate) use side_checks::mark_untried;
 use std::{
     collections::VecDeque,

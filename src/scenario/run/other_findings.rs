@@ -3,18 +3,15 @@
 //! These are the predictions, which the command `check` derives from the manifests without running
 //! them, and the crashes at startup that another fault has hidden.
 
-use crate::{
-    rules,
-    scenario::case::Subject,
-    verdicts::{
-        Reported, ScenarioResult, Verdict,
-        excerpt::Excerpts,
-        finding::{Finding, Severity},
-        redaction::redact_finding,
-    },
-};
+use crate::{rules, scenario::case::Subject};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames};
+use redis_conformance_verdicts::{
+    Reported, ScenarioResult, Verdict,
+    excerpt::Excerpts,
+    finding::{Finding, Severity},
+    redaction::redact_finding,
+};
 
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
 ///

@@ -5,13 +5,11 @@
 //! the target (the local runtime or a cluster) cannot run the main scenario, the guarantee counts
 //! as not tested, even if its side checks pass.
 
-use crate::{
-    scenario::case::{Case, METRICS_TAG, VARIANT_TAG},
-    verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap},
-};
+use crate::scenario::case::{Case, METRICS_TAG, VARIANT_TAG};
 use cucumber::gherkin::StepType;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::Capability;
+use redis_conformance_verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap};
 use std::collections::BTreeMap;
 
 /// The tag for a side check that cannot be recognised by its steps.
@@ -99,9 +97,9 @@ impl GuaranteeKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{Standing, Verdict};
     use cucumber::gherkin::Step;
     use redis_conformance_plan::spec::Scenario;
+    use redis_conformance_verdicts::{Standing, Verdict};
     use std::sync::Arc;
 
     fn scenario((depth, tag): (ScenarioDepth, &str)) -> Case {

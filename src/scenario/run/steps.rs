@@ -15,11 +15,11 @@ use crate::{
             requests::check_summary, with_fix,
         },
     },
-    verdicts::{Cause, Outcome},
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::wait::{pause, watched};
 use redis_conformance_plan::spec::{Property, Scenario};
+use redis_conformance_verdicts::{Cause, Outcome};
 use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};
 

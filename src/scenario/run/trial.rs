@@ -7,16 +7,14 @@
 //! and a *subject* is a system under test.
 
 use super::experiment::{Experiment, ExperimentResults};
-use crate::{
-    scenario::case::{Case, Subject},
-    verdicts::{
-        Fate, MutantResult, Outcome, ScenarioResult,
-        finding::{Finding, Severity},
-        mistakes::MutationRun,
-    },
-};
+use crate::scenario::case::{Case, Subject};
 use redis_conformance_plan::{built_in::BuiltIns, mutants::Mutant, spec::Scenario};
 use redis_conformance_target::Manner;
+use redis_conformance_verdicts::{
+    Fate, MutantResult, Outcome, ScenarioResult,
+    finding::{Finding, Severity},
+    mistakes::MutationRun,
+};
 use std::{sync::Arc, time::Duration};
 
 /// The message of a case whose mutant did not find the thing that it changes.

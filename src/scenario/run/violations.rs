@@ -6,16 +6,14 @@
 //! If the user's manifests do not build or start, the run may go on with a repaired copy of them.
 //! The errors that were repaired are reported here too.
 
-use crate::{
-    scenario::{
-        case::{Case, DEPLOYS_TAG},
-        steps::Advice,
-    },
-    verdicts::{
-        Outcome, ScenarioResult,
-        finding::{Finding, Severity},
-        step_and_message,
-    },
+use crate::scenario::{
+    case::{Case, DEPLOYS_TAG},
+    steps::Advice,
+};
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult,
+    finding::{Finding, Severity},
+    step_and_message,
 };
 
 /// Completes the findings of a result. `advice` is the fix and the location that the failed step

@@ -1,7 +1,7 @@
 //! The user's choice of events with `--event`. An event is a disruption that Redis must survive,
 //! such as a deleted pod.
 
-use crate::verdicts::survival::Event;
+use redis_conformance_verdicts::survival::Event;
 use std::fmt;
 
 /// One value of `--event`.

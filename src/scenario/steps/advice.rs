@@ -24,12 +24,12 @@ use crate::{
             traits::{DeploymentTraits, RunTraits},
         },
     },
-    verdicts::finding::{Correction, Finding, Fix},
 };
 use redis_conformance_manifest::{
     ManifestSet, ObjectIndex, Place, Roles, compose::in_compose_words, normalize_path, roles::Redis,
 };
 use redis_conformance_survival::run::peers;
+use redis_conformance_verdicts::finding::{Correction, Finding, Fix};
 use std::collections::BTreeSet;
 
 /// The condition of a fix that applies only if no earlier one does.

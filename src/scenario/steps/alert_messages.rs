@@ -3,9 +3,10 @@
 //! An [`AlertMistake`] describes one problem in the user's alert rules. In a [`Failure`],
 //! `violated` means that the manifests are wrong, and `broken` that the step could not decide.
 
-use crate::{scenario::steps::Failure, verdicts::finding::Fix};
+use crate::scenario::steps::Failure;
 use redis_conformance_monitoring::{AlertMistake, PromtoolError, Selector};
 use redis_conformance_target::Capability;
+use redis_conformance_verdicts::finding::Fix;
 use std::collections::BTreeSet;
 
 impl From<PromtoolError> for Failure {

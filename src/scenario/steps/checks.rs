@@ -12,7 +12,6 @@ use crate::{
         survival::judge,
         words::unescaped,
     },
-    verdicts::finding::Finding,
 };
 use cucumber::{
     gherkin::{self, StepType},
@@ -20,6 +19,7 @@ use cucumber::{
 };
 use redis_conformance_manifest::ObjectIndex;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_verdicts::finding::Finding;
 
 declare!(redis_answers: MayWrite);
 /// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an

@@ -8,15 +8,15 @@
 //! cause of failure, and reports it as a [`Finding`]. An [`Assumption`] is a difference between the
 //! run and production.
 
-use crate::verdicts::{
-    Cause, Outcome,
-    finding::{Correction, Finding, Fix},
-    title::is_title,
-};
 use redis_conformance_base::{assumption::Assumption, wait::TimedOut};
 use redis_conformance_manifest::{ManifestError, Place};
 use redis_conformance_target::{Capability, TargetError, Unsupported};
 use redis_conformance_traffic::TrafficError;
+use redis_conformance_verdicts::{
+    Cause, Outcome,
+    finding::{Correction, Finding, Fix},
+    title::is_title,
+};
 use std::fmt;
 
 /// The result of a step, and of the helpers that steps call.

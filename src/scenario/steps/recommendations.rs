@@ -4,12 +4,10 @@
 //! Every step after `the rest is only recommended` is such a recommendation. If one fails, its
 //! scenario passes with a warning.
 
-use crate::{
-    scenario::steps::{Circumstance, Failure, StepResult, World},
-    verdicts::{Outcome, finding::Finding, title::not_met_title},
-};
+use crate::scenario::steps::{Circumstance, Failure, StepResult, World};
 use cucumber::{gherkin::StepType, given, then};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_verdicts::{Outcome, finding::Finding, title::not_met_title};
 
 /// Whether a scenario has reached its recommendations, and the warnings that it has collected.
 #[derive(Debug, Default)]

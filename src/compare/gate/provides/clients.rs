@@ -8,13 +8,14 @@ use super::{
     routes::{ComparedRedis, routes_to},
     view::{DeploymentPair, DeploymentView},
 };
-use crate::{compare::gate::loss::PredictedLoss, verdicts::finding::Severity};
+use crate::compare::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
     ObjectKey, Place,
     applications::AppConnection,
     roles::{Client, ServicePort},
 };
 use redis_conformance_survival::run::peers;
+use redis_conformance_verdicts::finding::Severity;
 use std::collections::BTreeSet;
 
 /// Returns the losses for the clients that move to other data or lose the address of this Redis.

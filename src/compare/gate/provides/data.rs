@@ -6,16 +6,14 @@
 //! a Compose volume, written as text such as `claim shop/redis-data`.
 
 use super::view::DeploymentPair;
-use crate::{
-    compare::gate::{
-        applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
-        version::Side,
-    },
-    verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},
+use crate::compare::gate::{
+    applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
+    version::Side,
 };
 use redis_conformance_manifest::{
     ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis,
 };
+use redis_conformance_verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MIGRATION_ADVICE: &str = "Migrate the data first, and then accept this finding.";

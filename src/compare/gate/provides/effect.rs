@@ -4,17 +4,15 @@
 //! and after the change, without a run.
 
 use super::view::{DeploymentPair, DeploymentView};
-use crate::{
-    compare::gate::{loss::PredictedLoss, state::DeploymentState},
-    verdicts::{
-        finding::Severity,
-        rule_ids::{COMPOSE_NO_RESTART_POLICY, FLUX_VARIABLE_UNSET, WORKLOAD_NOT_RESTARTED},
-    },
-};
+use crate::compare::gate::{loss::PredictedLoss, state::DeploymentState};
 use redis_conformance_manifest::{
     Object, ObjectKey, Place, Releases, Workload,
     applications::{changed_configuration, is_reloaded},
     roles::{ContainerId, Redis},
+};
+use redis_conformance_verdicts::{
+    finding::Severity,
+    rule_ids::{COMPOSE_NO_RESTART_POLICY, FLUX_VARIABLE_UNSET, WORKLOAD_NOT_RESTARTED},
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,12 +5,13 @@
 //! run enforces those, so a change that depends on one stays untested.
 
 use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
-use crate::{compare::gate::loss::PredictedLoss, verdicts::finding::Severity};
+use crate::compare::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
     Object, json,
     network_policy::{Direction, PolicyPod, plugin_policy_message},
     roles::Redis,
 };
+use redis_conformance_verdicts::finding::Severity;
 use std::collections::BTreeSet;
 
 /// Returns at most one loss for the NetworkPolicies of a Redis, and one for plugin policies.

@@ -8,14 +8,12 @@
 //! defines.
 
 use super::view::{DeploymentPair, DeploymentView};
-use crate::{
-    compare::gate::loss::PredictedLoss,
-    verdicts::{finding::Severity, rule_ids::REFERENCE_MISSING},
-};
+use crate::compare::gate::loss::PredictedLoss;
 use redis_conformance_base::products::mentions_redis;
 use redis_conformance_manifest::{
     Object, ObjectKey, SecretGenerator, TlsFile, Workload, WorkloadReference, is_built_in, json,
 };
+use redis_conformance_verdicts::{finding::Severity, rule_ids::REFERENCE_MISSING};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of a pod spec that name another object that the pod needs, each with its kind.

@@ -9,13 +9,7 @@
 //! [`super::policies`] checks the network policies.
 
 use super::view::{DeploymentPair, DeploymentView};
-use crate::{
-    compare::gate::loss::PredictedLoss,
-    verdicts::{
-        finding::Severity,
-        rule_ids::{CLIENT_LEAVES_DATA, ROUTE_CLOSED},
-    },
-};
+use crate::compare::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
     Object, Place,
     applications::{AppConnection, RedisUsage, Use},
@@ -24,6 +18,10 @@ use redis_conformance_manifest::{
     selector,
 };
 use redis_conformance_survival::run::peers;
+use redis_conformance_verdicts::{
+    finding::Severity,
+    rule_ids::{CLIENT_LEAVES_DATA, ROUTE_CLOSED},
+};
 
 /// The sentence that a finding ends with if the files cannot show that clients use the new address.
 const NO_CLIENT: &str =

@@ -1,12 +1,10 @@
 //! What a recorded target writes down of its calls, and what never.
 
 use super::*;
-use crate::{
-    report::evidence::Clock,
-    verdicts::{Outcome, ScenarioResult},
-};
+use crate::report::evidence::Clock;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_target::fake::FakeTarget;
+use redis_conformance_verdicts::{Outcome, ScenarioResult};
 
 #[tokio::test]
 async fn calls_are_written_once_and_secrets_of_applied_objects_never() {

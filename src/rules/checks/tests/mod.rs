@@ -107,7 +107,7 @@ fn set(example: &str) -> ManifestSet {
     .expect("a set")
 }
 
-fn findings(set: &ManifestSet) -> Vec<crate::verdicts::finding::Finding> {
+fn findings(set: &ManifestSet) -> Vec<redis_conformance_verdicts::finding::Finding> {
     let applications = ApplicationAnalysis::from_set(set);
     check(&ObjectIndex::new(set), &Roles::of(set), |redis| applications.usage(redis, None, false))
 }
@@ -214,7 +214,11 @@ fn a_port_in_quotes_is_one_error(
     );
 }
 
-fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdicts::finding::Finding) -> String {
+fn repaired(
+    yaml: &str,
+    set: &ManifestSet,
+    finding: &redis_conformance_verdicts::finding::Finding,
+) -> String {
     Edit::apply(
         yaml,
         &repairs::repair_edits_of_rule(set, &RedisUsage::default(), finding).expect("a repair"),
@@ -820,5 +824,5 @@ fn a_run_without_a_symptom_refutes_no_race(
     let diagnosis = crate::rules::diagnose(&facts, &observation, &[]);
     assert_eq!(diagnosis.findings.iter().any(|finding| finding.id == id), is_kept);
     assert_eq!(diagnosis.race, is_kept.then_some(id));
-    assert!(!is_kept || crate::verdicts::rule_ids::RACES.contains(&id));
+    assert!(!is_kept || redis_conformance_verdicts::rule_ids::RACES.contains(&id));
 }

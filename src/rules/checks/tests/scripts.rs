@@ -2,13 +2,11 @@
 //! nothing.
 
 use super::{findings, set};
-use crate::{
-    rules::{CauseRule, predict},
-    verdicts::outlook::KeptWrites,
-};
+use crate::rules::{CauseRule, predict};
 use redis_conformance_manifest::{
     ManifestSet, ObjectIndex, Roles, applications::ApplicationAnalysis,
 };
+use redis_conformance_verdicts::outlook::KeptWrites;
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -13,13 +13,13 @@
 mod tests;
 
 use super::risk;
-use crate::verdicts::finding::Correction;
 use redis_conformance_base::products;
 use redis_conformance_manifest::{
     Container, Difference, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     applications::is_for_readers,
     roles::{Redis, Server, Volume},
 };
+use redis_conformance_verdicts::finding::Correction;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -18,13 +18,10 @@ use super::{
     proposal::{Proposal, has_shown_repair, set_rollout_steps, with_references},
     wanted::{Rendering, RepairGoal, Want, settings},
 };
-use crate::{
-    rules::{
-        Category, ManifestFacts, category,
-        causes::{empty_master_wipes_replicas, grace_period_too_short, out_of_memory},
-        check,
-    },
-    verdicts::finding::{Finding, Severity},
+use crate::rules::{
+    Category, ManifestFacts, category,
+    causes::{empty_master_wipes_replicas, grace_period_too_short, out_of_memory},
+    check,
 };
 use redis_conformance_base::redact::{
     Redactor,
@@ -34,6 +31,7 @@ use redis_conformance_manifest::{
     Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, ValueChange,
     ValueSearches, Workload, pointer, roles::Server,
 };
+use redis_conformance_verdicts::finding::{Finding, Severity};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! Charts of each form, rendered by the real Helm.
 
 use super::*;
-use crate::verdicts::finding::Fix;
 use redis_conformance_manifest::{ManifestSet, Roles, applications::RedisUsage, embedded};
+use redis_conformance_verdicts::finding::Fix;
 use rstest::rstest;
 use std::fs;
 use tempfile::TempDir;

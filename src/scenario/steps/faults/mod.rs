@@ -25,10 +25,7 @@ mod separation;
 pub(super) mod watch;
 mod workload;
 
-use crate::{
-    scenario::steps::{Failure, StepResult, World, survival::workers, words},
-    verdicts::history::{Limit, Span},
-};
+use crate::scenario::steps::{Failure, StepResult, World, survival::workers, words};
 use cucumber::{given, when};
 pub(super) use early_snapshot::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
@@ -44,6 +41,7 @@ use redis_conformance_survival::{
     fault::FaultError,
     run::{RedisFaultKind, SurvivalRun, Victim},
 };
+use redis_conformance_verdicts::history::{Limit, Span};
 use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {

@@ -9,14 +9,12 @@
 //! of the last operation, and the recovery from the last fault.
 
 use super::pods::PodWatch;
-use crate::{
-    scenario::steps::World,
-    verdicts::history::{Contents, Event, EventKind, Limit},
-};
+use crate::scenario::steps::World;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::observation::InjectedFault;
 use redis_conformance_survival::run::{SurvivalRun, tracker::RecoveryTimes};
+use redis_conformance_verdicts::history::{Contents, Event, EventKind, Limit};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -16,19 +16,17 @@ mod openings;
 pub(crate) mod pods;
 mod secrets;
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{names::claim_template, workload::RedisUnderTest},
-        words::unescaped,
-    },
-    verdicts::finding::Correction,
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    stage::{names::claim_template, workload::RedisUnderTest},
+    words::unescaped,
 };
 use cucumber::then;
 use redis_conformance_manifest::{
     ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume,
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_verdicts::finding::Correction;
 use serde_json::Value;
 
 /// Returns the workload that runs the Redis under test, and the Redis in it. A step here checks

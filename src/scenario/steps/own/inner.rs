@@ -5,19 +5,17 @@
 //! to replace it by that list, and to bind a step is to find its Rust function.
 
 use super::register::RustStep;
-use crate::{
-    scenario::{
-        protocol::{ParsedStep, ScenarioRequestError},
-        steps::{
-            BoundStep, Failure, StepResult, World, inspect, nearest_step, recommendations,
-            stage::assumed, with_fix,
-        },
+use crate::scenario::{
+    protocol::{ParsedStep, ScenarioRequestError},
+    steps::{
+        BoundStep, Failure, StepResult, World, inspect, nearest_step, recommendations,
+        stage::assumed, with_fix,
     },
-    verdicts::Qualifier,
 };
 use cucumber::gherkin::{self, Feature, GherkinEnv};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::spec::{definitions, definitions::Definition, expand};
+use redis_conformance_verdicts::Qualifier;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The advice for a text that is no step.

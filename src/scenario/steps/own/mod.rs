@@ -15,15 +15,12 @@ pub(super) mod ports;
 mod register;
 mod worker;
 
-use crate::{
-    scenario::{
-        protocol::{
-            Hidden, ParsedStep, PendingRequest, ScenarioReply, ScenarioRequest,
-            ScenarioRequestError, send_scenario_reply,
-        },
-        steps::{Failure, StepResult, World, stage::ScenarioStage},
+use crate::scenario::{
+    protocol::{
+        Hidden, ParsedStep, PendingRequest, ScenarioReply, ScenarioRequest, ScenarioRequestError,
+        send_scenario_reply,
     },
-    verdicts::step_and_message,
+    steps::{Failure, StepResult, World, stage::ScenarioStage},
 };
 pub(crate) use command::LocalCommand;
 use cucumber::{gherkin, step::Context};
@@ -32,6 +29,7 @@ pub(crate) use gherkin::StepType as Keyword;
 pub(crate) use inner::{STEP_SYNTAX_ADVICE, parse_steps};
 use redis_conformance_base::wait::at_most;
 use redis_conformance_plan::spec::{Property, StepLine};
+use redis_conformance_verdicts::step_and_message;
 pub(crate) use register::{
     RustStep, RustStepFunction, StepInvocation, register, registration_errors, rust_steps,
 };

@@ -10,10 +10,7 @@ mod hint;
 mod inspect;
 mod topics;
 
-use crate::{
-    scenario::steps::{Failure, StepFunction, StepResult, codegen::PARAMETER_PATTERNS},
-    verdicts::finding::Fix,
-};
+use crate::scenario::steps::{Failure, StepFunction, StepResult, codegen::PARAMETER_PATTERNS};
 use cucumber::gherkin;
 pub(crate) use hint::nearest_step;
 pub(crate) use inspect::{files_read_by, inspect, named_by, needs_applications};
@@ -22,6 +19,7 @@ use redis_conformance_plan::{
     built_in::BuiltIns,
     spec::{definitions, definitions::Definition},
 };
+use redis_conformance_verdicts::finding::Fix;
 use std::{path::PathBuf, sync::Arc};
 
 /// For each step function of a crate: the file and the line of its attribute, and its doc comment.

@@ -463,7 +463,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
     // contradiction of such a claim.
     world.stage.note(format!(
         "{}Redis evicts whole streams, never their old entries",
-        crate::verdicts::REFUTED_PREFIX
+        redis_conformance_verdicts::REFUTED_PREFIX
     ));
     Ok(())
 }

@@ -11,15 +11,12 @@ pub(crate) mod memory;
 pub(super) mod sentinels;
 pub(super) mod settings;
 
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World, caveat,
-        stage::{
-            live::{restarts, volume_at},
-            names,
-        },
+use crate::scenario::steps::{
+    Failure, StepResult, World, caveat,
+    stage::{
+        live::{restarts, volume_at},
+        names,
     },
-    verdicts::REFUTED_PREFIX,
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::{
@@ -32,6 +29,7 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::replies;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Client, Endpoint};
+use redis_conformance_verdicts::REFUTED_PREFIX;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -735,7 +733,7 @@ fn can_write_to_root_owned_volume(world: &World) -> StepResult<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::Outcome;
+    use redis_conformance_verdicts::Outcome;
 
     const SHELL: &str = "Name:\tsh\nUid:\t0\t0\t0\t0\n";
     const SERVER: &str = "Name:\tredis-server\nUid:\t999\t999\t999\t999\nNoNewPrivs:\t1\n";

@@ -5,15 +5,13 @@
 //! The expected value is spelled as Redis or Kubernetes accepts it.
 
 use super::{answer::AnswerKind, part::SelectedValue};
-use crate::{
-    scenario::steps::words::{
-        AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, StepCheck, SuffixConvention,
-        ValueMeaning,
-    },
-    verdicts::finding::Correction,
+use crate::scenario::steps::words::{
+    AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, StepCheck, SuffixConvention,
+    ValueMeaning,
 };
 use redis_conformance_base::redact::names::{CREDENTIALS, mentions};
 use redis_conformance_manifest::Object;
+use redis_conformance_verdicts::finding::Correction;
 use serde_json::Value as Json;
 use std::{cmp::Ordering, num::NonZeroU32};
 

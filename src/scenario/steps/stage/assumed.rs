@@ -17,7 +17,6 @@ use crate::{
         Circumstance, Failure, StepResult, needs_applications,
         stage::{ScenarioStage, tools, workload::RedisUnderTest},
     },
-    verdicts::Qualifier,
 };
 use redis_conformance_base::assumption::{
     Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
@@ -32,6 +31,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::Applied;
+use redis_conformance_verdicts::Qualifier;
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.
 #[derive(Debug, Default)]

@@ -16,11 +16,11 @@ use crate::{
             stage::{ScenarioStage, assumed, live::pods_of},
         },
     },
-    verdicts::{finding::Finding, step_and_message},
 };
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{ManifestSet, Workload, roles::ContainerId};
 use redis_conformance_target::{RESTARTS, status::ContainerStatus};
+use redis_conformance_verdicts::{finding::Finding, step_and_message};
 use serde_json::Value;
 use std::{
     sync::Arc,

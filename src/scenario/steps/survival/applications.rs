@@ -8,7 +8,6 @@ use crate::{
     rules,
     rules::ManifestFacts,
     scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words},
-    verdicts::finding::Finding,
 };
 use cucumber::{given, then};
 use redis_conformance_base::products::mentions_redis;
@@ -19,6 +18,7 @@ use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
     result::Severity,
 };
+use redis_conformance_verdicts::finding::Finding;
 
 /// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.
 const NOT_TRIED: &str =

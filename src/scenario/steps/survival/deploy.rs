@@ -9,18 +9,15 @@
 //! are those without stand-ins. The *peers* of a Redis are the Redis and Sentinels that may belong
 //! to it.
 
-use crate::{
-    scenario::{
-        case::{Case, FirstStart},
-        steps::{
-            Failure, StepResult, World,
-            stage::{
-                ScenarioStage, assumed, invented::invented_config, live::pods_of,
-                obstacles::no_redis_message, workload::RedisUnderTest,
-            },
+use crate::scenario::{
+    case::{Case, FirstStart},
+    steps::{
+        Failure, StepResult, World,
+        stage::{
+            ScenarioStage, assumed, invented::invented_config, live::pods_of,
+            obstacles::no_redis_message, workload::RedisUnderTest,
         },
     },
-    verdicts::survival::Survival,
 };
 use futures::FutureExt as _;
 use redis_conformance_base::{
@@ -34,6 +31,7 @@ use redis_conformance_manifest::{
 use redis_conformance_observation::events::{Event, EventNeeds};
 use redis_conformance_survival::run::{SurvivalPlan, peers, why_event_cannot_happen};
 use redis_conformance_target::{Skip, Target, TargetError};
+use redis_conformance_verdicts::survival::Survival;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;
 

@@ -10,7 +10,6 @@ use crate::{
     rules,
     rules::{ManifestFacts, ObservationDiagnosis},
     scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge},
-    verdicts::finding::Finding,
 };
 use redis_conformance_manifest::ObjectIndex;
 use redis_conformance_observation::{
@@ -20,6 +19,7 @@ use redis_conformance_observation::{
     view::HealthView,
 };
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
+use redis_conformance_verdicts::finding::Finding;
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {

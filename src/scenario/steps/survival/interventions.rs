@@ -14,7 +14,6 @@ use crate::{
         case::{Case, DEPLOYS_TAG},
         steps::{World, stage::assumed},
     },
-    verdicts::finding::Finding,
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::roles::has_words;
@@ -25,6 +24,7 @@ use redis_conformance_observation::{
 };
 use redis_conformance_plan::spec::Property;
 use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_verdicts::finding::Finding;
 
 /// Redis commands and `INFO` fields that show how a Cluster was formed.
 const LAYOUT_REQUESTS: [&str; 10] = [

@@ -17,12 +17,6 @@ use crate::{
         stage::workload::RedisUnderTest,
         survival::{deploy, workers},
     },
-    verdicts::{
-        Outcome, ScenarioResult,
-        doubt::Doubt,
-        finding::Finding,
-        survival::{Cause, Details, Survival},
-    },
 };
 use redis_conformance_base::open_files;
 use redis_conformance_manifest::{ObjectIndex, Workload, compose::scaled_services};
@@ -37,6 +31,12 @@ use redis_conformance_survival::{
     run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
 };
 use redis_conformance_target::RefusedObject;
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult,
+    doubt::Doubt,
+    finding::Finding,
+    survival::{Cause, Details, Survival},
+};
 use std::collections::BTreeMap;
 
 impl World {

@@ -18,7 +18,6 @@ pub(crate) mod workers;
 use crate::{
     report::evidence::Evidence,
     scenario::steps::{Failure, StepResult, World, later_loss},
-    verdicts::{history::Outage, survival::Survival},
 };
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
@@ -31,6 +30,7 @@ use redis_conformance_survival::{
     run::{FaultInjector, SurvivalRun},
 };
 use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
+use redis_conformance_verdicts::{history::Outage, survival::Survival};
 use std::rc::Rc;
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";

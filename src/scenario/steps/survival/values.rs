@@ -9,11 +9,11 @@
 use crate::{
     rules,
     rules::{ManifestFacts, ObservationDiagnosis},
-    verdicts::finding::Finding,
 };
 use redis_conformance_manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses};
 use redis_conformance_observation::{observation::EventObservation, result::Symptom};
 use redis_conformance_survival::run::SurvivalPlan;
+use redis_conformance_verdicts::finding::Finding;
 
 /// Diagnoses the symptoms again, to learn which field of which object each finding is about.
 ///

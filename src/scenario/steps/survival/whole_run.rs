@@ -10,10 +10,6 @@
 use crate::{
     rules,
     scenario::steps::{StepResult, World, survival::judge, words},
-    verdicts::{
-        doubt::Doubt,
-        finding::{Basis, Finding},
-    },
 };
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;
@@ -25,6 +21,10 @@ use redis_conformance_observation::{
 };
 use redis_conformance_plan::spec::{Property, has_step_function};
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
+use redis_conformance_verdicts::{
+    doubt::Doubt,
+    finding::{Basis, Finding},
+};
 use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are
@@ -512,8 +512,10 @@ mod tests {
     fn a_prediction_a_hint_and_an_unknown_cause_after_a_stall_are_not_proven() {
         let observed =
             Finding::warning("replica-cannot-log-in", String::new(), String::new(), None);
-        let unknown =
-            Finding { id: crate::verdicts::rule_ids::CAUSE_UNKNOWN.into(), ..observed.clone() };
+        let unknown = Finding {
+            id: redis_conformance_verdicts::rule_ids::CAUSE_UNKNOWN.into(),
+            ..observed.clone()
+        };
         assert!(
             is_proven(&observed, true) && is_proven(&unknown, false) && !is_proven(&unknown, true)
         );

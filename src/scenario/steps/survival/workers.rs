@@ -18,7 +18,6 @@ use crate::{
         stage::{assumed, live::pods_of, names},
         words,
     },
-    verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
 };
 use cucumber::{given, then};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
@@ -35,6 +34,9 @@ use redis_conformance_survival::{
     run::{SurvivalRun, WaitGoal, listening::new_listener},
 };
 use redis_conformance_target::{Skip, TargetError, apply_accepted};
+use redis_conformance_verdicts::{
+    Outcome, finding::Finding, survival::Survival, workers::WorkerResult,
+};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The maximum number of pods of one Deployment. More would show nothing new.

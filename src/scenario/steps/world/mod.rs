@@ -26,11 +26,11 @@ use crate::{
             survival::SurvivalState,
         },
     },
-    verdicts::Outcome,
 };
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::Progress;
+use redis_conformance_verdicts::Outcome;
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 

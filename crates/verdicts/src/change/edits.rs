@@ -1,0 +1,122 @@
+//! Records how a change edits a team's guarantees and their exemptions.
+//!
+//! `gate` compares two versions of the manifests: the base and the change. A guarantee is a Gherkin
+//! Rule with its scenarios. An exemption is an entry of the config file that excuses a system from
+//! one guarantee. A remark is a note in the report, and a `Turn` says whether a result got better
+//! or worse.
+
+use super::{Change, Changes, Found, Turn};
+use crate::Standing;
+use redis_conformance_plan::config_file::{Exemption, Systems};
+use serde::Serialize;
+
+/// The difference in one Rule between the base and the change.
+#[derive(Clone, Debug, Serialize)]
+pub struct RuleEdit {
+    pub system: String,
+    /// The id of the guarantee, such as `MCP-P5`.
+    pub id: String,
+    /// The Rule's name, which states the guarantee in one sentence.
+    pub promise: String,
+    pub edit: EditKind,
+    /// The lines that only the base has.
+    pub before: Vec<String>,
+    /// The lines that only the change has.
+    pub after: Vec<String>,
+}
+
+/// The way in which a change edits a Rule. A draft is a Rule without a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EditKind {
+    Added,
+    /// The Rule keeps its scenarios and gets more.
+    Extended,
+    /// A scenario is altered or removed, so the Rule may promise less.
+    Edited,
+    /// Only the Rule's name or id differs.
+    Reworded,
+    /// The Rule's scenarios now belong to another Rule or system.
+    Moved,
+    Removed,
+    DraftAdded,
+    DraftRemoved,
+}
+
+impl Change {
+    /// Creates the result for a guarantee that only the base has. Such a result leaves the change
+    /// undecided.
+    pub(super) fn for_removed_rule(system: &str, id: &str, promise: &str) -> Self {
+        Self {
+            system: system.to_owned(),
+            subject: id.to_owned(),
+            what: promise.to_owned(),
+            before: Some(Found::Standing(Standing::NotProven)),
+            after: None,
+            turn: Turn::Gone,
+            why: Vec::new(),
+            place: None,
+            findings: Vec::new(),
+        }
+    }
+}
+
+impl Changes {
+    /// Adds a result for each removed Rule that has none yet. A removed Rule thus leaves the change
+    /// undecided, even if none of its scenarios has run.
+    pub fn add_removed_rules(&mut self) {
+        for rule in self.rule_edits.iter().filter(|rule| rule.edit == EditKind::Removed) {
+            let RuleEdit { system, id, promise, .. } = rule;
+            let has_result =
+                self.changes.iter().any(|change| change.system == *system && change.subject == *id);
+            if !has_result {
+                self.changes.push(Change::for_removed_rule(system, id, promise));
+            }
+        }
+    }
+
+    /// Adds a remark for each exemption, and drops the results that it excuses. `old` and `new` are
+    /// the settings of the base and of the change.
+    ///
+    /// A new exemption counts as a removed Rule. No exemption excuses a result that got worse.
+    pub fn add_exemptions(&mut self, old: &Systems, new: &Systems) {
+        for exemption in &new.exemptions {
+            let Exemption { system, guarantee, .. } = exemption;
+            let is_exempted =
+                |change: &Change| change.system == *system && change.subject == *guarantee;
+            self.remarks.push(exemption.to_string());
+
+            let is_in_base = old.exemption(system, guarantee).is_some();
+            if is_in_base {
+                self.changes.retain(|change| !is_exempted(change) || change.turn != Turn::AsBad);
+                continue;
+            }
+
+            // A worse result stays, and the exemption gets a result of its own beside it, because
+            // a second run may withdraw the worse result.
+            self.changes.retain(|change| !is_exempted(change) || change.turn == Turn::Worse);
+            let removed = Change::for_removed_rule(system, guarantee, "a new exemption");
+            self.changes.push(Change {
+                why: vec![exemption.to_string()],
+                place: Some(exemption.place.clone()),
+                ..removed
+            });
+        }
+    }
+
+    /// The ids of the Rules that may promise less than before.
+    pub fn edited_rules(&self) -> Vec<&str> {
+        self.rule_edits
+            .iter()
+            .filter(|rule| rule.edit == EditKind::Edited)
+            .map(|rule| rule.id.as_str())
+            .collect()
+    }
+
+    /// Adds a remark about something that was not tested, but does not block the change. The
+    /// heading of the report is then not green.
+    pub fn note_untested(&mut self, remark: String) {
+        self.remarks.push(remark);
+        self.is_partial = true;
+    }
+}

@@ -1,0 +1,127 @@
+//! Decides the exit code of `gate`, and writes its reason.
+//!
+//! `gate` compares two versions of the manifests: the base and the change. Each [`Change`] holds
+//! the results of one event (a disruption, such as a deleted pod) or one guarantee (a Gherkin Rule)
+//! in both versions. Its [`Turn`] says whether the result got better or worse, and its subject is
+//! the Redis workload or the guarantee.
+
+use super::{Change, Changes, Found, Turn};
+use crate::{Ending, Exit, finding::Severity, survival::Fate};
+
+impl Changes {
+    /// Returns the results that have one of these turns.
+    pub fn turned<'c>(&'c self, turns: &'c [Turn]) -> impl Iterator<Item = &'c Change> {
+        self.changes.iter().filter(|change| turns.contains(&change.turn))
+    }
+
+    /// Lists the Redis workloads and guarantees that have one of these turns, each once. An
+    /// untested Redis is followed by its first reason.
+    fn list_subjects(&self, turns: &[Turn]) -> String {
+        let mut seen_names: Vec<String> = Vec::new();
+        let mut entries: Vec<String> = Vec::new();
+        for change in self.turned(turns) {
+            let name = self.in_input_terms(&change.system, &change.subject);
+            if seen_names.contains(&name) {
+                continue;
+            }
+
+            let reason = match self.undecided_reason(change) {
+                Some(reason) => format!(" ({})", self.in_input_terms(&change.system, reason)),
+                None => String::new(),
+            };
+            entries.push(format!("{name}{reason}"));
+            seen_names.push(name);
+        }
+        entries.join(", ")
+    }
+
+    /// Returns, in one line, why a result leaves the change undecided. Returns `None` if the result
+    /// is decided, or if no reason is known.
+    fn undecided_reason<'c>(&'c self, change: &'c Change) -> Option<&'c str> {
+        let mut findings = change.findings.iter().map(|index| &self.findings[*index].finding);
+        let untested_text = findings
+            .find(|finding| finding.severity == Severity::Untested)
+            .map(|finding| finding.text.as_str());
+        let reason = match (change.turn, change.before, change.after) {
+            (Turn::Gone, Some(Found::Fate(_)), _) => "no longer in the manifests",
+            (Turn::Gone, ..) => "its Rule is no longer tested",
+            (Turn::Unknown, _, Some(Found::Fate(Fate::NeverStarts))) => "it does not start",
+            (Turn::Unknown, _, Some(Found::Fate(Fate::NotTried))) => {
+                untested_text.or(change.why.last().map(String::as_str))?
+            }
+            (Turn::Unknown, Some(Found::Fate(Fate::NotTried)), _) => "the base could not be tested",
+            (Turn::Unknown, _, Some(Found::Fate(_))) => untested_text?,
+            _ => return None,
+        };
+
+        // The caller already writes "not tested" and the subject, so only the cause is needed.
+        let line = reason.lines().next()?.trim_end_matches('.');
+        Some(line.split_once(" was not tested: ").map_or(line, |(_, cause)| cause))
+    }
+
+    /// Returns the exit code and its reason. With `strict`, every bad result fails, even one that
+    /// the base has too.
+    #[must_use]
+    pub fn exit(&self, strict: bool) -> Ending {
+        if let Some(error) = &self.error {
+            return error.clone();
+        }
+
+        let worse_subjects = self.list_subjects(&[Turn::Worse]);
+        let bad_subjects = self.list_subjects(&Turn::BAD_BUT_NOT_WORSE);
+
+        // The undecided results come first, and then the manifests that have no results.
+        let mut untested = self.undecided.clone();
+        let undecided_subjects = self.list_subjects(&Turn::UNDECIDED);
+        if !undecided_subjects.is_empty() {
+            untested.insert(0, undecided_subjects);
+        }
+
+        let (exit, reason) = if !worse_subjects.is_empty() {
+            (Exit::Violated, format!("worse than before: {worse_subjects}"))
+        } else if strict && !bad_subjects.is_empty() {
+            (Exit::Violated, format!("bad, and --strict lets nothing bad pass: {bad_subjects}"))
+        } else if !untested.is_empty() {
+            (Exit::Undecided, format!("not tested: {}", untested.join("; ")))
+        } else {
+            (Exit::Conformant, self.reason_for_passing(&bad_subjects))
+        };
+
+        let edited_rule_ids = self.edited_rules();
+        if exit == Exit::Conformant && !edited_rule_ids.is_empty() {
+            return Ending {
+                exit,
+                reason: format!(
+                    "{reason}; review the edited scenarios of {}",
+                    edited_rule_ids.join(", ")
+                ),
+            };
+        }
+        Ending { exit, reason }
+    }
+
+    /// Explains why the change passes. `bad_subjects` lists the subjects whose results are bad, but
+    /// did not get worse.
+    fn reason_for_passing(&self, bad_subjects: &str) -> String {
+        if self.changes.is_empty() && self.findings.is_empty() && !self.is_partial {
+            return "nothing that Redis needs has changed".into();
+        }
+        if self.turned(&[Turn::Accepted]).next().is_some() {
+            let accepted = self.list_subjects(&[Turn::Accepted]);
+            return format!("nothing got worse but what was accepted: {accepted}");
+        }
+        if bad_subjects.is_empty() {
+            return "nothing got worse".into();
+        }
+
+        let why = if self.list_subjects(&[Turn::AsBad]).is_empty() {
+            "it is new"
+        } else {
+            "the change did not cause it"
+        };
+        format!(
+            "nothing got worse; {bad_subjects} loses writes or fails, which passes because {why} \
+             (to fail on it, add --strict)"
+        )
+    }
+}

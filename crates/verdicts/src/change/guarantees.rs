@@ -1,0 +1,351 @@
+//! Compares guarantees scenario by scenario. The worst scenario decides for its guarantee.
+//!
+//! `gate` compares two versions of the manifests: the base (`before`, `old`) and the change
+//! (`after`, `new`). A guarantee is a Gherkin Rule, and its [`Standing`] is its status after a run.
+//! A [`Turn`] says whether a result got better or worse. A scenario is blocked if it failed by a
+//! fault that its guarantee is not about.
+//!
+//! A fault is bypassed if a scenario passed only because it ran without a crashing container, and
+//! no other scenario reports that crash. The guarantee then counts as violated.
+
+use super::{Change, Changes, Found, Turn};
+use crate::{
+    BLOCKED_PREFIX, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict,
+    finding::Finding, mask_numbered_words,
+};
+use std::collections::BTreeSet;
+
+/// The runs of one system's guarantees. A scenario has the same guarantee, feature and name in all
+/// of these runs.
+pub struct GuaranteeRuns<'v> {
+    pub before: &'v Verdict,
+    pub after: &'v Verdict,
+    /// The results of running the base's form of each edited or removed scenario on the new
+    /// manifests.
+    pub replaced: &'v Verdict,
+    /// Whether a failure counts as worse even if the base does not have its guarantee.
+    pub new_guarantees_must_hold: bool,
+}
+
+/// The result of one scenario on the new manifests, and how it compares with the base.
+struct ComparedScenario<'v> {
+    turn: Turn,
+    result: &'v ScenarioResult,
+    /// Whether the change edits or removes the scenario, so that this is a run of its old wording
+    /// on the new manifests.
+    is_replaced: bool,
+}
+
+impl ComparedScenario<'_> {
+    /// Returns a key that sorts the worst scenario first. Among scenarios with the same turn, those
+    /// that did not pass come first, and among these the ones that were not blocked.
+    fn sort_key(&self) -> (Turn, bool, bool) {
+        (self.turn, self.result.outcome == Outcome::Passed, self.result.is_blocked())
+    }
+}
+
+impl Change {
+    /// Whether this result belongs to a guarantee, and not to an event such as a deleted pod.
+    pub fn is_of_guarantee(&self) -> bool {
+        matches!(self.after.or(self.before), Some(Found::Standing(_)))
+    }
+
+    /// Returns the id of the guarantee, or the name of the event.
+    pub fn short_name(&self) -> &str {
+        if self.is_of_guarantee() { &self.subject } else { &self.what }
+    }
+}
+
+impl Changes {
+    /// Adds one result for each guarantee that any of the runs has.
+    pub fn add_guarantees(&mut self, system: &str, runs: &GuaranteeRuns<'_>) {
+        let mut seen_ids = BTreeSet::new();
+        for result in [runs.after, runs.before, runs.replaced]
+            .into_iter()
+            .flat_map(|verdict| &verdict.scenarios)
+        {
+            // `add_events` compares the scenarios that test an event.
+            let tests_event = result.survival.is_some();
+            if !tests_event && seen_ids.insert(&result.guarantee) {
+                self.add_guarantee(system, result, runs);
+            }
+        }
+    }
+
+    /// Adds the result of the guarantee that `first_scenario` belongs to.
+    fn add_guarantee(
+        &mut self,
+        system: &str,
+        first_scenario: &ScenarioResult,
+        runs: &GuaranteeRuns<'_>,
+    ) {
+        let id = first_scenario.guarantee.as_str();
+        let before = guarantee_standing(runs.before, id).map(Found::Standing);
+        let after = guarantee_standing(runs.after, id).map(Found::Standing);
+
+        // The guarantee counts as removed, unless a scenario gives it another turn below.
+        let mut change = Change {
+            before,
+            after,
+            ..Change::for_removed_rule(system, id, &first_scenario.promise)
+        };
+
+        let worst = runs.compare_scenarios(id).into_iter().min_by_key(ComparedScenario::sort_key);
+        // A guarantee that the change removes stays `Gone`, unless its old scenarios show that the
+        // new manifests also break it.
+        if let Some(worst) = worst
+            && (after.is_some() || worst.turn == Turn::Worse)
+        {
+            self.apply_worst_scenario(&mut change, &worst, runs.after);
+        }
+        self.changes.push(change);
+
+        let new_caveats = runs.new_caveats(id);
+        if !new_caveats.is_empty() {
+            self.note_untested(format!(
+                "{id} in {system} proved less after the change: {}",
+                Vec::from_iter(new_caveats).join("; ")
+            ));
+        }
+    }
+
+    /// Gives `change` the turn, location and reason of the scenario that decides its guarantee.
+    fn apply_worst_scenario(
+        &mut self,
+        change: &mut Change,
+        worst: &ComparedScenario<'_>,
+        after: &Verdict,
+    ) {
+        let result = worst.result;
+        change.turn = worst.turn;
+        change.place = result.manifests.first().cloned();
+        if worst.is_replaced {
+            change.after = Some(Found::Standing(result.outcome.standing()));
+        }
+
+        // A scenario that passed only because a crashing container was left out counts as blocked
+        // by that crash.
+        let passed_by_bypass =
+            || after.bypassed_crash().is_some_and(|(bypassing, _)| std::ptr::eq(bypassing, result));
+        let is_blocked = result.is_blocked() || passed_by_bypass();
+        if is_blocked {
+            let blocker =
+                Finding::blocking_fault(result.first_line_of_reason(), change.place.clone());
+            let index = self.add_finding(Reported::new(blocker, &change.system, None));
+            change.findings.push(index);
+        }
+
+        if is_blocked || result.outcome != Outcome::Passed {
+            let base_prefix =
+                if worst.is_replaced { "with the scenario of the base: " } else { "" };
+            let blocked_prefix = if is_blocked { BLOCKED_PREFIX } else { "" };
+            let place_suffix = match change.place.as_ref().map(ToString::to_string) {
+                Some(place) if !result.first_line_of_reason().contains(&place) => {
+                    format!(" ({place})")
+                }
+                _ => String::new(),
+            };
+            change.why.push(format!(
+                "{base_prefix}{blocked_prefix}{}{place_suffix}",
+                result.first_line_of_reason()
+            ));
+        }
+    }
+}
+
+impl<'v> GuaranteeRuns<'v> {
+    /// Compares each scenario of the guarantee with its counterpart in the base.
+    fn compare_scenarios(&self, id: &str) -> Vec<ComparedScenario<'v>> {
+        let mut compared = Vec::new();
+
+        let mut unmatched_old: Vec<&ScenarioResult> = scenarios_of_guarantee(self.before, id);
+        unmatched_old.retain(|old| counterpart(self.after, old).is_none());
+        for result in scenarios_of_guarantee(self.after, id) {
+            let turn = match counterpart(self.before, result) {
+                Some(old) => turn_of_scenario(old, result),
+                None => self.turn_of_new(result, &mut unmatched_old),
+            };
+            compared.push(ComparedScenario { turn, result, is_replaced: false });
+        }
+
+        for result in scenarios_of_guarantee(self.replaced, id) {
+            if let Some(turn) = self.turn_of_replaced(result) {
+                compared.push(ComparedScenario { turn, result, is_replaced: true });
+            }
+        }
+
+        // A scenario that passed only because a crashing container was left out counts as a
+        // failure.
+        if let Some((result, _)) = self.after.bypassed_crash()
+            && result.guarantee == id
+        {
+            let was_bad = self.before.bypassed_crash().is_some()
+                || guarantee_standing(self.before, id) == Some(Standing::Violated);
+            let turn = if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) };
+            compared.push(ComparedScenario { turn, result, is_replaced: false });
+        }
+        compared
+    }
+
+    /// Judges a scenario that the change edits or removes, by the `result` of its old wording on
+    /// the new manifests. This shows whether the edit hides a regression. Returns `None` if it
+    /// hides none.
+    fn turn_of_replaced(&self, result: &ScenarioResult) -> Option<Turn> {
+        if result.outcome == Outcome::Passed {
+            return None;
+        }
+        let Some(old) = counterpart(self.before, result) else { return Some(Turn::Unknown) };
+
+        if old.outcome == Outcome::Passed || fails_earlier(old, result) {
+            Some(turn_of_scenario(old, result))
+        } else if fails_alike(old, result)
+            && old.first_line_of_reason() != result.first_line_of_reason()
+        {
+            // The same step now fails with another message, and the edit may hide that failure.
+            Some(Turn::Unknown)
+        } else {
+            // The scenario did not hold in the base either, which may be why it is replaced.
+            None
+        }
+    }
+
+    /// Returns the caveats that passing scenarios have only after the change, such as
+    /// `nothing restarted`.
+    fn new_caveats(&self, id: &str) -> BTreeSet<String> {
+        let mut summaries = BTreeSet::new();
+        for new in scenarios_of_guarantee(self.after, id) {
+            // If a scenario had to run twice, its caveats are due to the machine, not the change.
+            if new.outcome != Outcome::Passed || new.retried.is_some() {
+                continue;
+            }
+            let Some(old) = counterpart(self.before, new) else { continue };
+            if old.outcome != Outcome::Passed {
+                continue;
+            }
+
+            let old_summaries: Vec<String> = old
+                .qualifiers
+                .iter()
+                .map(|qualifier| mask_numbered_words(&qualifier.summary()))
+                .collect();
+            for summary in new.qualifiers.iter().map(Qualifier::summary) {
+                if !old_summaries.contains(&mask_numbered_words(&summary)) {
+                    summaries.insert(summary);
+                }
+            }
+        }
+        summaries
+    }
+
+    /// Judges a scenario that the base does not have. `unmatched_old` holds the scenarios that only
+    /// the base has. If one of them ended in the same way, the new scenario counts as its edited
+    /// form, and the old one is taken off the list.
+    fn turn_of_new(&self, new: &ScenarioResult, unmatched_old: &mut Vec<&ScenarioResult>) -> Turn {
+        let id = &new.guarantee;
+        let base_standing = guarantee_standing(self.before, id);
+        let has_failed = new.outcome.standing() == Standing::Violated;
+        let ends_alike =
+            |old: &&ScenarioResult| fails_alike(old, new) || are_untested_alike(old, new);
+        if let Some(index) = unmatched_old.iter().position(ends_alike) {
+            unmatched_old.swap_remove(index);
+            return if has_failed { Turn::AsBad } else { Turn::Same };
+        }
+
+        match new.outcome {
+            Outcome::Failed { .. } => self.turn_of_new_failure(id),
+            Outcome::Skipped { .. } | Outcome::Broken { .. } => Turn::Unknown,
+            _ if base_standing.is_none() => Turn::New,
+            // The change may have replaced a scenario that passed by one that cannot run here.
+            Outcome::Unsupported { .. }
+                if unmatched_old.iter().any(|old| old.outcome == Outcome::Passed) =>
+            {
+                Turn::Unknown
+            }
+            // The guarantee as a whole has improved: standings sort with the best first.
+            _ if guarantee_standing(self.after, id) < base_standing => Turn::Better,
+            _ => Turn::Same,
+        }
+    }
+
+    /// Judges a failure that has no counterpart in the base.
+    fn turn_of_new_failure(&self, id: &str) -> Turn {
+        if self.new_guarantees_must_hold || guarantee_standing(self.before, id).is_some() {
+            Turn::Worse
+        } else {
+            Turn::NewAndBad
+        }
+    }
+}
+
+/// Compares the results of one scenario on both versions of the manifests.
+fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
+    // An unrelated fault stopped the scenario in the base. With that fault gone, it turns out that
+    // the scenario cannot run here at all. That is not due to the change.
+    let base_hid_missing_proof = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
+    if fails_earlier(old, new) {
+        Turn::Worse
+    } else if base_hid_missing_proof || are_untested_alike(old, new) {
+        Turn::Same
+    } else {
+        Turn::between(
+            Some(Found::Standing(old.outcome.standing())),
+            Some(Found::Standing(new.outcome.standing())),
+        )
+    }
+}
+
+/// Whether both scenarios fail at the same step. Words with digits in the step's text are ignored.
+fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
+    match (&old.outcome, &new.outcome) {
+        (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => {
+            mask_numbered_words(old) == mask_numbered_words(new)
+        }
+        _ => false,
+    }
+}
+
+/// Whether `new` fails at a step that `old` got past. `steps` lists only the steps that ran.
+fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
+    new.outcome.standing() == Standing::Violated && new.steps.len() < old.steps.len()
+}
+
+/// Whether both scenarios are untested for the same reason. This is not the case if `new` ran
+/// twice: a second attempt shows that the reason lies in the machine, and will not last.
+fn are_untested_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
+    match (&old.outcome, &new.outcome) {
+        (Outcome::Unsupported { .. }, Outcome::Unsupported { .. }) => true,
+        (Outcome::Skipped { .. }, Outcome::Skipped { .. })
+        | (Outcome::Broken { .. }, Outcome::Broken { .. }) => {
+            new.retried.is_none()
+                && mask_numbered_words(old.first_line_of_reason())
+                    == mask_numbered_words(new.first_line_of_reason())
+        }
+        _ => false,
+    }
+}
+
+fn scenarios_of_guarantee<'v>(verdict: &'v Verdict, id: &str) -> Vec<&'v ScenarioResult> {
+    verdict.scenarios.iter().filter(|result| result.guarantee == id).collect()
+}
+
+/// Finds the same scenario and repetition in another verdict.
+fn counterpart<'v>(verdict: &'v Verdict, result: &ScenarioResult) -> Option<&'v ScenarioResult> {
+    scenarios_of_guarantee(verdict, &result.guarantee).into_iter().find(|other| {
+        other.feature == result.feature
+            && other.scenario == result.scenario
+            && other.repetition == result.repetition
+    })
+}
+
+/// Returns the status of a guarantee, or `None` if the verdict does not have it.
+fn guarantee_standing(verdict: &Verdict, id: &str) -> Option<Standing> {
+    if verdict.bypassed_crash().is_some_and(|(result, _)| result.guarantee == id) {
+        return Some(Standing::Violated);
+    }
+    verdict
+        .guarantees()
+        .iter()
+        .filter(|guarantee| guarantee.id == id)
+        .map(|guarantee| guarantee.standing)
+        .max()
+}

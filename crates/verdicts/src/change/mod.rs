@@ -1,0 +1,292 @@
+//! Compares the verdicts on two versions of the manifests: the base and the change.
+//!
+//! `gate` collects one [`Change`] for each event and each guarantee. An event is a disruption, such
+//! as a deleted pod, and a guarantee is a Gherkin Rule. The [`Turn`] of a [`Change`] says whether
+//! the result got better or worse, and the turns together decide the exit code. A finding is a
+//! problem of the manifests that explains a result.
+
+mod accept;
+mod coverage;
+mod edits;
+mod event_result;
+mod events;
+mod exit;
+mod guarantees;
+mod losses;
+mod old;
+mod races;
+
+use super::{Ending, Reported, Standing, Verdict, finding::GuaranteeGap, survival};
+pub use coverage::NotRun;
+pub use edits::{EditKind, RuleEdit};
+pub use guarantees::GuaranteeRuns;
+use redis_conformance_manifest::{Place, compose::in_compose_words};
+use serde::Serialize;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+/// The result of one event or guarantee in one version of the manifests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum Found {
+    /// The effect of an event on a Redis.
+    Fate(survival::Fate),
+    /// The status of a guarantee.
+    Standing(Standing),
+}
+
+impl Found {
+    /// Results of this rank or a higher one are bad.
+    const RANK_OF_LOSS: u8 = 2;
+
+    /// Orders results from good (0) to bad. `None` if the result is unknown.
+    fn rank(self) -> Option<u8> {
+        match self {
+            Self::Fate(survival::Fate::Keeps)
+            | Self::Standing(Standing::Holds | Standing::HoldsInPart) => Some(0),
+            Self::Fate(survival::Fate::Waits) => Some(1),
+            Self::Fate(survival::Fate::Loses) | Self::Standing(Standing::Violated) => {
+                Some(Self::RANK_OF_LOSS)
+            }
+            Self::Fate(survival::Fate::NeverStarts) => Some(3),
+            Self::Fate(survival::Fate::NotTried)
+            | Self::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken) => None,
+        }
+    }
+
+    /// Whether the result is neither good nor bad, because the test did not run or broke.
+    fn is_unknown(self) -> bool {
+        self.rank().is_none()
+    }
+
+    /// Whether writes are lost, Redis never starts, or a guarantee is violated.
+    pub fn is_bad(self) -> bool {
+        self.rank().is_some_and(|rank| rank >= Self::RANK_OF_LOSS)
+    }
+}
+
+/// How a result of the change compares with that of the base. The worst comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Turn {
+    /// The result was better in the base.
+    Worse,
+    /// The two versions could not be compared.
+    Unknown,
+    /// The change no longer has this Redis or guarantee.
+    Gone,
+    /// The base has no such result, and the new result is bad.
+    NewAndBad,
+    /// The result is bad, and was as bad in the base.
+    AsBad,
+    /// The result is better than in the base.
+    Better,
+    /// The base has no such result, and the new result is good.
+    New,
+    /// The result is as good as in the base.
+    Same,
+    /// The result would fail, but the user has accepted its findings.
+    Accepted,
+}
+
+impl Turn {
+    /// The turns of results that are bad, but that the change did not make worse.
+    const BAD_BUT_NOT_WORSE: [Self; 2] = [Self::AsBad, Self::NewAndBad];
+    /// The turns of results that leave the effect on the data unknown.
+    const UNDECIDED: [Self; 2] = [Self::Unknown, Self::Gone];
+
+    /// Whether this turn fails the change. With `strict`, every bad result does, even one that the
+    /// base has too.
+    #[must_use]
+    pub fn fails(self, strict: bool) -> bool {
+        self == Self::Worse || (strict && Self::BAD_BUT_NOT_WORSE.contains(&self))
+    }
+
+    /// Whether this turn leaves the change undecided.
+    #[must_use]
+    pub fn is_open(self) -> bool {
+        Self::UNDECIDED.contains(&self)
+    }
+
+    /// Compares two results. `None` means that the version lacks the event or guarantee.
+    fn between(before: Option<Found>, after: Option<Found>) -> Self {
+        let (Some(before), Some(after)) = (before, after) else {
+            return match after {
+                None => Self::Gone,
+                Some(after) if after.is_bad() => Self::NewAndBad,
+                Some(after) if after.is_unknown() => Self::Unknown,
+                Some(_) => Self::New,
+            };
+        };
+
+        match (before.rank(), after.rank()) {
+            // This machine can test the guarantee in neither version. That is not due to the
+            // change, so it must not leave the change undecided.
+            (None, None) if before == after && after == Found::Standing(Standing::NotProven) => {
+                Self::Same
+            }
+            (_, None) => Self::Unknown,
+            // The result of the base is unknown, and may have been just as bad.
+            (None, Some(_)) if after.is_bad() => Self::Unknown,
+            (None, Some(_)) => Self::Better,
+            (Some(old_rank), Some(new_rank)) if new_rank > old_rank => Self::Worse,
+            (Some(old_rank), Some(new_rank)) if new_rank < old_rank => Self::Better,
+            _ if after.is_bad() => Self::AsBad,
+            _ => Self::Same,
+        }
+    }
+}
+
+/// One event or guarantee, with its result in both versions.
+///
+/// This is one row of the comparison, and [`Changes`] is the whole. In these docs, "the change" is
+/// the new version of the manifests.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Change {
+    /// The manifests or the system, as the user named them.
+    pub system: String,
+    /// The Redis workload, such as `Deployment shop/redis`, or the guarantee's id.
+    pub subject: String,
+    /// The event, such as `pod deleted`, or the guarantee in a sentence.
+    pub what: String,
+    /// The result in the base. `None` if the base does not have it.
+    pub before: Option<Found>,
+    /// The result in the change. `None` if the change does not have it.
+    pub after: Option<Found>,
+    /// How the two results compare.
+    pub turn: Turn,
+    /// The reasons for the result, with the lines of the manifests.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub why: Vec<String>,
+    /// The first line of the manifests that the reasons point to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub place: Option<Place>,
+    /// Indices into [`Changes::findings`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<usize>,
+}
+
+impl Change {
+    /// Whether the two results alone show a regression, without regard to the findings.
+    pub fn fate_got_worse(&self) -> bool {
+        Turn::between(self.before, self.after) == Turn::Worse
+    }
+}
+
+/// The result of a whole comparison, including the parts that could not be compared.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Changes {
+    /// The differences between the manifests, one line each.
+    pub manifest_differences: Vec<String>,
+    /// The Rules that the change adds, edits or removes.
+    pub rule_edits: Vec<RuleEdit>,
+    /// Whether something was not tested that does not block the change. Only a remark or a warning
+    /// then says so.
+    pub is_partial: bool,
+    /// The compared events and guarantees, in the order of the run.
+    pub changes: Vec<Change>,
+    /// Notes for the reader, one sentence each.
+    pub remarks: Vec<String>,
+    /// Manifests that could not be read or tested, with the reason. Any entry leaves the change
+    /// undecided.
+    pub undecided: Vec<String>,
+    /// The findings of the changed manifests.
+    pub findings: Vec<Reported>,
+    /// Why the comparison could not be made.
+    pub error: Option<Ending>,
+    /// The systems that are Compose files.
+    pub of_compose: BTreeSet<String>,
+    /// The indices of the findings that the base has too.
+    pub(crate) old_finding_indices: BTreeSet<usize>,
+    /// The tests that had not run when the gate ended early.
+    pub not_run: Vec<NotRun>,
+    /// For each deployment that ran, the other deployments that share its results.
+    pub deployments_sharing_results: BTreeMap<String, Vec<String>>,
+}
+
+impl Changes {
+    /// Compares the two verdicts on one set of manifests. Either verdict may be empty.
+    pub fn add(&mut self, system: &str, before: &Verdict, after: &Verdict) {
+        self.add_events(system, before, after);
+        self.add_guarantees(
+            system,
+            &GuaranteeRuns {
+                before,
+                after,
+                replaced: &Verdict::default(),
+                new_guarantees_must_hold: false,
+            },
+        );
+    }
+
+    /// Records the system as a Compose file if either verdict is about one.
+    fn note_compose(&mut self, system: &str, verdicts: [&Verdict; 2]) {
+        let is_of_compose = verdicts
+            .iter()
+            .flat_map(|verdict| verdict.event_results())
+            .any(|(_, survival)| survival.details.of_compose);
+        if is_of_compose {
+            self.of_compose.insert(system.to_owned());
+        }
+    }
+
+    /// Rewrites a text about a system to use Compose's names and terms, if it is a Compose file.
+    pub fn in_input_terms(&self, system: &str, text: &str) -> String {
+        let mut text = text.to_owned();
+        for reported in self.findings.iter().filter(|reported| reported.system == system) {
+            text = reported.names.restore(&text);
+        }
+        if self.of_compose.contains(system) { in_compose_words(&text) } else { text }
+    }
+
+    /// Adds the findings of a verdict, each once, and returns their indices.
+    fn add_findings(&mut self, verdict: &Verdict) -> Vec<usize> {
+        verdict.findings().into_iter().map(|new| self.add_finding(new)).collect()
+    }
+
+    /// Adds a finding, or merges it into an equal one. Returns its index.
+    fn add_finding(&mut self, new: Reported) -> usize {
+        let existing =
+            self.findings.iter().position(|known| known.is_same_finding(&new.system, &new.finding));
+        if let Some(index) = existing {
+            self.findings[index].finding.merge(new.finding);
+            return index;
+        }
+
+        self.findings.push(new);
+        self.findings.len() - 1
+    }
+
+    /// Whether an unrelated fault of the changed manifests, such as a crashing container, keeps
+    /// this guarantee from being tried.
+    pub fn is_blocked(&self, change: &Change) -> bool {
+        change
+            .findings
+            .iter()
+            .any(|index| self.findings[*index].finding.gap == Some(GuaranteeGap::Blocked))
+    }
+}
+
+/// Writes the result as reports show it, such as `keeps all writes` or `VIOLATED`.
+impl fmt::Display for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Fate(survival::Fate::Keeps) => "keeps all writes",
+            Self::Fate(survival::Fate::Waits) => "waits for its node, then keeps all writes",
+            Self::Fate(survival::Fate::Loses) => "LOSES writes",
+            Self::Fate(survival::Fate::NeverStarts) => "NEVER STARTS",
+            Self::Standing(Standing::Holds) => "holds",
+            Self::Standing(Standing::HoldsInPart) => "holds in part",
+            Self::Fate(survival::Fate::NotTried)
+            | Self::Standing(Standing::NotProven | Standing::Undecided) => "not tested",
+            Self::Standing(Standing::Broken) => "no verdict",
+            Self::Standing(Standing::Violated) => "VIOLATED",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,362 @@
+//! How the results of two versions compare.
+
+use super::{
+    super::{
+        Exit, Outcome, ScenarioResult,
+        finding::Severity,
+        survival::{Event, Fate, Survival},
+    },
+    *,
+};
+use redis_conformance_manifest::applications::{Use, UseOrigin};
+use rstest::rstest;
+
+fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
+    let survival = |(event, fate): &(Event, Fate)| Survival {
+        redis: redis.into(),
+        ..Survival::sample(*event, *fate, None)
+    };
+    let scenarios = all.iter().map(|one| ScenarioResult {
+        survival: Some(Box::new(survival(one))),
+        ..ScenarioResult::sample("GEN-1", Outcome::Passed)
+    });
+    Verdict { scenarios: scenarios.collect(), ..Verdict::default() }
+}
+
+fn promise(outcome: Outcome) -> Verdict {
+    Verdict { scenarios: vec![ScenarioResult::sample("A-1", outcome)], ..Verdict::default() }
+}
+
+fn failed() -> Outcome {
+    Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() }
+}
+
+fn compared(before: &Verdict, after: &Verdict) -> Changes {
+    let mut changes = Changes::default();
+    changes.add("k8s", before, after);
+    changes
+}
+
+#[rstest]
+#[case::same(Fate::Keeps, Fate::Keeps, Turn::Same, Exit::Conformant)]
+#[case::lost(Fate::Keeps, Fate::Loses, Turn::Worse, Exit::Violated)]
+#[case::waits(Fate::Keeps, Fate::Waits, Turn::Worse, Exit::Violated)]
+#[case::dead(Fate::Loses, Fate::NeverStarts, Turn::Worse, Exit::Violated)]
+#[case::repaired(Fate::Loses, Fate::Keeps, Turn::Better, Exit::Conformant)]
+#[case::as_bad(Fate::Loses, Fate::Loses, Turn::AsBad, Exit::Conformant)]
+#[case::no_longer_known(Fate::Keeps, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
+#[case::never_known(Fate::NotTried, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
+#[case::bad_but_not_known_before(Fate::NotTried, Fate::Loses, Turn::Unknown, Exit::Undecided)]
+#[case::good_but_not_known_before(Fate::NotTried, Fate::Keeps, Turn::Better, Exit::Conformant)]
+fn a_fate_turns(#[case] before: Fate, #[case] after: Fate, #[case] turn: Turn, #[case] exit: Exit) {
+    let of = |fate| fates("Deployment shop/redis", &[(Event::PodDeleted, fate)]);
+    let changes = compared(&of(before), &of(after));
+    assert_eq!((changes.changes[0].turn, changes.exit(false).exit), (turn, exit));
+}
+
+#[rstest]
+#[case::violated(Outcome::Passed, failed(), Exit::Violated)]
+#[case::violated_before(failed(), failed(), Exit::Conformant)]
+#[case::repaired(failed(), Outcome::Passed, Exit::Conformant)]
+#[case::left_out(Outcome::Passed, Outcome::Skipped { reason: "left out".into() }, Exit::Undecided)]
+fn a_promise_turns(#[case] before: Outcome, #[case] after: Outcome, #[case] exit: Exit) {
+    assert_eq!(compared(&promise(before), &promise(after)).exit(false).exit, exit);
+}
+
+#[test]
+fn the_last_line_says_why_a_redis_was_not_tested() {
+    let of = |fate| fates("Deployment shop/a", &[(Event::PodDeleted, fate)]);
+    let gone = compared(&of(Fate::Keeps), &Verdict::default());
+    assert_eq!(
+        gone.exit(false).reason,
+        "not tested: Deployment shop/a (no longer in the manifests)"
+    );
+    let mut untried = compared(&of(Fate::Keeps), &of(Fate::NotTried));
+    untried.changes[0].findings.clear();
+    untried.changes[0].why = vec!["no login works".into()];
+    assert_eq!(untried.exit(false).reason, "not tested: Deployment shop/a (no login works)");
+}
+
+#[test]
+fn what_was_bad_before_passes_unless_strict() {
+    let bad = fates("Deployment shop/redis", &[(Event::PodDeleted, Fate::Loses)]);
+    assert_eq!(compared(&bad, &bad).exit(true).exit, Exit::Violated);
+    assert_eq!(compared(&Verdict::default(), &bad).exit(false).exit, Exit::Conformant);
+    assert_eq!(compared(&Verdict::default(), &bad).exit(true).exit, Exit::Violated);
+}
+
+#[test]
+fn a_redis_that_is_gone_is_not_decided_and_a_renamed_one_is_the_same() {
+    let keeps = |name| fates(name, &[(Event::PodDeleted, Fate::Keeps)]);
+    assert_eq!(
+        compared(&keeps("Deployment shop/a"), &Verdict::default()).exit(false).exit,
+        Exit::Undecided
+    );
+    let renamed = compared(&keeps("Deployment shop/a"), &keeps("Deployment shop/b"));
+    assert_eq!(renamed.changes.iter().map(|change| change.turn).collect::<Vec<_>>(), [Turn::Same]);
+}
+
+#[test]
+fn a_new_error_is_worse_and_so_is_a_failover_that_is_gone() {
+    let kept = |event| Survival::sample(event, Fate::Keeps, None);
+    let single = Verdict::of_events([kept(Event::PodDeleted)]);
+    let with = |failover| Verdict::of_events([kept(Event::PodDeleted), failover]);
+    let (healthy, slow) = (
+        with(kept(Event::Failover)),
+        with(Survival { down_ms: Some(90_000), ..kept(Event::Failover) }),
+    );
+    let split = with(kept(Event::Failover).with("split", Severity::Error, "Two masters."));
+    let crashed = with(Survival::sample(Event::Failover, Fate::NotTried, None).with(
+        "crash",
+        Severity::Error,
+        "It crashes.",
+    ));
+    for (before, after) in [
+        (&single, &healthy),
+        (&split, &single),
+        (&healthy, &slow),
+        (&split, &split),
+        (&crashed, &crashed),
+    ] {
+        assert_eq!(
+            compared(before, after).exit(false).exit,
+            Exit::Conformant,
+            "{:?}",
+            compared(before, after)
+        );
+    }
+    for (before, after) in
+        [(&single, &split), (&healthy, &split), (&healthy, &crashed), (&healthy, &single)]
+    {
+        assert_eq!(
+            compared(before, after).exit(false).exit,
+            Exit::Violated,
+            "{:?}",
+            compared(before, after)
+        );
+    }
+    assert_eq!(compared(&split, &split).exit(true).exit, Exit::Violated);
+}
+
+#[test]
+fn an_isolated_master_that_starts_to_lose_writes_is_worse() {
+    let kept = Survival::sample(Event::MasterIsolated, Fate::Keeps, None);
+    let loose = Verdict::of_events([kept.clone().with(
+        "split-brain-writes",
+        Severity::Warning,
+        "Two masters.",
+    )]);
+    assert_eq!(compared(&Verdict::of_events([kept]), &loose).exit(false).exit, Exit::Violated);
+    assert_eq!(compared(&loose, &loose).exit(false).exit, Exit::Conformant);
+}
+
+#[rstest]
+#[case::harmless(Fate::Keeps, Fate::Keeps, None, Turn::Same)]
+#[case::a_new_error(Fate::Keeps, Fate::Loses, Some(("new", Severity::Error)), Turn::Worse)]
+#[case::refused(Fate::Keeps, Fate::NotTried, Some(("new", Severity::Error)), Turn::Worse)]
+#[case::a_restart_kept_it(Fate::Keeps, Fate::Loses, Some(("new", Severity::Warning)), Turn::Worse)]
+#[case::a_cache(Fate::Loses, Fate::Loses, Some(("new", Severity::Warning)), Turn::AsBad)]
+#[case::as_at_each_restart(Fate::Loses, Fate::Loses, Some(("known", Severity::Error)), Turn::AsBad)]
+#[case::one_program(Fate::Keeps, Fate::Keeps, Some(("new", Severity::Untested)), Turn::Unknown)]
+#[case::not_tried(Fate::Keeps, Fate::NotTried, None, Turn::Unknown)]
+#[case::accepted(Fate::Keeps, Fate::Loses, Some(("migrated", Severity::Error)), Turn::Accepted)]
+fn an_upgrade_is_compared_with_a_restart_of_the_base(
+    #[case] restart: Fate,
+    #[case] fate: Fate,
+    #[case] finding: Option<(&str, Severity)>,
+    #[case] turn: Turn,
+) {
+    let before = Verdict::of_events([Survival::sample(Event::Rollout, restart, None).with(
+        "known",
+        Severity::Warning,
+        "Known.",
+    )]);
+    let upgrade = finding
+        .into_iter()
+        .fold(Survival::sample(Event::Upgrade, fate, None), |survival, (id, severity)| {
+            survival.with(id, severity, "Seen.")
+        });
+    let (mut upgrade, mut changes) = (Verdict::of_events([upgrade]), Changes::default());
+    upgrade.accept(|id| (id == "migrated").then(|| "done by hand".into()));
+    changes.add_upgrade("k8s", &before, &upgrade);
+    assert_eq!(changes.changes[0].turn, turn);
+}
+
+#[rstest]
+#[case::a_race(Event::PodForceDeleted, "pods-overlap", Exit::Conformant)]
+#[case::another_cause(Event::PodForceDeleted, "data-on-no-volume", Exit::Violated)]
+#[case::another_event(Event::Rollout, "pods-overlap", Exit::Violated)]
+fn losing_the_race_with_the_last_snapshot_is_not_worse(
+    #[case] event: Event,
+    #[case] id: &str,
+    #[case] exit: Exit,
+) {
+    let before = Verdict::of_events([Survival::sample(event, Fate::Keeps, None)]);
+    let after = Verdict::of_events([Survival::sample(event, Fate::Loses, None).with(
+        id,
+        Severity::Warning,
+        "It is lost.",
+    )]);
+    assert_eq!(compared(&before, &after).exit(false).exit, exit);
+}
+
+#[rstest]
+#[case::new(false, Exit::Undecided)]
+#[case::old(true, Exit::Conformant)]
+fn a_lucky_run_passes_no_new_race(#[case] is_old: bool, #[case] exit: Exit) {
+    let [before, after] = [is_old, true].map(|has_race| {
+        let mut survival = Survival::sample(Event::Rollout, Fate::Keeps, None);
+        survival.details.doubt = has_race.then_some(crate::doubt::Doubt::Race);
+        Verdict::of_events([survival])
+    });
+    assert_eq!(compared(&before, &after).exit(false).exit, exit);
+}
+
+#[rstest]
+#[case::a_new_redis(None, Turn::Unknown)]
+#[case::after_another_fault(Some("data-on-no-volume"), Turn::Better)]
+#[case::after_the_same_race(Some("pods-overlap"), Turn::AsBad)]
+fn a_lucky_run_is_no_improvement(#[case] old_error: Option<&str>, #[case] turn: Turn) {
+    let old = old_error.map(|id| {
+        Survival::sample(Event::Rollout, Fate::Loses, None).with(id, Severity::Error, "It is lost.")
+    });
+    let mut lucky = Survival::sample(Event::Rollout, Fate::Keeps, None);
+    lucky.details.doubt = Some(crate::doubt::Doubt::Race);
+    assert_eq!(
+        compared(&Verdict::of_events(old), &Verdict::of_events([lucky])).changes[0].turn,
+        turn
+    );
+}
+
+#[rstest]
+#[case::an_old_race("pods-overlap", Turn::Better)]
+#[case::a_new_race("appendfsync-no", Turn::Unknown)]
+fn only_a_new_race_blocks_the_repair_of_a_small_loss(#[case] predicted: &str, #[case] turn: Turn) {
+    let old = Survival { lost: 1, ..Survival::sample(Event::Rollout, Fate::Loses, None) };
+    let mut old = old.with(predicted, Severity::Warning, "It may happen.").with(
+        "snapshot-only",
+        Severity::Error,
+        "It is lost.",
+    );
+    old.details.findings[0].basis = crate::finding::Basis::Predicted;
+    old.details.findings[0].events = vec![Event::Rollout];
+    let mut lucky = Survival::sample(Event::Rollout, Fate::Keeps, None);
+    lucky.details.doubt = Some(crate::doubt::Doubt::Race);
+    assert_eq!(
+        compared(&Verdict::of_events([old]), &Verdict::of_events([lucky])).changes[0].turn,
+        turn
+    );
+}
+
+#[rstest]
+#[case("pods-overlap", Turn::Same)]
+#[case("workload-not-restarted", Turn::Unknown)]
+fn only_its_own_id_accepts_a_race(#[case] id: &str, #[case] turn: Turn) {
+    let mut lucky = Survival::sample(Event::Upgrade, Fate::Keeps, None).with(
+        id,
+        Severity::Warning,
+        "It may happen.",
+    );
+    lucky.details.doubt = Some(crate::doubt::Doubt::Race);
+    lucky.details.findings[0].basis = crate::finding::Basis::Predicted;
+    lucky.details.findings[0].events = vec![Event::Upgrade];
+    let mut upgrade = Verdict::of_events([lucky]);
+    upgrade.accept(|_| Some("known".into()));
+    let mut changes = Changes::default();
+    changes.add_upgrade(
+        "k8s",
+        &Verdict::of_events([Survival::sample(Event::Rollout, Fate::Keeps, None)]),
+        &upgrade,
+    );
+    assert_eq!(changes.changes[0].turn, turn);
+}
+
+#[rstest]
+#[case(Use::Cache, UseOrigin::Stated, Fate::Loses, Exit::Conformant)]
+#[case(Use::Cache, UseOrigin::Stated, Fate::NeverStarts, Exit::Violated)]
+#[case(Use::Cache, UseOrigin::Name, Fate::Loses, Exit::Violated)]
+#[case(Use::Store, UseOrigin::Stated, Fate::Loses, Exit::Violated)]
+fn only_a_stated_cache_may_lose_its_data(
+    #[case] kind: Use,
+    #[case] origin: UseOrigin,
+    #[case] fate: Fate,
+    #[case] exit: Exit,
+) {
+    let of = |event, fate| {
+        let mut survival = Survival::sample(event, fate, None);
+        survival.details.purpose = Some(redis_conformance_manifest::applications::RedisPurpose {
+            kind,
+            origin,
+            evidence: String::new(),
+        });
+        Verdict::of_events([survival])
+    };
+    let (before, mut upgrade) = (of(Event::Rollout, Fate::Keeps), Changes::default());
+    upgrade.add_upgrade("k8s", &before, &of(Event::Upgrade, fate));
+    assert_eq!(
+        [compared(&before, &of(Event::Rollout, fate)), upgrade]
+            .map(|changes| changes.exit(true).exit),
+        [exit; 2]
+    );
+}
+
+#[rstest]
+#[case::repeats(Fate::Keeps, Fate::Loses, Exit::Violated)]
+#[case::the_base_was_lucky(Fate::Loses, Fate::Loses, Exit::Conformant)]
+#[case::the_change_was_unlucky(Fate::Keeps, Fate::Keeps, Exit::Conformant)]
+#[case::no_second_result(Fate::Keeps, Fate::NotTried, Exit::Undecided)]
+fn a_possible_race_blocks_only_if_it_repeats(
+    #[case] before: Fate,
+    #[case] after: Fate,
+    #[case] exit: Exit,
+) {
+    let of = |fate| fates("StatefulSet shop/redis", &[(Event::PodDeleted, fate)]);
+    let mut changes = compared(&of(Fate::Keeps), &of(Fate::Loses));
+    assert!(changes.possible_races("k8s", |_| true).is_empty());
+    assert_eq!(changes.possible_races("k8s", |_| false), [0]);
+    changes.withdraw_unless_repeated(0, &compared(&of(before), &of(after)));
+    assert_eq!(
+        (changes.exit(false).exit, changes.remarks.is_empty()),
+        (exit, exit == Exit::Violated)
+    );
+}
+
+#[test]
+fn every_block_names_the_entry_that_accepts_it() {
+    let deleted = |fate| Survival::sample(Event::PodDeleted, fate, None);
+    let keeps = Verdict::of_events([deleted(Fate::Keeps)]);
+    let fails_over = Verdict::of_events([
+        deleted(Fate::Keeps),
+        Survival::sample(Event::Failover, Fate::Keeps, None),
+    ]);
+    let loses = Verdict::of_events([deleted(Fate::Loses).with(
+        "persistence-off",
+        Severity::Error,
+        "It is lost.",
+    )]);
+    for (mut changes, entry) in [
+        (compared(&keeps, &loses), ("persistence-off", Some("k8s"))),
+        (compared(&fails_over, &keeps), ("failover", Some("k8s"))),
+        (compared(&promise(Outcome::Passed), &promise(failed())), ("A-1", Some("k8s"))),
+        (compared(&keeps, &Verdict::default()), ("redis-removed", Some("k8s"))),
+        (
+            compared(&keeps, &Verdict::of_events([deleted(Fate::NotTried)])),
+            ("not-tested", Some("k8s")),
+        ),
+        (
+            Changes { undecided: vec!["a chart cannot be pulled".into()], ..Changes::default() },
+            ("not-tested", None),
+        ),
+    ] {
+        changes.accept(|id, _| (id == "another").then(|| "agreed".into()));
+        assert_eq!(changes.suggested_accept_entries(false), [entry].into());
+        changes.accept(|id, path| ((id, path) == entry).then(|| "agreed".into()));
+        let ending = changes.exit(true);
+        assert!(
+            ending.exit == Exit::Conformant
+                && ending.reason.contains("accepted")
+                && changes.remarks[0].ends_with("agreed"),
+            "{changes:?}"
+        );
+    }
+}

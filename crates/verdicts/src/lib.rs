@@ -1,0 +1,324 @@
+//! The results of scenarios, guarantees and runs, and the exit code that follows from them.
+//!
+//! This module holds the data and the decisions. It runs nothing and does not render reports.
+//!
+//! A `ScenarioResult` has an `Outcome`. A broken outcome means that the test could not tell, and it
+//! never counts as passed. A `Guarantee` is a promise about the deployment: it groups the results
+//! of its scenarios, and the worst one decides its status. A `Finding` is one problem with its
+//! evidence, the line to edit and the fix. A `Verdict` is the result of a whole run.
+//!
+//! A *system* is one set of manifests under test, and the *target* is the environment that it runs
+//! in. An *event* is a fault that a scenario injects to see whether the writes survive.
+//!
+//! Start with the types in this file, then read `exit.rs`, which gives an `Ending`: the `Exit` code
+//! and its reason. `limits.rs` checks outages and losses against the user's limits, and `change/`
+//! compares two verdicts for the command `gate`. `stored.rs` reads and writes results in the
+//! released JSON schema.
+
+mod answer;
+mod blocked;
+mod cause;
+pub mod change;
+pub mod doubt;
+pub mod excerpt;
+pub mod exit;
+pub mod finding;
+mod findings;
+mod guarantee;
+pub mod history;
+mod limits;
+pub mod mistakes;
+mod mutation;
+pub mod outlook;
+mod qualifier;
+pub mod redaction;
+pub mod released;
+pub mod rule_ids;
+mod shard;
+mod stored;
+pub mod survival;
+pub mod title;
+mod untested;
+pub mod workers;
+
+use cause::BLOCKED_PREFIX;
+pub use cause::{Cause, CauseKey, mask_numbered_words, step_and_message};
+pub use exit::{Ending, Exit};
+use finding::GuaranteeGap;
+pub use findings::{Reported, SURVIVAL_RULE_ID};
+pub use guarantee::{Counts, Guarantee, Standing, id_order, sorted_ids};
+pub use history::History;
+use history::Span;
+pub use limits::SurvivalLimits;
+pub use mutation::{Fate, MutantResult, Mutation};
+pub use qualifier::Qualifier;
+use redis_conformance_base::assumption::Assumption;
+use redis_conformance_manifest::Place;
+use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
+use redis_conformance_target::Capability;
+use serde::{Deserialize, Serialize};
+pub use shard::ShardScope;
+use std::{path::PathBuf, time::Duration};
+
+/// The prefix of a note that contradicts a claim of the system's design document.
+pub const REFUTED_PREFIX: &str = "refuted as written: ";
+/// The prefix of a note on how the example of a built-in system departs from its document.
+pub const DEPARTURE_PREFIX: &str = "our example departs from the document: ";
+
+/// The result of one scenario.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "outcome", rename_all = "kebab-case")]
+pub enum Outcome {
+    /// Every step held.
+    Passed,
+    /// The system under test violated the guarantee.
+    Failed {
+        /// The step's text, with its keyword.
+        step: String,
+        /// The whole chain of causes, on one or more lines.
+        message: String,
+    },
+    /// The target cannot do what the scenario needs.
+    Unsupported {
+        /// The capability that the target lacks.
+        capability: Capability,
+        /// Why it is missing here, and how to get it.
+        reason: String,
+    },
+    /// Left out on purpose.
+    Skipped {
+        /// Why the scenario was left out.
+        reason: String,
+    },
+    /// The test itself failed, so there is no result. It never counts as passed.
+    Broken {
+        /// The step at which the test failed, with its keyword; empty outside steps.
+        step: String,
+        /// The whole chain of causes.
+        message: String,
+    },
+}
+
+/// One finished scenario.
+// `remote = "Self"` turns the derived code into plain functions. `stored.rs` implements the traits
+// with them, and stores `gap` as a finding.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct ScenarioResult {
+    /// The system as the user named it: `mcp`, `agentsmith`, or a path.
+    pub system: String,
+    /// The feature's name, without `Feature:`.
+    pub feature: String,
+    /// The guarantee's id: `MCP-P5`.
+    pub guarantee: String,
+    /// The guarantee in one sentence: the name of its Gherkin Rule.
+    pub promise: String,
+    /// The scenario's name. For a row of a Scenario Outline, it includes the row's values.
+    pub scenario: String,
+    /// Feature file and line of the scenario.
+    pub place: Place,
+    /// Which repetition this was, from 1.
+    pub repetition: usize,
+    /// How the scenario ended.
+    #[serde(flatten)]
+    pub outcome: Outcome,
+    /// The cause of the outcome, if it is known in structured form.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
+    /// One sentence on what the failed step expected and saw. [`ScenarioResult::title`] returns a
+    /// title even if this field is `None`.
+    #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
+    pub stated_title: Option<String>,
+    /// Why the scenario did not try its whole guarantee, for example because another fault blocked
+    /// it. In JSON, this is one of the findings.
+    #[serde(skip)]
+    pub gap: Option<GuaranteeGap>,
+    /// The caveats that a report shows if the scenario passed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub qualifiers: Vec<Qualifier>,
+    /// The ways in which the run of this scenario differed from production.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumed: Vec<Assumption>,
+    /// Each step that was begun, in order and as the scenario has it.
+    pub steps: Vec<StepResult>,
+    /// The value that each passing check saw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<PassedCheck>,
+    /// The index of the last step that began. Unlike in `steps`, a step that a feature defines in
+    /// terms of other steps is counted as those steps.
+    #[serde(skip)]
+    pub last_step: Option<usize>,
+    /// The line of the step that failed. If a feature defines that step in terms of other steps,
+    /// the line of each definition follows, down to the innermost step.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub step_lines: Vec<StepLine>,
+    /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    /// The causes of a violation, as errors, and the recommendations that the manifests do not
+    /// follow, as warnings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<finding::Finding>,
+    /// The locations of the manifest fields that the outcome refers to.
+    #[serde(default)]
+    pub manifests: Vec<Place>,
+    /// The example programs of this crate that ran in place of an image.
+    #[serde(default)]
+    pub fixtures: Vec<String>,
+    /// The time from the start of the run to the start of the scenario.
+    #[serde(rename = "started_ms", with = "milliseconds")]
+    pub started: Duration,
+    /// Wall time of the scenario.
+    #[serde(rename = "took_ms", with = "milliseconds")]
+    pub took: Duration,
+    /// The path of the evidence, such as logs, that was saved for the scenario.
+    pub evidence: Option<PathBuf>,
+    /// The timeline of the scenario, if it injected a fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<Box<History>>,
+    /// Whether acknowledged writes survived, if the scenario tested that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survival: Option<Box<survival::Survival>>,
+    /// Why the first attempt gave no verdict, if the scenario ran twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried: Option<String>,
+}
+
+/// The value that a check has accepted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PassedCheck {
+    /// The index of the check in [`ScenarioResult::steps`].
+    pub step: usize,
+    /// The value that the check saw.
+    pub saw: String,
+}
+
+/// One step of a finished scenario.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StepResult {
+    /// Keyword and text.
+    pub text: String,
+    /// Wall time.
+    #[serde(rename = "took_ms", with = "milliseconds")]
+    pub took: Duration,
+}
+
+/// The result of a whole run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Verdict {
+    /// Every selected scenario, in the order of the features.
+    #[serde(deserialize_with = "stored::scenarios")]
+    pub scenarios: Vec<ScenarioResult>,
+    /// Notes on the run as a whole, one sentence each. They name, for example, the Redis version
+    /// that ran and the containers that could not run.
+    #[serde(default)]
+    pub remarks: Vec<String>,
+    /// The run was interrupted before everything selected had been tried.
+    #[serde(default)]
+    pub interrupted: bool,
+    /// The findings that belong to no scenario: those that the manifests alone show, and crashes
+    /// that another fault hides.
+    #[serde(skip)]
+    pub other_findings: Vec<Reported>,
+    /// The guarantees that the config file left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exemptions: Vec<Exemption>,
+    /// This run's part of the tests, if they are split into shards. Otherwise `None`.
+    #[serde(skip)]
+    pub shard: Option<ShardScope>,
+}
+
+/// Whether this is the id of a guarantee that `verify PATH` tests on any manifests.
+pub fn is_generic(guarantee: &str) -> bool {
+    guarantee.starts_with("GEN-")
+}
+
+impl Verdict {
+    /// Whether every selected scenario ran, and injected every fault of its event. Only then does a
+    /// report show its heading in green.
+    pub fn is_fully_tested(&self) -> bool {
+        let all_scenarios_ran = self.scenarios.iter().all(|scenario| {
+            matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
+                && scenario.gap.is_none()
+        });
+        let all_faults_ran = self.event_results().all(|(_, result)| {
+            result.fate != survival::Fate::NotTried && result.details.faults_left_out.is_none()
+        });
+        all_scenarios_ran && all_faults_ran
+    }
+
+    /// Returns the largest number of other scenarios that ran while an outage was measured. Their
+    /// load is part of the measured time.
+    #[must_use]
+    pub fn beside_outages(&self) -> usize {
+        let mut max_count = 0;
+        for scenario in &self.scenarios {
+            if let Some(history) = &scenario.history
+                && let Some(outage) = &history.outage
+            {
+                max_count = max_count.max(self.count_others_during(outage.span, scenario));
+            }
+        }
+        max_count
+    }
+
+    /// Counts the scenarios other than `measured` that ran at some time in `span`.
+    fn count_others_during(&self, span: Span, measured: &ScenarioResult) -> usize {
+        self.scenarios
+            .iter()
+            .filter(|other| !std::ptr::eq(*other, measured))
+            .map(|other| Span { from: other.started, until: other.started + other.took })
+            .filter(|running| running.within(span).is_some())
+            .count()
+    }
+}
+
+/// Serializes a duration as milliseconds with one decimal, as reports show it.
+pub mod milliseconds {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+    use std::time::Duration;
+
+    pub fn serialize<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+        let tenths_of_milliseconds = (time.as_secs_f64() * 10_000.0).round();
+        serializer.serialize_f64(tenths_of_milliseconds / 10.0)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+        let milliseconds = f64::deserialize(deserializer)?;
+        Duration::try_from_secs_f64(milliseconds / 1000.0).map_err(serde::de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{history::Outage, *};
+
+    #[test]
+    fn what_goes_on_during_an_outage_is_counted_and_no_other() {
+        let seconds = Duration::from_secs;
+        let scenario = |from: u64, until: u64, outage: Option<(u64, u64)>| ScenarioResult {
+            started: seconds(from),
+            took: seconds(until - from),
+            history: outage.map(|(from, until)| {
+                let span = Span { from: seconds(from), until: seconds(until) };
+                Box::new(History {
+                    outage: Some(Outage { span, recovered: true }),
+                    ..History::default()
+                })
+            }),
+            ..ScenarioResult::sample("A-1", Outcome::Passed)
+        };
+        let of = |scenarios: Vec<ScenarioResult>| {
+            Verdict { scenarios, ..Verdict::default() }.beside_outages()
+        };
+        assert_eq!(of(vec![scenario(0, 9, None), scenario(0, 9, None)]), 0, "nothing was measured");
+        let before_and_after = [scenario(0, 3, None), scenario(7, 9, None)];
+        assert_eq!(of([before_and_after.to_vec(), vec![scenario(0, 9, Some((4, 6)))]].concat()), 0);
+        let during = [scenario(0, 5, None), scenario(5, 9, None), scenario(0, 9, Some((1, 2)))];
+        assert_eq!(
+            of([before_and_after.to_vec(), during.to_vec(), vec![scenario(0, 9, Some((4, 6)))]]
+                .concat()),
+            3
+        );
+    }
+}

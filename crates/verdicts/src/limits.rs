@@ -1,0 +1,295 @@
+//! Checks measured outages and losses against the user's limits: `--require`, `--max-outage` and
+//! `--max-loss`.
+//!
+//! An *event* is a fault that a run injects, such as a killed pod. A [`Survival`] is the result of
+//! one event on one Redis, and its *fate* says whether the acknowledged writes survived. A *shard*
+//! is one part of a run that is split over several machines.
+
+use super::{
+    Outcome, ScenarioResult, Standing, Verdict,
+    finding::{Finding, Severity},
+    survival::{Event, Fate, Survival},
+};
+use std::{collections::BTreeMap, time::Duration};
+
+/// The user's requirements for one Redis.
+#[derive(Debug, Default)]
+pub struct SurvivalLimits {
+    /// The events that all acknowledged writes must survive.
+    pub require: Vec<Event>,
+    /// How long clients may be unable to write.
+    pub max_outage: Option<Duration>,
+    /// The longest stretch of writes that may be lost.
+    pub max_loss: Option<Duration>,
+}
+
+impl SurvivalLimits {
+    /// Describes the outage if it is the only thing over its limit, and only by its measured time.
+    /// Other scenarios that ran at the same time may have caused such an outage, so the caller
+    /// tries again. That would not help if too much was lost as well.
+    pub fn describe_long_outage(&self, survival: &Survival) -> Option<String> {
+        let loses_too_much = matches!(
+            self.max_loss.map(|limit| compare_loss(survival, limit)),
+            Some(LimitCheck::MeasuredTooLong(_) | LimitCheck::CertainlyExceeded(_))
+        );
+        match compare_outage(survival, self.max_outage?) {
+            LimitCheck::MeasuredTooLong(description) if !loses_too_much => Some(description),
+            _ => None,
+        }
+    }
+}
+
+/// How one event compares with a limit.
+enum LimitCheck {
+    /// Nothing was measured.
+    NotMeasured,
+    WithinLimit,
+    /// A measured time is over the limit. A stalled machine can cause this.
+    MeasuredTooLong(String),
+    /// The limit is exceeded in a way that timing cannot explain.
+    CertainlyExceeded(String),
+}
+
+fn compare_outage(survival: &Survival, limit: Duration) -> LimitCheck {
+    if survival.stays_down() {
+        return LimitCheck::CertainlyExceeded("Redis did not recover".into());
+    }
+    if survival.fate == Fate::Waits {
+        return LimitCheck::CertainlyExceeded(
+            "Redis is down until its node or master returns".into(),
+        );
+    }
+
+    match survival.down_ms.map(Duration::from_millis) {
+        Some(down) if down > limit => {
+            LimitCheck::MeasuredTooLong(format!("clients could not write for {down:?}"))
+        }
+        Some(_) => LimitCheck::WithinLimit,
+        None => LimitCheck::NotMeasured,
+    }
+}
+
+fn compare_loss(survival: &Survival, limit: Duration) -> LimitCheck {
+    if survival.loses_earlier_writes() {
+        return LimitCheck::CertainlyExceeded("writes made before the event are lost".into());
+    }
+    let Some(in_flight) = &survival.details.in_flight else { return LimitCheck::NotMeasured };
+
+    let lost_time = Duration::from_millis(in_flight.lost_ms);
+    if in_flight.lost == 0 {
+        LimitCheck::WithinLimit
+    } else if limit.is_zero() {
+        // `--max-loss 0s` allows no lost write, however short its stretch was.
+        LimitCheck::CertainlyExceeded("writes made during the event are lost".into())
+    } else if lost_time > limit {
+        LimitCheck::MeasuredTooLong(format!("{lost_time:?} of writes are lost"))
+    } else {
+        LimitCheck::WithinLimit
+    }
+}
+
+/// Returns a finding if the writes survived, but a doubt such as a race keeps that from proving
+/// anything.
+fn unproven_finding(survival: &Survival) -> Option<Finding> {
+    let doubt = survival.doubt()?;
+    let text = format!(
+        "Not proven that {} keeps its writes at {}: {doubt}. {}",
+        survival.redis_name(),
+        survival.event,
+        doubt.remedy()
+    );
+    Some(survival.finding("limit-not-measured", Severity::Untested, text))
+}
+
+impl Verdict {
+    /// Fails the events that exceed their limits, and reports the required events that were not
+    /// tried. `limits_for` takes the name of a system (a set of manifests) and that of a Redis.
+    pub fn enforce_limits(&mut self, limits_for: impl Fn(&str, &str) -> SurvivalLimits) {
+        let mut by_redis: BTreeMap<(String, String), Vec<&mut ScenarioResult>> = BTreeMap::new();
+        for scenario in &mut self.scenarios {
+            if let Some(survival) = &scenario.survival {
+                by_redis
+                    .entry((scenario.system.clone(), survival.redis.clone()))
+                    .or_default()
+                    .push(scenario);
+            }
+        }
+
+        for ((system, redis), results) in by_redis {
+            let mut limits = limits_for(&system, &redis);
+            // Such an event is checked with the other Redis, and does not count as missing here.
+            limits.require.retain(|event| !is_listed_under_other_redis(&results, *event));
+
+            let (mut tried, mut untried): (Vec<_>, Vec<_>) =
+                results.into_iter().partition(|scenario| was_tried(scenario));
+            for scenario in &mut tried {
+                scenario.apply_limits(&limits);
+            }
+
+            let shard = self.shard.as_ref();
+            let mut missing_events = limits.require;
+            missing_events.retain(|event| !has_event(&tried, *event));
+            if let Some(shard) = shard {
+                missing_events.retain(|event| !shard.leaves_out(&system, &redis, *event));
+            }
+
+            // A finding needs a scenario to carry it, and the first tried one does. In a shard
+            // there may be none, because other shards may have all the events that can happen to
+            // this Redis. An untried scenario then carries it.
+            let reporting_scenario = if tried.is_empty() && shard.is_some() {
+                untried.first_mut()
+            } else {
+                tried.first_mut()
+            };
+            if let Some(scenario) = reporting_scenario
+                && let Some(survival) = &mut scenario.survival
+                && !missing_events.is_empty()
+            {
+                report_untried_events(survival, missing_events);
+            }
+        }
+    }
+}
+
+/// Whether the report lists this event under another Redis. A failover, for example, is tested only
+/// once for a master and its replicas.
+fn is_listed_under_other_redis(results: &[&mut ScenarioResult], event: Event) -> bool {
+    results
+        .iter()
+        .flat_map(|result| &result.survival)
+        .any(|survival| survival.is_listed_under_other_redis(event))
+}
+
+fn has_event(results: &[&mut ScenarioResult], event: Event) -> bool {
+    results.iter().flat_map(|result| &result.survival).any(|survival| survival.event == event)
+}
+
+fn was_tried(scenario: &ScenarioResult) -> bool {
+    scenario.outcome.standing() != Standing::Broken
+        && scenario.survival.as_ref().is_some_and(|survival| survival.fate != Fate::NotTried)
+}
+
+/// Adds the finding that these required events were not tested.
+fn report_untried_events(survival: &mut Survival, events: Vec<Event>) {
+    let names: Vec<&str> = events.iter().map(|event| event.name()).collect();
+    let text =
+        format!("Required of {}, but not tested: {}.", survival.redis_name(), names.join(", "));
+    let finding = survival.finding("required-event-not-tried", Severity::Untested, text);
+    survival.details.findings.push(Finding { events, ..finding });
+}
+
+impl ScenarioResult {
+    /// Checks the event of this scenario against each of the limits.
+    fn apply_limits(&mut self, limits: &SurvivalLimits) {
+        if let Some(limit) = limits.max_outage {
+            let setting = format!("max-outage {limit:?}");
+            self.apply_limit("outage-too-long", &setting, |survival| {
+                compare_outage(survival, limit)
+            });
+        }
+        if let Some(limit) = limits.max_loss {
+            let setting = format!("max-loss {limit:?}");
+            self.apply_limit("loss-too-large", &setting, |survival| compare_loss(survival, limit));
+        }
+
+        // `--require` needs no measurement, but is reported like a limit that is exceeded.
+        let Some(survival) = &self.survival else { return };
+        let is_required = limits.require.contains(&survival.event);
+        if is_required && survival.fails_requirement() {
+            self.apply_limit("required-event-failed", "require", |_| {
+                LimitCheck::CertainlyExceeded("acknowledged writes do not survive".into())
+            });
+        }
+
+        // Where the data must be kept, a run that may have kept it by luck is not enough.
+        let Some(survival) = &mut self.survival else { return };
+        let needs_data = is_required || limits.max_loss.is_some() || survival.must_keep_data();
+        if needs_data && let Some(finding) = unproven_finding(survival) {
+            survival.details.findings.push(finding);
+        }
+    }
+
+    /// Checks one limit, and updates the outcome and the findings. `finding_id` is the id of the
+    /// finding if the limit is exceeded, and `limit_name` names the limit in messages.
+    fn apply_limit(
+        &mut self,
+        finding_id: &str,
+        limit_name: &str,
+        measure: impl Fn(&Survival) -> LimitCheck,
+    ) {
+        // For a result without findings, `findings()` derives some from its causes. They are stored
+        // below together with the new one, because they would not be derived any more after that.
+        let mut findings = self.findings();
+        let failed = self.outcome.standing() == Standing::Violated;
+        let Some(survival) = &mut self.survival else { return };
+        let event = survival.event;
+
+        match (measure(survival), &survival.details.stalled) {
+            (LimitCheck::WithinLimit, _) => return,
+            // An inconclusive measurement adds nothing to an event that has failed anyway.
+            (LimitCheck::NotMeasured, _) | (LimitCheck::MeasuredTooLong(_), Some(_)) if failed => {
+                return;
+            }
+            (LimitCheck::NotMeasured, _) => {
+                let text = format!(
+                    "`{limit_name}` could not be checked: nothing was measured at {event}."
+                );
+                findings.push(survival.finding("limit-not-measured", Severity::Untested, text));
+            }
+            // The machine itself stalled, so the time says nothing about Redis.
+            (LimitCheck::MeasuredTooLong(description), Some(stall)) => {
+                self.outcome = Outcome::Broken {
+                    step: limit_name.into(),
+                    message: format!("{description}, but the machine stalled: {stall}"),
+                };
+            }
+            (
+                LimitCheck::MeasuredTooLong(description)
+                | LimitCheck::CertainlyExceeded(description),
+                _,
+            ) => {
+                let text = format!("`{limit_name}` is not met at {event}: {description}.");
+                if !failed {
+                    self.outcome =
+                        Outcome::Failed { step: limit_name.into(), message: text.clone() };
+                }
+                findings.push(survival.finding(finding_id, Severity::Error, text));
+            }
+        }
+        survival.details.findings = findings;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Exit, doubt::Doubt};
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::within(|_: &mut Survival| {}, Exit::Conformant)]
+    #[case::slow(|event: &mut Survival| event.down_ms = Some(1001), Exit::Violated)]
+    #[case::waits(|event: &mut Survival| event.fate = Fate::Waits, Exit::Violated)]
+    #[case::not_recovered(|event: &mut Survival| event.details.recovered = Some(false), Exit::Violated)]
+    #[case::earlier_writes(|event: &mut Survival| event.fate = Fate::Loses, Exit::Violated)]
+    #[case::long_loss(|event: &mut Survival| event.details.in_flight.as_mut().expect("measured").lost_ms = 1001, Exit::Violated)]
+    #[case::stalled(|event: &mut Survival| (event.down_ms, event.details.stalled) = (Some(1001), Some("3 s".into())), Exit::Unusable)]
+    #[case::stalled_but_within(|event: &mut Survival| event.details.stalled = Some("3 s".into()), Exit::Conformant)]
+    #[case::not_measured(|event: &mut Survival| event.down_ms = None, Exit::Undecided)]
+    #[case::required_but_not_tried(|event: &mut Survival| event.event = Event::Rollout, Exit::Undecided)]
+    #[case::lucky(|event: &mut Survival| event.details.doubt = Some(Doubt::Race), Exit::Undecided)]
+    #[case::required(|event: &mut Survival| *event = event.clone().losing_in_flight(None), Exit::Violated)]
+    fn limits_decide_the_exit_code(#[case] change: fn(&mut Survival), #[case] exit: Exit) {
+        let mut survival = Survival::sample(Event::Failover, Fate::Keeps, None)
+            .losing_in_flight(Some("asynchronous replication"));
+        change(&mut survival);
+        let mut verdict = Verdict::of_events([survival]);
+        let second = Some(Duration::from_secs(1));
+        verdict.enforce_limits(|_, _| SurvivalLimits {
+            require: vec![Event::Failover],
+            max_outage: second,
+            max_loss: second,
+        });
+        assert_eq!(verdict.exit(false).exit, exit, "{:?}", verdict.exit(false));
+    }
+}

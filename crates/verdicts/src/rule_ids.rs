@@ -1,0 +1,24 @@
+//! The ids of the rules that this module must recognise. A *rule* finds one cause of problems, and
+//! each finding that it makes carries its id.
+//!
+//! The rules in `rules/` take these ids from here. This module goes by the id because it also reads
+//! stored reports, in which only the id says which rule made a finding.
+
+pub const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
+pub const APPENDFSYNC_NO: &str = "appendfsync-no";
+pub const CAUSE_UNKNOWN: &str = "cause-unknown";
+pub const CLIENT_LEAVES_DATA: &str = "client-leaves-data";
+pub const COMPOSE_NO_RESTART_POLICY: &str = "compose-no-restart-policy";
+pub const EMPTY_MASTER_WIPES_REPLICAS: &str = "empty-master-wipes-replicas";
+pub const FLUX_VARIABLE_UNSET: &str = "flux-variable-unset";
+pub const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
+pub const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
+pub const PODS_OVERLAP: &str = "pods-overlap";
+pub const REFERENCE_MISSING: &str = "reference-missing";
+pub const VOLUME_REPLACED: &str = "volume-replaced";
+pub const ROUTE_CLOSED: &str = "way-closed";
+pub const WORKER_NOT_TESTED: &str = "worker-not-tested";
+pub const WORKLOAD_NOT_RESTARTED: &str = "workload-not-restarted";
+
+/// The rules about races, in which timing decides whether writes are lost.
+pub const RACES: [&str; 2] = [EMPTY_MASTER_WIPES_REPLICAS, PODS_OVERLAP];
