@@ -4,11 +4,12 @@
 use super::{output::print_error, session::RunSession};
 use crate::{
     report::{InspectableScenario, InspectionCommand, KeptScenarios, Style, staying_text},
-    scenario::{run::KeptScenario, runbook::Front},
+    scenario::run::KeptScenario,
 };
 use futures::future::join_all;
 use redis_conformance_local::node;
 use redis_conformance_manifest::LoadOptions;
+use redis_conformance_runbook::Front;
 use redis_conformance_target::ContainerRef;
 use std::{env, path::Path, sync::Arc};
 

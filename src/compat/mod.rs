@@ -75,13 +75,13 @@ pub mod run {
 }
 
 pub mod runbook {
-    pub use crate::scenario::runbook::{
+    pub use redis_conformance_runbook::{
         Block, Document, Ended, Front, KubectlCall, MarkdownError, Row, Runbook, RunbookError,
         RunbookOutput, Table, Trouble,
     };
 
     pub mod kubectl {
-        pub use crate::scenario::runbook::kubectl::{is_called, main};
+        pub use redis_conformance_runbook::kubectl::{is_called, main};
     }
 }
 

@@ -19,7 +19,6 @@ pub(crate) mod problem;
 pub(crate) mod protocol;
 pub(crate) mod released;
 pub(crate) mod run;
-pub(crate) mod runbook;
 pub(crate) mod selection;
 pub(crate) mod steps;
 pub(crate) mod unmeasured;

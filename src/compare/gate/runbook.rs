@@ -11,7 +11,6 @@ use super::{
 };
 use crate::scenario::{
     case::Subject,
-    runbook::Document,
     steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
 };
 use redis_conformance_base::root::{BaseFolder, Under as _};
@@ -22,6 +21,7 @@ use redis_conformance_manifest::{
     normalize_path,
 };
 use redis_conformance_plan::spec::{GherkinStep, Property, System};
+use redis_conformance_runbook::Document;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -6,11 +6,11 @@
 
 use crate::scenario::{
     case::Case,
-    runbook::{Document, ScriptCalls},
     steps::{requests::form, runbook::runbook_root, stage::file_near, words::unescaped},
 };
 use cucumber::gherkin::Step;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_runbook::{Document, ScriptCalls};
 use std::fs;
 
 /// Returns the reasons why a run would refuse the step at `step_index`. For each thing that only a

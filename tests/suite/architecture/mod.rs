@@ -332,8 +332,8 @@ fn only_commands_and_released_functions_choose_their_own_trust() {
             &[
                 "crates/manifest/src/render/load/mod.rs",
                 "crates/manifest/src/inventory/mod.rs",
-                "src/scenario/runbook/run.rs",
-                "src/scenario/runbook/front.rs",
+                "crates/runbook/src/run.rs",
+                "crates/runbook/src/front.rs",
             ],
         ),
         ("ManifestSet::load(", &["src/rules/recorded.rs"]),

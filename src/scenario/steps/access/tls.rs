@@ -4,26 +4,24 @@
 //! steps here run their own `openssl` scripts in the same way, as a `Block`. The evidence is the
 //! folder in which a scenario keeps its logs and files for the report.
 
-use crate::scenario::{
-    runbook::Block,
-    steps::{
-        Failure, StepResult, World,
-        redis::settings,
-        runbook,
-        runbook::{CERTIFICATE_PROCEDURE, the_runbook_is_carried_out},
-        stage::{
-            ScenarioStage,
-            invented::supply_advice,
-            variants::{access::TLS_SECRET, configure},
-        },
-        words::unescaped,
-        world::runtime::ServerInstance,
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    redis::settings,
+    runbook,
+    runbook::{CERTIFICATE_PROCEDURE, the_runbook_is_carried_out},
+    stage::{
+        ScenarioStage,
+        invented::supply_advice,
+        variants::{access::TLS_SECRET, configure},
     },
+    words::unescaped,
+    world::runtime::ServerInstance,
 };
 use cucumber::{given, then, when};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_runbook::Block;
 use redis_conformance_traffic::{Answer, Client, Endpoint, TlsVerification, was_not_sent};
 use std::collections::BTreeSet;
 use tempfile::TempPath;

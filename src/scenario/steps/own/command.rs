@@ -5,15 +5,13 @@
 //! procedures. It cannot reach pods directly, so it connects to loopback ports that a client pod
 //! relays.
 
-use crate::scenario::{
-    runbook::{Block, Ended, Runbook, ToolScope},
-    steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
-};
+use crate::scenario::steps::{Failure, StepResult, World, client_pods::client_in, own::ports};
 use redis_conformance_images::IN_DOCKER_VARIABLE;
 use redis_conformance_manifest::{
     ManifestSet, Place,
     json::{list, text},
 };
+use redis_conformance_runbook::{Block, Ended, Runbook, ToolScope};
 use redis_conformance_target::Target;
 use redis_conformance_traffic::Client;
 use std::{

@@ -7,12 +7,12 @@ use super::{
     shell::{self, is_error_of_redis},
     typed::{NIL, Shape, TypedValue},
 };
-use crate::scenario::{
-    runbook::TRUNCATION_MARKER,
-    steps::words::{AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning},
+use crate::scenario::steps::words::{
+    AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning,
 };
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{Object, Place};
+use redis_conformance_runbook::TRUNCATION_MARKER;
 use redis_conformance_traffic as traffic;
 use redis_conformance_traffic::ReplyTree;
 use serde_json::Value;

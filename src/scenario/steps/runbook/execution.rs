@@ -10,17 +10,14 @@
 //! [`VerdictTopic`].
 
 use super::restore;
-use crate::scenario::{
-    runbook::{Block, KubectlCall, Runbook, RunbookOutput},
-    steps::{
-        Failure, StepResult, World,
-        backup::SlowSnapshots,
-        blame, faults,
-        faults::watch,
-        redis::await_info,
-        stage::{ScenarioStage, obstacles::missing_image},
-        survival::unless_stalled,
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    backup::SlowSnapshots,
+    blame, faults,
+    faults::watch,
+    redis::await_info,
+    stage::{ScenarioStage, obstacles::missing_image},
+    survival::unless_stalled,
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
@@ -28,6 +25,7 @@ use redis_conformance_base::{
     root::Under as _,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, Roles};
+use redis_conformance_runbook::{Block, KubectlCall, Runbook, RunbookOutput};
 use redis_conformance_survival::run::{SurvivalRun, tracker};
 use redis_conformance_target::{Applied, Target, WithoutProgram};
 use std::{

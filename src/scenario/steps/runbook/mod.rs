@@ -12,14 +12,12 @@ mod execution;
 mod procedure;
 mod restore;
 
-use crate::scenario::{
-    runbook::{Block, Document, MarkdownError},
-    steps::{Failure, StepResult, World, backup, blame, data},
-};
+use crate::scenario::steps::{Failure, StepResult, World, backup, blame, data};
 use cucumber::{gherkin, given, when};
 pub(super) use execution::run_block;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::{mutants::Change, spec::declare};
+use redis_conformance_runbook::{Block, Document, MarkdownError};
 use redis_conformance_target::ContainerRef;
 use std::path::{Path, PathBuf};
 

@@ -8,21 +8,19 @@
 //! To check a backup, the *ledger* of all writes by the test's clients is compared with the data
 //! that Redis holds.
 
-use crate::scenario::{
-    runbook::Block,
-    steps::{
-        Failure, Premise, StepResult, World, backup, blame, later_loss,
-        manifests::pods::standalone_pod,
-        redis::sentinels,
-        runbook::{quoted_block, restore, run_block},
-        world::runtime::ServerInstance,
-    },
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, backup, blame, later_loss,
+    manifests::pods::standalone_pod,
+    redis::sentinels,
+    runbook::{quoted_block, restore, run_block},
+    world::runtime::ServerInstance,
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::roles::Server;
 use redis_conformance_observation::observation::{WriteOutcome, WriteStreak};
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_runbook::Block;
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_target::{Capability, ContainerRef};
 use redis_conformance_traffic::Endpoint;

@@ -40,7 +40,6 @@ use crate::{
     report::evidence::{Evidence, Recorded, diagnose},
     scenario::{
         case::{Case, Environments},
-        runbook::ToolScope,
         steps::{Failure, StepResult},
     },
 };
@@ -52,6 +51,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::events::FilledResource;
 use redis_conformance_plan::built_in::BuiltIns;
+use redis_conformance_runbook::ToolScope;
 use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
 use serde_json::Value;
 pub(crate) use sets::file_near;

@@ -7,14 +7,12 @@
 //! splits a text into lower-case words for that.
 
 use crate::{
-    scenario::{
-        runbook::{Document, Row, Table},
-        steps::{Failure, StepResult, World, phrase::table_rows},
-    },
+    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
     systems::mcp::workloads::{ConfiguredServer, configured_servers},
 };
 use cucumber::{gherkin, then};
 use redis_conformance_manifest::{Place, words};
+use redis_conformance_runbook::{Document, Row, Table};
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 /// The heading of the column with database numbers, as scenarios write it.

@@ -50,13 +50,13 @@ use tokio::sync::mpsc;
 
 /// The effects of a call on containers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ContainerEffects {
-    pub(crate) stopped: Vec<ContainerRef>,
+pub struct ContainerEffects {
+    pub stopped: Vec<ContainerRef>,
     /// The containers that no longer count as stopped, because the call has started or removed
     /// them. After a restart, a container is in both lists, and this one counts.
-    pub(crate) started: Vec<ContainerRef>,
+    pub started: Vec<ContainerRef>,
     /// The Compose services in whose containers the call ran a command.
-    pub(crate) entered: Vec<ObjectKey>,
+    pub entered: Vec<ObjectKey>,
 }
 
 /// A call of a built-in tool in progress: its target, the caller's context, and its streams.

@@ -11,17 +11,17 @@ use std::{
 
 /// The facts about a scenario that the built-in tools need, besides its target.
 #[derive(Clone, Debug)]
-pub(crate) struct ToolScope {
+pub struct ToolScope {
     /// The options that `kubectl apply -k` uses to load manifests.
-    pub(crate) options: LoadOptions,
+    pub options: LoadOptions,
     /// The manifests, in which `docker` finds its services.
-    pub(crate) manifests: Arc<ManifestSet>,
+    pub manifests: Arc<ManifestSet>,
     /// The workloads that the key `start` of the config file leaves out.
-    pub(crate) not_started: BTreeSet<ObjectKey>,
+    pub not_started: BTreeSet<ObjectKey>,
     /// Whether the user asked for the programs of this machine. If so, only `kubectl` is replaced.
-    pub(crate) is_on_this_machine: bool,
+    pub is_on_this_machine: bool,
     /// The environment variables that the step passes to its block.
-    pub(crate) variables: BTreeMap<String, String>,
+    pub variables: BTreeMap<String, String>,
 }
 
 impl ToolScope {

@@ -57,7 +57,7 @@ pub struct KubectlCall {
     /// The target's report on the objects that the call applied, if it applied any.
     pub applied: Applied,
     /// The containers that the call stopped, started or ran a command in.
-    pub(crate) container_effects: ContainerEffects,
+    pub container_effects: ContainerEffects,
 }
 
 /// A reason for a call to fail although the runbook may be correct. The step must then not report

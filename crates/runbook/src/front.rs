@@ -32,7 +32,7 @@ impl Front {
     }
 
     /// Like [`Self::open`], with the options that `kubectl apply -k` uses to load manifests.
-    pub(crate) async fn open_with(
+    pub async fn open_with(
         target: Arc<dyn Target>,
         parent_dir: &Path,
         name: &str,

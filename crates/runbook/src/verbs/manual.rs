@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 #[test]
 fn the_page_of_tools_is_current() {
-    let origin = "<!-- Generated from src/scenario/runbook/verbs/; run UPDATE=1 cargo test --lib \
+    let origin = "<!-- Generated from crates/runbook/src/verbs/; run UPDATE=1 cargo test --lib \
                   verbs::manual to update it. -->";
     let page = format!("{origin}\n{}", page_of_tools());
     redis_conformance_testing::same_as_file("docs/reference/kubectl-and-docker.md", &page);

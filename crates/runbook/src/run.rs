@@ -186,7 +186,7 @@ impl Runbook {
     }
 
     /// Like [`Self::new`], for the blocks of a scenario.
-    pub(crate) fn with_scope(parent_dir: PathBuf, scope: ToolScope) -> Result<Self, RunbookError> {
+    pub fn with_scope(parent_dir: PathBuf, scope: ToolScope) -> Result<Self, RunbookError> {
         let program = std::env::current_exe()
             .map_err(|cause| RunbookError::NoRoom { room: parent_dir.clone(), cause })?;
         Ok(Self { parent_dir, program, scope })

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 /// The number of bytes kept at each end.
 const BYTES_PER_END: usize = 256 * 1024;
 /// The end of the line that replaces the dropped bytes.
-pub(crate) const TRUNCATION_MARKER: &str = " bytes left out here]\n";
+pub const TRUNCATION_MARKER: &str = " bytes left out here]\n";
 
 /// Keeps the first and the last bytes that are written to it.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,7 @@ use redis_conformance_target::TargetError;
 
 /// The reason that a call failed.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::scenario::runbook) enum CallError {
+pub(crate) enum CallError {
     /// A message that is printed unchanged. The exit code is 1.
     #[error("{0}")]
     Message(String),
@@ -60,7 +60,7 @@ impl CallError {
     }
 
     /// Returns the call's exit code.
-    pub(in crate::scenario::runbook) fn code(&self) -> u8 {
+    pub(crate) fn code(&self) -> u8 {
         match self {
             Self::CommandFailed(code) | Self::Silent(code) => *code,
             _ => 1,

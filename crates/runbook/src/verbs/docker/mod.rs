@@ -214,7 +214,7 @@ fn unknown_command(command: &str) -> CallError {
 /// Returns `None` if the command is supported. It also does so if the reason quotes a shell
 /// variable, as for `docker $ACTION`, because the variable may expand to something that is
 /// supported.
-pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
+pub(crate) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
     match DockerCommand::parse(is_compose, words) {
         Err(CallError::Refused(reason)) if !reason.contains('$') => {
             Some(reason.replacen("was refused", "is not supported", 1))

@@ -26,18 +26,18 @@ const MAX_DEPTH: usize = 16;
 
 /// The problems that the text of a script shows in its calls.
 #[derive(Default)]
-pub(crate) struct ScriptCalls {
+pub struct ScriptCalls {
     /// One message for each call that a built-in tool would refuse.
-    pub(crate) unsupported: Vec<String>,
+    pub unsupported: Vec<String>,
     /// The questions that only running the script can answer. Each completes the sentence "cannot
     /// tell …".
-    pub(crate) open_questions: Vec<String>,
+    pub open_questions: Vec<String>,
 }
 
 impl ScriptCalls {
     /// Scans a script. `working_dir` is `None` if the script's directory is only created by the
     /// run. Only files below that directory or below the repository's `root` are read.
-    pub(crate) fn in_script(script: &str, root: &Path, working_dir: Option<&Path>) -> Self {
+    pub fn in_script(script: &str, root: &Path, working_dir: Option<&Path>) -> Self {
         let mut scanner = CallScanner {
             root,
             working_dir: working_dir.map(Into::into),
@@ -48,7 +48,7 @@ impl ScriptCalls {
     }
 
     /// Scans a command that runs on this machine, in `root` and with the machine's own `docker`.
-    pub(crate) fn on_this_machine(script: &str, root: &Path) -> Self {
+    pub fn on_this_machine(script: &str, root: &Path) -> Self {
         let mut scanner = CallScanner {
             root,
             working_dir: Some(root.into()),

@@ -23,9 +23,9 @@ mod verbs;
 mod wire;
 
 pub use blocks::{Block, Document, MarkdownError, Row, Table};
-pub(crate) use calls::ScriptCalls;
+pub use calls::ScriptCalls;
 pub use front::Front;
-pub(crate) use output::TRUNCATION_MARKER;
+pub use output::TRUNCATION_MARKER;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
-pub(crate) use scope::ToolScope;
+pub use scope::ToolScope;
 pub use server::{KubectlCall, Trouble};
