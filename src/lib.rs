@@ -79,7 +79,6 @@ mod compare;
 mod compat;
 #[doc(hidden)]
 pub mod report;
-mod rules;
 mod scenario;
 mod systems;
 

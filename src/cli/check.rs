@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     report::{ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line},
-    rules,
     scenario::selection::{manifest_problem, similar_names},
 };
 use clap::{Args, builder::PossibleValuesParser};
@@ -30,6 +29,7 @@ use redis_conformance_manifest::{
     unanalyzable_servers,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{
     Exit, Reported,
     excerpt::Excerpts,

@@ -1,4 +1,4 @@
-//! The events at a limit, on small data sets. `src/rules/recorded.rs` has the cases that take long.
+//! The events at a limit, on small data sets. `crates/rules/src/recorded.rs` has the cases that take long.
 
 use crate::{alone, executable};
 use rstest::rstest;

@@ -22,7 +22,6 @@ use crate::{
     },
     report,
     report::{Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby},
-    rules,
     scenario::{
         case::{Case, Subject},
         protocol::{RunMessage, RunRequest},
@@ -33,6 +32,7 @@ use crate::{
 use anyhow::Context as _;
 use redis_conformance_manifest::applications::likely_workers;
 use redis_conformance_plan::{config_file::Config, spec::Coverage};
+use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};

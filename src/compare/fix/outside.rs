@@ -8,11 +8,7 @@
 //! the fix is rolled out.
 
 use super::tree::FileTree;
-use crate::{
-    rules,
-    rules::{guard, guard::AcceptedRepair},
-    scenario::problem::CommandError,
-};
+use crate::scenario::problem::CommandError;
 use redis_conformance_manifest::{
     ChartOptions, Edit, LoadOptions, ManifestSet,
     applications::ApplicationAnalysis,
@@ -21,6 +17,8 @@ use redis_conformance_manifest::{
     roles::Redis,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_rules as rules;
+use redis_conformance_rules::{guard, guard::AcceptedRepair};
 use redis_conformance_verdicts::finding::Finding;
 use std::{
     collections::BTreeSet,

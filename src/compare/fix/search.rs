@@ -16,8 +16,6 @@ use super::{
 };
 use crate::{
     report::{FixReport, NotFixed, VerifiedFix},
-    rules,
-    rules::{guard, guard::AcceptedRepair, push_new},
     scenario::{problem::CommandError, protocol::CompareOptions},
 };
 use anyhow::Context as _;
@@ -28,6 +26,8 @@ use redis_conformance_manifest::{
     inventory::{DeploymentCandidate, DiscoveredDeployment},
     normalize_path,
 };
+use redis_conformance_rules as rules;
+use redis_conformance_rules::{guard, guard::AcceptedRepair, push_new};
 use redis_conformance_verdicts::{
     Ending, Exit, Reported,
     finding::{Basis, Finding, Fix as Advice},

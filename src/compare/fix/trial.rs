@@ -5,16 +5,14 @@
 //! run observed, or that was predicted from the manifests; a hint is a finding that is not shown as
 //! a warning by default.
 
-use crate::{
-    rules,
-    rules::{Category, push_new},
-    scenario::{
-        problem::CommandError,
-        protocol::{CompareOptions, RunRequest, VerifyCommand},
-    },
+use crate::scenario::{
+    problem::CommandError,
+    protocol::{CompareOptions, RunRequest, VerifyCommand},
 };
 use redis_conformance_base::trust::Trust;
 use redis_conformance_manifest::applications::UseOrigin;
+use redis_conformance_rules as rules;
+use redis_conformance_rules::{Category, push_new};
 use redis_conformance_verdicts::{
     Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
     change::{Changes, Turn},
@@ -375,7 +373,8 @@ mod tests {
 
     #[test]
     fn a_rollout_that_was_not_tried_is_not_safe() {
-        let fixed = crate::rules::failed_start("redis".into(), "it does not start".into(), None);
+        let fixed =
+            redis_conformance_rules::failed_start("redis".into(), "it does not start".into(), None);
         let steps =
             FixTrial::without_run(Exit::Unusable, "no scenario ran".into()).migration_steps(&fixed);
         assert_eq!(steps[0], "The rollout did not show that the data is kept: no scenario ran.");

@@ -19,18 +19,16 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use crate::{
-    rules::{Category, category},
-    scenario::{
-        case::Case,
-        protocol::{Remark, RemarkKind},
-        run::mark_untried,
-        selection::EventChoice,
-    },
+use crate::scenario::{
+    case::Case,
+    protocol::{Remark, RemarkKind},
+    run::mark_untried,
+    selection::EventChoice,
 };
 use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
 use redis_conformance_observation::{events::Event, result::Fate};
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_rules::{Category, category};
 use redis_conformance_verdicts::{
     Outcome, Reported, Standing, Verdict,
     change::{Change, Changes, Found, GuaranteeRuns, Turn},

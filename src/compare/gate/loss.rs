@@ -27,7 +27,7 @@ impl PredictedLoss {
     ) -> Self {
         let safe_for_existing_data = true;
         let finding = Finding {
-            title: crate::rules::title(rule_id),
+            title: redis_conformance_rules::title(rule_id),
             severity,
             basis: Basis::Predicted,
             fix: Some(Fix::advice(fix.to_owned(), safe_for_existing_data)),

@@ -4,8 +4,9 @@
 //! A rule may explain the failure with a [`Finding`], and know a *repair*: edits that remove the
 //! fault. The scenarios then run again, in a further *round*, on a repaired copy of the manifests.
 
-use crate::{rules, rules::LineShift};
 use redis_conformance_manifest::{ManifestSet, Place};
+use redis_conformance_rules as rules;
+use redis_conformance_rules::LineShift;
 use redis_conformance_target::WithoutProgram;
 use redis_conformance_verdicts::{Cause, finding::Finding};
 use std::{

@@ -8,7 +8,6 @@
 //! *tree* of a system is the folder with its manifests.
 
 use super::{sets::SetRepresentatives, starts::StartHistory};
-use crate::rules;
 use redis_conformance_base::{redact::Redactor, root::Under as _};
 use redis_conformance_manifest::{
     BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
@@ -19,6 +18,7 @@ use redis_conformance_manifest::{
     roles::ContainerId,
 };
 use redis_conformance_plan::{config_file::Config, spec::System};
+use redis_conformance_rules as rules;
 use redis_conformance_target::WithoutProgram;
 use redis_conformance_verdicts::{Cause, finding::Finding, survival::Survival};
 use std::{

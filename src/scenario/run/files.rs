@@ -3,15 +3,13 @@
 //! If the files alone violate the guarantee, the scenario reports that instead of the failed start.
 
 use super::{end::ScenarioEnd, steps::explain_failure};
-use crate::{
-    rules,
-    scenario::{
-        case::Case,
-        steps::{BoundStep, Failure, World, recommendations},
-    },
+use crate::scenario::{
+    case::Case,
+    steps::{BoundStep, Failure, World, recommendations},
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_plan::spec::Scenario;
+use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{Outcome, step_and_message};
 use std::time::Duration;
 

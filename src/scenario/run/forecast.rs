@@ -5,13 +5,9 @@
 //! A subject is the set of manifests under test. A stand-in is a program on this machine that runs
 //! in place of a container image.
 
-use crate::{
-    rules,
-    rules::Category,
-    scenario::{
-        case::Subject,
-        steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
-    },
+use crate::scenario::{
+    case::Subject,
+    steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
 };
 use redis_conformance_base::{
     assumption::{VerdictEffect, VerdictTopic},
@@ -21,6 +17,8 @@ use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server,
 };
+use redis_conformance_rules as rules;
+use redis_conformance_rules::Category;
 use redis_conformance_verdicts::finding::{Finding, Severity};
 
 /// Returns one line for each fault that `check` predicts, with the errors first.

@@ -3,9 +3,10 @@
 //! These are the predictions, which the command `check` derives from the manifests without running
 //! them, and the crashes at startup that another fault has hidden.
 
-use crate::{rules, scenario::case::Subject};
+use crate::scenario::case::Subject;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames};
+use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{
     Reported, ScenarioResult, Verdict,
     excerpt::Excerpts,

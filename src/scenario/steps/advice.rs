@@ -13,21 +13,19 @@
 //! some deployments has conditions, whose terms are in [`super::traits`]:
 //! `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier fix does.
 
-use crate::{
-    rules,
-    rules::ManifestFacts,
-    scenario::{
-        case::Case,
-        steps::{
-            BoundStep, Circumstance, Failure, StepResult, World,
-            phrase::{ConditionalFix, doc_comment, split_doc_comment},
-            traits::{DeploymentTraits, RunTraits},
-        },
+use crate::scenario::{
+    case::Case,
+    steps::{
+        BoundStep, Circumstance, Failure, StepResult, World,
+        phrase::{ConditionalFix, doc_comment, split_doc_comment},
+        traits::{DeploymentTraits, RunTraits},
     },
 };
 use redis_conformance_manifest::{
     ManifestSet, ObjectIndex, Place, Roles, compose::in_compose_words, normalize_path, roles::Redis,
 };
+use redis_conformance_rules as rules;
+use redis_conformance_rules::ManifestFacts;
 use redis_conformance_survival::run::peers;
 use redis_conformance_verdicts::finding::{Correction, Finding, Fix};
 use std::collections::BTreeSet;

@@ -4,14 +4,11 @@
 //! happened during the run. A finding is its report. In a [`Failure`], `violated` means that the
 //! deployment is wrong, and `broken` that the step could not decide.
 
-use crate::{
-    rules,
-    scenario::steps::{
-        Failure, StepResult, World,
-        requests::{ask_master, check_summary},
-        survival::judge,
-        words::unescaped,
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    requests::{ask_master, check_summary},
+    survival::judge,
+    words::unescaped,
 };
 use cucumber::{
     gherkin::{self, StepType},
@@ -19,6 +16,7 @@ use cucumber::{
 };
 use redis_conformance_manifest::ObjectIndex;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_rules as rules;
 use redis_conformance_verdicts::finding::Finding;
 
 declare!(redis_answers: MayWrite);

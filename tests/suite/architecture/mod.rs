@@ -336,7 +336,7 @@ fn only_commands_and_released_functions_choose_their_own_trust() {
                 "crates/runbook/src/front.rs",
             ],
         ),
-        ("ManifestSet::load(", &["src/rules/recorded.rs"]),
+        ("ManifestSet::load(", &["crates/rules/src/recorded.rs"]),
         // A sample for tests.
         ("Subject::new(", &["src/scenario/case/sharing.rs"]),
         ("Subject::supplied(", &[]),

@@ -8,12 +8,9 @@
 //! could not decide, and with `skipped` if it leaves the check out. A `Place` is a location in a
 //! file, and a caveat is a limitation that the report shows beside a passed scenario.
 
-use crate::{
-    rules::ManifestFacts,
-    scenario::steps::{
-        Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,
-        world::runtime::ServerInstance,
-    },
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,
+    world::runtime::ServerInstance,
 };
 use cucumber::{given, then};
 use redis_conformance_base::redact::{
@@ -25,6 +22,7 @@ use redis_conformance_manifest::{
     roles::Password,
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_rules::ManifestFacts;
 use redis_conformance_survival::login::passwordless::{
     AclUsers, PasswordlessUser, UnauthenticatedAccess, WRONG_PASSWORD,
 };

@@ -691,7 +691,7 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
     if has_restarted && role_history.again_master(&old_pod).is_some() {
         let message = format!("{old_pod} came back as a master before it followed the new one");
         return Err(Failure::violated(message)
-            .fixed_by(crate::rules::START_SCRIPT_ADVICE)
+            .fixed_by(redis_conformance_rules::START_SCRIPT_ADVICE)
             .pointing_to(world.stage.place_of_field("/command")));
     }
 

@@ -5,16 +5,14 @@
 //! keeps the result of each poll (a *view*) and the logs. In the docs of a step, a sentence with
 //! "Fix …:" is the advice that users get if the step fails.
 
-use crate::{
-    rules::logs,
-    scenario::steps::{
-        Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,
 };
 use cucumber::{then, when};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_rules::logs;
 use redis_conformance_survival::run::SurvivalRun;
 
 declare!(redis_is_rolled_out: InjectsFault);

@@ -10,15 +10,13 @@
 //! of the two.
 
 use super::openings::Openings;
-use crate::{
-    rules::push_new,
-    scenario::steps::{Failure, StepResult, World, caveat},
-};
+use crate::scenario::steps::{Failure, StepResult, World, caveat};
 use cucumber::then;
 use redis_conformance_manifest::{
     Roles,
     roles::{Redis, Server},
 };
+use redis_conformance_rules::push_new;
 use redis_conformance_survival::run::peers;
 
 /// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes,

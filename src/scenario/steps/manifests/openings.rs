@@ -8,17 +8,15 @@
 //! If the manifests leave a doubt, `Failure::unless` turns the violation into a skipped check.
 
 use super::endpoints::{self, SelectedPort};
-use crate::{
-    rules::{Exposure, loopback_bind, push_new},
-    scenario::steps::{
-        Failure,
-        stage::services::{container_ports_behind, services},
-    },
+use crate::scenario::steps::{
+    Failure,
+    stage::services::{container_ports_behind, services},
 };
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
     roles::{ListenerKind, RedisListener, Server, has_words, is_tunnel},
 };
+use redis_conformance_rules::{Exposure, loopback_bind, push_new};
 use serde_json::{Map, Value};
 
 /// The ways from outside the cluster to some Redis and Sentinel servers.

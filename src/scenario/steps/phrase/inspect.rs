@@ -7,15 +7,13 @@
 //! `("Service", "writes")`.
 
 use super::expression_of_pattern;
-use crate::{
-    rules,
-    scenario::steps::{
-        StepFunction,
-        words::{GRAMMAR, StepCheck, StepCommand, unescaped},
-    },
+use crate::scenario::steps::{
+    StepFunction,
+    words::{GRAMMAR, StepCheck, StepCommand, unescaped},
 };
 use cucumber::gherkin::Step;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_rules as rules;
 
 /// Returns the kind and the name of each object that a form of a parameter names, such as the
 /// recipient of a request.

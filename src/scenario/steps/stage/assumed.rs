@@ -11,12 +11,9 @@
 //!
 //! `base::assumption` applies these rules.
 
-use crate::{
-    rules::push_new,
-    scenario::steps::{
-        Circumstance, Failure, StepResult, needs_applications,
-        stage::{ScenarioStage, tools, workload::RedisUnderTest},
-    },
+use crate::scenario::steps::{
+    Circumstance, Failure, StepResult, needs_applications,
+    stage::{ScenarioStage, tools, workload::RedisUnderTest},
 };
 use redis_conformance_base::assumption::{
     Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
@@ -29,6 +26,7 @@ use redis_conformance_manifest::{
     json::text,
     roles::{Server, Volume},
 };
+use redis_conformance_rules::push_new;
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::Applied;
 use redis_conformance_verdicts::Qualifier;

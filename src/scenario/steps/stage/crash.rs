@@ -6,17 +6,11 @@
 //! Such a difference from production is an [`Assumption`]. A failure that an assumption may explain
 //! does not count against the manifests.
 
-use crate::{
-    rules::{
-        ImageStandIn, StandInGap,
-        crash::{CrashDiagnosis, FailedPod, image_of, log_excerpt, operator_key_assumption},
-    },
-    scenario::steps::{
-        Failure, StepResult,
-        stage::{
-            ScenarioStage,
-            live::{container_in, is_terminating, pods_of},
-        },
+use crate::scenario::steps::{
+    Failure, StepResult,
+    stage::{
+        ScenarioStage,
+        live::{container_in, is_terminating, pods_of},
     },
 };
 use redis_conformance_base::{
@@ -25,6 +19,10 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 use redis_conformance_observation::wordings::Logged;
+use redis_conformance_rules::{
+    ImageStandIn, StandInGap,
+    crash::{CrashDiagnosis, FailedPod, image_of, log_excerpt, operator_key_assumption},
+};
 use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
     Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,

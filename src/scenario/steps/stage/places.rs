@@ -3,14 +3,12 @@
 //! A [`Place`] is a file with a line and a column. The lookups return `None` if the manifests are
 //! not loaded or hold nothing to point to. "Redis" is the one that the scenario tests.
 
-use crate::{
-    rules,
-    scenario::steps::{
-        Failure, StepResult,
-        stage::{ScenarioStage, workload::RedisUnderTest},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult,
+    stage::{ScenarioStage, workload::RedisUnderTest},
 };
 use redis_conformance_manifest::{Object, ObjectIndex, ObjectKey, Place};
+use redis_conformance_rules as rules;
 
 impl ScenarioStage {
     /// Returns the line that sets the first of these settings that Redis has, or else its config

@@ -7,18 +7,16 @@
 //! The shared state is in the case's `subject`, the system under test. A *mutant* is a deliberate
 //! change to the manifests that only one scenario has.
 
-use crate::{
-    rules,
-    scenario::{
-        case::{FailedStart, StartKey},
-        steps::{
-            Failure, StepResult, World,
-            stage::{ScenarioStage, assumed, live::pods_of},
-        },
+use crate::scenario::{
+    case::{FailedStart, StartKey},
+    steps::{
+        Failure, StepResult, World,
+        stage::{ScenarioStage, assumed, live::pods_of},
     },
 };
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{ManifestSet, Workload, roles::ContainerId};
+use redis_conformance_rules as rules;
 use redis_conformance_target::{RESTARTS, status::ContainerStatus};
 use redis_conformance_verdicts::{finding::Finding, step_and_message};
 use serde_json::Value;

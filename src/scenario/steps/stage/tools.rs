@@ -5,7 +5,6 @@
 //! versions of those tools, or none. Such a difference from production is recorded as an
 //! [`Assumption`].
 
-use crate::rules::push_new;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
@@ -16,6 +15,7 @@ use redis_conformance_manifest::{
     json::text,
     roles::{Script, ScriptCommand},
 };
+use redis_conformance_rules::push_new;
 
 /// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options
 /// for which that holds: `head:cn` covers `head -c` and `head -n`, and `cat:` covers `cat` without

@@ -4,11 +4,7 @@
 //! deployment, connects a test client with the settings of each application. A *fault* is a
 //! disruption that an earlier step has injected.
 
-use crate::{
-    rules,
-    rules::ManifestFacts,
-    scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words},
-};
+use crate::scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words};
 use cucumber::{given, then};
 use redis_conformance_base::products::mentions_redis;
 use redis_conformance_manifest::{
@@ -18,6 +14,8 @@ use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
     result::Severity,
 };
+use redis_conformance_rules as rules;
+use redis_conformance_rules::ManifestFacts;
 use redis_conformance_verdicts::finding::Finding;
 
 /// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.

@@ -6,11 +6,7 @@
 //! [`Finding`], with its line and its fix.
 
 use super::{judge::skip_if_tool_is_missing, values};
-use crate::{
-    rules,
-    rules::{ManifestFacts, ObservationDiagnosis},
-    scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge},
-};
+use crate::scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge};
 use redis_conformance_manifest::ObjectIndex;
 use redis_conformance_observation::{
     check::{MACHINE_STALLED, check},
@@ -18,6 +14,8 @@ use redis_conformance_observation::{
     result::{Severity, Symptom, SymptomKind},
     view::HealthView,
 };
+use redis_conformance_rules as rules;
+use redis_conformance_rules::{ManifestFacts, ObservationDiagnosis};
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
 use redis_conformance_verdicts::finding::Finding;
 

@@ -8,12 +8,9 @@
 //! disruption, such as a deleted pod. A symptom is a problem that the run observed, and a finding
 //! explains its cause. A stand-in is a program of this machine that runs in place of an image.
 
-use crate::{
-    rules,
-    scenario::{
-        case::{Case, DEPLOYS_TAG},
-        steps::{World, stage::assumed},
-    },
+use crate::scenario::{
+    case::{Case, DEPLOYS_TAG},
+    steps::{World, stage::assumed},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::roles::has_words;
@@ -23,6 +20,7 @@ use redis_conformance_observation::{
     result::{Severity, Symptom, SymptomKind},
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_rules as rules;
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_verdicts::finding::Finding;
 

@@ -9,14 +9,10 @@
 //! became of the writes. The subject is the set of manifests under test, and a remark is a note on
 //! the whole run. A stand-in is a program of this machine that runs in place of an image.
 
-use crate::{
-    rules,
-    rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis},
-    scenario::steps::{
-        Circumstance, Failure, StepResult, World,
-        stage::workload::RedisUnderTest,
-        survival::{deploy, workers},
-    },
+use crate::scenario::steps::{
+    Circumstance, Failure, StepResult, World,
+    stage::workload::RedisUnderTest,
+    survival::{deploy, workers},
 };
 use redis_conformance_base::open_files;
 use redis_conformance_manifest::{ObjectIndex, Workload, compose::scaled_services};
@@ -26,6 +22,8 @@ use redis_conformance_observation::{
     observation::{CrashRecord, EventObservation},
     result::{EventVerdict, Fate, Severity},
 };
+use redis_conformance_rules as rules;
+use redis_conformance_rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis};
 use redis_conformance_survival::{
     deployment::obstacle,
     run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},

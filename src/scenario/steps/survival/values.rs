@@ -6,12 +6,10 @@
 //! A symptom is a problem that a run observed, such as lost writes. The rules explain symptoms with
 //! findings, each of which has a location ([`Place`]) in the manifests.
 
-use crate::{
-    rules,
-    rules::{ManifestFacts, ObservationDiagnosis},
-};
 use redis_conformance_manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses};
 use redis_conformance_observation::{observation::EventObservation, result::Symptom};
+use redis_conformance_rules as rules;
+use redis_conformance_rules::{ManifestFacts, ObservationDiagnosis};
 use redis_conformance_survival::run::SurvivalPlan;
 use redis_conformance_verdicts::finding::Finding;
 

@@ -7,10 +7,7 @@
 //! cause. An event is a predefined disruption, such as a deleted pod. A [`Property`] says what a
 //! Gherkin step does. A bound is the time span of writes that may be lost.
 
-use crate::{
-    rules,
-    scenario::steps::{StepResult, World, survival::judge, words},
-};
+use crate::scenario::steps::{StepResult, World, survival::judge, words};
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_observation::{
@@ -20,6 +17,7 @@ use redis_conformance_observation::{
     result::{Severity, Symptom, SymptomKind},
 };
 use redis_conformance_plan::spec::{Property, has_step_function};
+use redis_conformance_rules as rules;
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
 use redis_conformance_verdicts::{
     doubt::Doubt,

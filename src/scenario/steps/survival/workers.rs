@@ -10,14 +10,10 @@
 //! guarantee of its own, and only passes or fails.
 
 use super::unless_stalled;
-use crate::{
-    rules,
-    rules::ManifestFacts,
-    scenario::steps::{
-        Failure, StepResult, World, caveat,
-        stage::{assumed, live::pods_of, names},
-        words,
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, World, caveat,
+    stage::{assumed, live::pods_of, names},
+    words,
 };
 use cucumber::{given, then};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
@@ -29,6 +25,8 @@ use redis_conformance_observation::{
     result::{Fate, Severity},
 };
 use redis_conformance_plan::spec::{Property, declare};
+use redis_conformance_rules as rules;
+use redis_conformance_rules::ManifestFacts;
 use redis_conformance_survival::{
     fault,
     run::{SurvivalRun, WaitGoal, listening::new_listener},

@@ -1,0 +1,153 @@
+//! Rule: a container crash-loops or cannot run.
+//!
+//! This is the general rule for a crash. The rules for particular crashes are tried before it, and
+//! use the functions here to read the log.
+
+use crate::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+};
+use redis_conformance_manifest::Edit;
+use redis_conformance_observation::{
+    view::ProblemKind,
+    wordings::{Logged, refused_lines},
+};
+use redis_conformance_verdicts::finding::Finding;
+
+pub(super) const RULE: CauseRule = CauseRule {
+    id: "container-does-not-start",
+    title: "A container does not start",
+    category: Category::Start,
+    explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet \
+                  cannot run it. The finding quotes the error.",
+    check: crate::exporter::explain_bare_password_file,
+    // No fix suits every crash. `advise` chooses one from the log.
+    fix: "",
+    confirm,
+    repair: Some(repair),
+    ..CauseRule::FALLBACK
+};
+
+/// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let problem = context.problem_of(&[ProblemKind::Crash])?;
+    let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
+
+    let explanation = context.explain(&crash.text).at(crash.place.clone());
+    Some(Explanation { fix: advise(context, &crash.text), ..explanation })
+}
+
+/// Returns the fix for a crash with this log, or `None` if the error is not a known one.
+fn advise(context: &SymptomContext<'_>, log: &str) -> Option<String> {
+    if Logged::UnresolvedMaster.is_in(log) {
+        let fix = "Check the master's name. A pod that is not ready has one only with \
+                   `publishNotReadyAddresses`.";
+        return Some(fix.to_owned());
+    }
+    if monitors_no_host(log) {
+        let fix = "The script found no master and left the host empty. Let it default to the \
+                   first Redis pod.";
+        return Some(fix.to_owned());
+    }
+    log_folder_advice(context, log).or_else(|| crash_advice(log))
+}
+
+/// Returns the fix for a server that is not permitted to open its `logfile`, because the file is on
+/// a Compose bind mount whose folder is missing on the host.
+fn log_folder_advice(context: &SymptomContext<'_>, log: &str) -> Option<String> {
+    let log_file = context.server().config.value("logfile")?;
+    let cannot_open_log_file = log.contains("log file") && Logged::NotPermitted.is_in(log);
+    if !cannot_open_log_file {
+        return None;
+    }
+    super::data_directory_not_writable::missing_folder_advice(context, log_file)
+}
+
+/// Explains the crash by its log, if the log has this message.
+pub(super) fn explain_logged_crash(
+    context: &SymptomContext<'_>,
+    message: Logged,
+) -> Option<Explanation> {
+    let crash = context.crash().filter(|crash| message.is_in(&crash.text))?;
+    Some(context.explain(&crash.text).at(crash.place.clone()))
+}
+
+/// Explains the crash by its log, if the server refused a config line that begins with `prefix`.
+pub(super) fn explain_refused_line(
+    context: &SymptomContext<'_>,
+    prefix: &str,
+) -> Option<Explanation> {
+    let crash = explain_logged_crash(context, Logged::RefusedLine)?;
+    let is_that_line = refused_lines(&crash.why).any(|line| line.starts_with(prefix));
+    is_that_line.then_some(crash)
+}
+
+/// Whether Sentinel refused a line `sentinel monitor NAME HOST …` whose host is empty.
+fn monitors_no_host(log: &str) -> bool {
+    refused_lines(log)
+        .filter_map(|line| line.strip_prefix("sentinel monitor "))
+        .any(|arguments| arguments.split(' ').nth(1) == Some(""))
+}
+
+/// Makes the first Redis pod the default host in `sentinel monitor`. A script that looks for the
+/// master finds none at the first start, and leaves the host empty.
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    if !monitors_no_host(&finding.text) {
+        return None;
+    }
+    let sentinels = facts.sentinels();
+    let sentinel = &sentinels.first()?.server;
+
+    let lines = facts.command_and_file_lines(sentinel);
+    let (host, place) =
+        lines.iter().find_map(|(line, place)| Some((monitored_host(line)?, place)))?;
+    let variable = host.strip_prefix('$')?.trim_matches(['{', '}']);
+
+    // Clients in other namespaces get this name from the Sentinels, so it needs its domain.
+    let has_dns_name = facts.pod_dns_name(sentinel, 0).is_some();
+    let domain = if has_dns_name { ".$(hostname -d | cut -d. -f2-)" } else { "" };
+    let first_pod = facts.pod_dns_name(&facts.redis.server, 0)?;
+    let host_with_default = format!("${{{variable}:-{first_pod}{domain}}}");
+    Some(vec![Edit::replace(place, "sentinel monitor ", host, host_with_default)])
+}
+
+/// Returns the host in a line of a script that contains `sentinel monitor NAME HOST …`.
+fn monitored_host(line: &str) -> Option<&str> {
+    let (_, arguments) = line.split_once("sentinel monitor ")?;
+    arguments.split(' ').nth(1)
+}
+
+/// Returns the fix for an exporter or another sidecar that exits with this log, or `None` if the
+/// error is not a known one.
+pub fn crash_advice(log: &str) -> Option<String> {
+    if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
+        let requirement =
+            if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
+        return Some(format!(
+            "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That \
+             file must be {requirement} of addresses to passwords."
+        ));
+    }
+
+    let (_, rest) = log.split_once("flag provided but not defined: ")?;
+    let flag = rest.split_whitespace().next()?;
+    Some(format!("Correct or remove the flag `{}`.", flag.trim_start_matches('-')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case(
+        "Error loading redis passwords from file /login/word, err: invalid character '4'",
+        Some("must be a JSON map")
+    )]
+    #[case("flag provided but not defined: -redis.adr", Some("`redis.adr`"))]
+    #[case("panic: out of range", None)]
+    fn only_a_crash_that_is_understood_gets_advice(#[case] log: &str, #[case] words: Option<&str>) {
+        assert_eq!(
+            crash_advice(log).map(|text| words.is_some_and(|words| text.contains(words))),
+            words.map(|_| true)
+        );
+    }
+}

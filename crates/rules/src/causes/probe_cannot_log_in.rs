@@ -1,0 +1,142 @@
+//! Rule: a probe or a Compose healthcheck does not have the password of Redis.
+//!
+//! This is one of the rules that name the cause of a failure. `predict` finds the risk in the
+//! manifests alone.
+
+use crate::{CauseRule, ManifestFacts, explanation::Explanation};
+use redis_conformance_manifest::roles::ScriptCommand;
+
+pub(super) const RULE: CauseRule = CauseRule {
+    id: "probe-cannot-log-in",
+    title: "A health check cannot log in to Redis",
+    explanation: "`redis-cli ping` prints `NOAUTH` and exits with 0. A probe or healthcheck that \
+                  cannot log in passes in any state of Redis, or never if it waits for `PONG`.",
+    fix: "Give it the password of Redis in `REDISCLI_AUTH`, and let it pass only on `PONG`: \
+          `redis-cli ping | grep -q PONG`.",
+    predict,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
+    bad_and_good_example: Some([
+        "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
+         [redis-cli, -a, other, ping]}}}",
+        "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
+         [redis-cli, -a, example, ping]}}}",
+    ]),
+    ..CauseRule::FALLBACK
+};
+
+/// Reports the first probe that cannot log in. A Redis with ACL users is not checked.
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
+    let has_users =
+        ["user", "aclfile"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
+    if has_users || facts.redis.password.is_none() {
+        return Vec::new();
+    }
+
+    let password = facts.known_setting_or("requirepass", "");
+    ["readinessProbe", "livenessProbe", "startupProbe"]
+        .into_iter()
+        .filter_map(|probe| explain(facts, probe, password))
+        .take(1)
+        .collect()
+}
+
+/// Explains why the probe cannot log in. `password` is `None` if the manifests do not show it.
+fn explain(facts: &ManifestFacts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
+    let needs_pong = facts.needs_pong(probe)?;
+    let wrong_login = describe_wrong_login(facts, probe, password)?;
+
+    let name = if facts.is_compose(&facts.redis.server) { "healthcheck" } else { probe };
+    let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
+    Some(
+        facts.blame_field(
+            probe,
+            format!("the {name} gets NOAUTH and {effect}: it has {wrong_login}"),
+        ),
+    )
+}
+
+/// Describes what the probe sends instead of the password. Returns `None` if the probe may be able
+/// to log in, or if its failure is harmless.
+fn describe_wrong_login(
+    facts: &ManifestFacts<'_>,
+    probe: &str,
+    password: Option<&str>,
+) -> Option<String> {
+    let server = &facts.redis.server;
+    let commands = facts.probe_commands(probe);
+    // The first command calls a script if the probe runs in a shell.
+    let has_shell = commands.first()?.calls_recorded_script;
+    let redis_cli = commands.iter().find(|command| command.is_redis_cli())?;
+    let sent_password = password_argument(redis_cli);
+    let environment = facts.objects.environment(&facts.container(server)?);
+
+    if let Some(argument) = sent_password
+        && sent_password != password
+        && let Some(description) = describe_unexpanded_variable(facts, argument, has_shell)
+    {
+        return Some(description);
+    }
+
+    let password = password?;
+    if commands.iter().any(|command| may_log_in(command, password)) {
+        return None;
+    }
+    if sent_password.is_some() {
+        return Some("another password than Redis".to_owned());
+    }
+
+    // A probe without a password still shows that the process runs, and is common. It is harmless
+    // unless another Compose service waits for it.
+    let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
+    if !has_auth_variable && facts.is_compose(server) && facts.redis_workload()?.is_awaited() {
+        return Some("no password".to_owned());
+    }
+    None
+}
+
+/// Returns the argument after `-a` or `--pass`.
+fn password_argument(redis_cli: &ScriptCommand) -> Option<&str> {
+    let arguments = redis_cli.arguments().iter().map(String::as_str);
+    arguments.skip_while(|word| !["-a", "--pass"].contains(word)).nth(1)
+}
+
+/// Whether a command has the password, an unknown value, a URL with a login, or another way to log
+/// in.
+fn may_log_in(command: &ScriptCommand, password: &str) -> bool {
+    let has_login =
+        |word: &String| word == password || word.contains(['$', '@']) || word.contains("CLI_AUTH=");
+    command.contains_words("AUTH") || command.arguments().iter().any(has_login)
+}
+
+/// Describes the password argument, if it refers to a variable of the container and neither a shell
+/// nor Kubernetes expands that reference.
+fn describe_unexpanded_variable(
+    facts: &ManifestFacts<'_>,
+    argument: &str,
+    has_shell: bool,
+) -> Option<String> {
+    let container = facts.container(&facts.redis.server)?;
+    let name = argument.strip_prefix('$')?.trim_matches(['$', '{', '}', '(', ')']);
+    if !facts.objects.environment(&container).iter().any(|variable| variable.name == name) {
+        return None;
+    }
+
+    // Kubernetes expands `$(NAME)`. The other forms need a shell.
+    if !argument.starts_with("$(") {
+        if has_shell {
+            return None;
+        }
+        return Some(format!("the variable {name} and no shell that fills it in"));
+    }
+
+    let has_literal_value = container
+        .items("env")
+        .any(|(_, variable)| variable["name"] == name && variable["value"].is_string());
+    if has_literal_value {
+        return None;
+    }
+    Some(format!(
+        "the variable {name}, and in a probe Kubernetes fills in only variables with a literal \
+         value"
+    ))
+}

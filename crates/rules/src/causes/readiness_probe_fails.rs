@@ -1,0 +1,61 @@
+//! Rule: a server answers, but its readiness probe or Compose healthcheck fails.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `inspect` reports what a test run shows without any symptom.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run.
+
+use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use redis_conformance_observation::{observation::EventObservation, view::ProblemKind};
+
+pub(super) const RULE: CauseRule = CauseRule {
+    id: "readiness-probe-fails",
+    title: "A running server never becomes ready",
+    explanation: "The server answers, but its readiness probe fails, so Services leave the pod \
+                  out.",
+    fix: "Check the probe's command, port and password.",
+    confirm,
+    inspect: |facts, observation| Vec::from_iter(explain_unhealthy_service(facts, observation)),
+    ..CauseRule::FALLBACK
+};
+
+/// Explains a pod that is not ready by quoting the kubelet's last Event about its readiness probe.
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::NotReady]) {
+        return None;
+    }
+
+    let member = context.affected_member().filter(|member| member.answers())?;
+    let warning = context.observation.warnings.iter().rfind(|warning| {
+        warning.object == member.pod && warning.message.starts_with("Readiness probe")
+    })?;
+
+    // That Event does not name the container, so with several probes it is unknown which one
+    // failed.
+    let containers = context.facts.workload(context.server())?.containers();
+    let probe_count =
+        containers.filter(|container| container.json["readinessProbe"].is_object()).count();
+    let place = if probe_count > 1 { None } else { context.place_of_field("readinessProbe") };
+
+    let why = "the server answers, but a readiness probe of its pod fails";
+    Some(context.explain(why).at(place).quote(warning.message.as_str()))
+}
+
+/// Reports a Compose service that works, but was unhealthy both before and after the event.
+fn explain_unhealthy_service(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Option<Explanation> {
+    let member = observation.before.view.members.iter().find(|member| member.is_unhealthy)?;
+    let at_end = &observation.after.as_ref().unwrap_or(&observation.before).view;
+    let is_still_unhealthy =
+        at_end.members.iter().any(|later| later.is_unhealthy && later.workload == member.workload);
+    if !is_still_unhealthy {
+        return None;
+    }
+
+    let server = facts.server_of(member);
+    let why = "the server answers, but its healthcheck fails";
+    Some(Explanation::new(server, why).at(facts.place_of_field(server, "readinessProbe")))
+}
