@@ -77,8 +77,6 @@ use scenario::steps::codegen;
 pub mod cli;
 mod compare;
 mod compat;
-#[doc(hidden)]
-pub mod report;
 mod scenario;
 mod systems;
 

@@ -12,10 +12,7 @@ use super::{
     output::{print, print_error},
     report_file::{ReportFile, report_parser},
 };
-use crate::{
-    report::{ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line},
-    scenario::selection::{manifest_problem, similar_names},
-};
+use crate::scenario::selection::{manifest_problem, similar_names};
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
@@ -29,6 +26,9 @@ use redis_conformance_manifest::{
     unanalyzable_servers,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_report::{
+    ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line,
+};
 use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{
     Exit, Reported,

@@ -12,10 +12,6 @@ use super::{
     session::RunSession,
 };
 use crate::{
-    report::{
-        Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, RunReport, Style, Tour,
-        capitalize, nearby, shell_words, show,
-    },
     scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements},
     systems::BUILT_INS,
 };
@@ -24,6 +20,10 @@ use clap::Args;
 use redis_conformance_base::wait::{at_most, pause};
 use redis_conformance_images::{WITHOUT_REGISTRY_VARIABLE, is_without_registries};
 use redis_conformance_plan::config_file::Systems;
+use redis_conformance_report::{
+    Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, RunReport, Style, Tour, capitalize,
+    nearby, shell_words, show,
+};
 use redis_conformance_verdicts::{Exit, ScenarioResult};
 use std::{
     collections::BTreeSet,

@@ -9,10 +9,7 @@ use super::{
     progress::{cancelled_by_signals, send, show_progress},
     target::with_registries,
 };
-use crate::{
-    report::{Event, size},
-    scenario::selection::Selection,
-};
+use crate::scenario::selection::Selection;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
@@ -20,6 +17,7 @@ use redis_conformance_base::{time::written, trust::Trust};
 use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Pull, Removal, Store};
+use redis_conformance_report::{Event, size};
 use redis_conformance_verdicts::Exit;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,10 +5,10 @@
 //! event.
 
 use super::{CommandError, headings, session::RunSession};
-use crate::report::RunReport;
 use clap::Args;
 use redis_conformance_base::time::duration;
 use redis_conformance_plan::config_file::{Config, PathLimits};
+use redis_conformance_report::RunReport;
 use redis_conformance_verdicts::{SurvivalLimits, survival::Event};
 use std::{path::Path, time::Duration};
 

@@ -1,10 +1,7 @@
 //! `list`: the deployments with a Redis below a path.
 
 use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
-use crate::{
-    report::{DeploymentList, LIST_FORMATS, Style},
-    scenario::selection::manifest_problem,
-};
+use crate::scenario::selection::manifest_problem;
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::trust::Trust;
@@ -13,6 +10,7 @@ use redis_conformance_manifest::{
     inventory::{Inventory, OnBuildError},
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_report::{DeploymentList, LIST_FORMATS, Style};
 use redis_conformance_verdicts::Exit;
 use std::{io, path::PathBuf};
 

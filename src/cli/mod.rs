@@ -54,7 +54,6 @@ mod whole_report;
 mod without_pods;
 
 use crate::{
-    report::{ColorWhen, Style},
     scenario::{
         problem::CommandError,
         protocol::{RunMessage, RunRequest},
@@ -66,6 +65,7 @@ use output::print_error;
 use redis_conformance_base::{build, open_files, root::BaseFolder};
 use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_report::{ColorWhen, Style};
 use redis_conformance_verdicts::Exit;
 use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
@@ -290,7 +290,7 @@ fn enter_node() -> Result<ExitCode, CommandError> {
 }
 
 fn reply_failed(error: &str) {
-    reply(&RunMessage::Failed(crate::report::escape_ci_commands(error)));
+    reply(&RunMessage::Failed(redis_conformance_report::escape_ci_commands(error)));
 }
 
 /// Sends a message to the program that started this process, such as `gate` or a test program.

@@ -21,7 +21,6 @@ use super::{
     session::RunSession,
 };
 use crate::{
-    report::{Style, mutation_run_json, mutation_run_text, nearby},
     scenario::{
         case::{Case, Subject},
         run::{
@@ -40,6 +39,7 @@ use redis_conformance_plan::{
     mutants,
     mutants::mistakes::{GeneralMistake, MISTAKES},
 };
+use redis_conformance_report::{Style, mutation_run_json, mutation_run_text, nearby};
 use redis_conformance_verdicts::{
     Exit,
     mistakes::{MutationRun, MutationScope},

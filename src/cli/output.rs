@@ -1,8 +1,8 @@
 //! Writes to standard output and error; a closed pipe is not an error.
 
 use super::CommandError;
-use crate::report::escape_ci_commands;
 use anyhow::Context as _;
+use redis_conformance_report::escape_ci_commands;
 use std::io::{self, Write};
 
 /// Writes to standard output.

@@ -1,8 +1,8 @@
 //! `FORMAT=FILE`: where a report is written, and how.
 
 use super::CommandError;
-use crate::report::{Format, Style};
 use anyhow::Context as _;
+use redis_conformance_report::{Format, Style};
 use std::{
     fs::{self, File},
     path::PathBuf,

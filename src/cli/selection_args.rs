@@ -6,7 +6,6 @@
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use crate::{
-    report::evidence::{Clock, EvidenceContents, Store, replacement_for, reserve_run},
     scenario::{
         case::OldManifests,
         run::JOBS_PER_CORE,
@@ -21,6 +20,9 @@ use redis_conformance_manifest::{STANDARD_INPUT, inventory::OnBuildError};
 use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},
     config_file::Config,
+};
+use redis_conformance_report::evidence::{
+    Clock, EvidenceContents, Store, replacement_for, reserve_run,
 };
 use std::{
     collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,

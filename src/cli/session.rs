@@ -14,27 +14,25 @@ use super::{
     selection_args::SelectionArgs,
     target,
 };
-use crate::{
-    report::{
-        Event, Purpose, RunReport, SystemOrigin,
-        evidence::{Clock, EvidenceContents},
-        skipped_overlays_remark,
+use crate::scenario::{
+    case::{Case, NodeDemand, Provider, Rendered, operators},
+    protocol::{Remark, RemarkKind, RunResults},
+    run::{
+        Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper, mark_untried,
+        shadowing_definition_errors,
     },
-    scenario::{
-        case::{Case, NodeDemand, Provider, Rendered, operators},
-        protocol::{Remark, RemarkKind, RunResults},
-        run::{
-            Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper, mark_untried,
-            shadowing_definition_errors,
-        },
-        selection::Subjects,
-        steps::own::rust_steps,
-    },
+    selection::Subjects,
+    steps::own::rust_steps,
 };
 use anyhow::Context as _;
 use redis_conformance_base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339};
 use redis_conformance_manifest::LoadOptions;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_report::{
+    Event, Purpose, RunReport, SystemOrigin,
+    evidence::{Clock, EvidenceContents},
+    skipped_overlays_remark,
+};
 use redis_conformance_verdicts::{ScenarioResult, SurvivalLimits, Verdict};
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 use tokio::{

@@ -6,7 +6,6 @@
 
 use super::{CliArguments, CommandError, output::print};
 use crate::{
-    report::{Paint, Style},
     scenario::steps::{
         DocumentedStep,
         codegen::PARAMETER_PATTERNS,
@@ -19,6 +18,7 @@ use crate::{
 use clap::{Args, ValueEnum};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::spec::{Document, definitions};
+use redis_conformance_report::{Paint, Style};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt::Write as _};
 

@@ -2,7 +2,7 @@
 //! verdict has been printed by then, so a failure to save is only a warning.
 
 use super::{output::print_error, selection_args::SelectionArgs};
-use crate::report::{
+use redis_conformance_report::{
     WholeReport,
     evidence::{Clock, EvidenceContents},
     nearby,

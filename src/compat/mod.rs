@@ -13,6 +13,7 @@
 mod built_in;
 pub mod config;
 pub mod manifest;
+pub mod report;
 pub mod target;
 
 pub use target as targets;
@@ -24,7 +25,7 @@ pub mod case {
 }
 
 pub mod evidence {
-    pub use crate::report::evidence::{
+    pub use redis_conformance_report::evidence::{
         Clock, Evidence, EvidenceError, REDACTED, Recorded, Redactor, Store, diagnose,
         free_mebibytes, run_id, slug,
     };

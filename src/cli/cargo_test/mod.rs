@@ -282,11 +282,11 @@ fn waiting_trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
         TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => Err(format!(
             "incomplete: {}\n{INCOMPLETE_IN_NEXTEST}",
-            crate::report::escape_ci_commands(&reason)
+            redis_conformance_report::escape_ci_commands(&reason)
         )
         .into()),
         TestOutcome::Incomplete { reason } => {
-            Ok(Completion::ignored_with(crate::report::escape_ci_commands(&reason)))
+            Ok(Completion::ignored_with(redis_conformance_report::escape_ci_commands(&reason)))
         }
         TestOutcome::Failed { report } => Err(report.into()),
     })

@@ -7,12 +7,12 @@
 use super::outcome::test_outcome;
 use crate::{
     cli::target::TargetArgs,
-    report::RunReport,
     scenario::{
         case::{Case, VARIANT_TAG},
         protocol::{RunMessage, TestFilter},
     },
 };
+use redis_conformance_report::RunReport;
 use redis_conformance_verdicts::{ScenarioResult, survival::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,11 +2,11 @@
 //! lack. A target is where the pods run.
 
 use super::DoctorRow;
-use crate::report::{Paint, Style};
 use redis_conformance_base::{
     host::{HostCheck, docker, pods, programs},
     remedy::Os,
 };
+use redis_conformance_report::{Paint, Style};
 use std::fmt::Write as _;
 
 /// The target that a command needs.

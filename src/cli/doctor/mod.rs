@@ -5,12 +5,12 @@ mod commands;
 mod resources;
 
 use super::{CliArguments, CommandError, output::print, target::has_feature};
-use crate::report::{Paint, Style};
 use redis_conformance_base::{
     host::{Host, HostCheck, HostCheckStatus, ThisHost, docker, pods, programs},
     remedy::Os,
 };
 use redis_conformance_local::node;
+use redis_conformance_report::{Paint, Style};
 use redis_conformance_verdicts::Exit;
 use std::fmt::Write as _;
 

@@ -25,10 +25,7 @@ use super::{
     list::{inventory, runtime},
     output::print,
 };
-use crate::{
-    report::{command_line, escape_ci_commands},
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
@@ -48,6 +45,7 @@ use redis_conformance_plan::{
     config_file::{Config, FILE},
     spec::Markdown,
 };
+use redis_conformance_report::{command_line, escape_ci_commands};
 use redis_conformance_survival::run::peers;
 use redis_conformance_verdicts::Exit;
 use serde_json::Value;

@@ -2,14 +2,12 @@
 //!
 //! Each method sends a request to the scenario that runs the deployment, and waits for its reply.
 
-use crate::{
-    report::escape_ci_commands,
-    scenario::protocol::{
-        FixtureServer, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply, ScenarioRequest,
-        ScenarioRequestError,
-    },
+use crate::scenario::protocol::{
+    FixtureServer, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply, ScenarioRequest,
+    ScenarioRequestError,
 };
 use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
+use redis_conformance_report::escape_ci_commands;
 use std::{fmt, net::SocketAddr, time::Duration};
 use tokio::sync::{mpsc::UnboundedSender, oneshot};
 

@@ -13,7 +13,6 @@ use crate::{
         selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
         session::RunSession,
     },
-    report::{Event, Purpose},
     scenario::{
         case::{Case, DEPLOYS_TAG, DISRUPTIVE},
         protocol::{ReplyResult, RunMessage, ScenarioRequest, ScenarioRequestError},
@@ -29,6 +28,7 @@ use redis_conformance_plan::{
     spec,
     spec::{definitions, expand},
 };
+use redis_conformance_report::{Event, Purpose};
 use redis_conformance_verdicts::{Exit, Outcome, step_and_message};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{

@@ -26,14 +26,11 @@ use super::{
     selection_args::SelectionArgs,
     shard::{ShardNumber, ShardSplit},
 };
-use crate::{
-    report::{FORMATS, RunReport, escape_ci_commands, plural},
-    scenario::{
-        case::{Case, OldManifests},
-        protocol::{CompareOptions, RunRequest, TestFilter},
-        run::dry_run,
-        selection::{EventChoice, Subjects},
-    },
+use crate::scenario::{
+    case::{Case, OldManifests},
+    protocol::{CompareOptions, RunRequest, TestFilter},
+    run::dry_run,
+    selection::{EventChoice, Subjects},
 };
 use anyhow::Context as _;
 use bytesize::ByteSize;
@@ -44,6 +41,7 @@ use redis_conformance_plan::{
     config_file::{Config, Exemption},
     spec::{Coverage, Scenario, Tags},
 };
+use redis_conformance_report::{FORMATS, RunReport, escape_ci_commands, plural};
 use redis_conformance_verdicts::{Exit, is_generic, survival::Event};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 

@@ -20,8 +20,6 @@ use crate::{
         shard::ShardSplit,
         whole_report,
     },
-    report,
-    report::{Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby},
     scenario::{
         case::{Case, Subject},
         protocol::{RunMessage, RunRequest},
@@ -32,6 +30,10 @@ use crate::{
 use anyhow::Context as _;
 use redis_conformance_manifest::applications::likely_workers;
 use redis_conformance_plan::{config_file::Config, spec::Coverage};
+use redis_conformance_report as report;
+use redis_conformance_report::{
+    Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby,
+};
 use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};

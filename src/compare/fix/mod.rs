@@ -15,12 +15,9 @@ mod search;
 mod tree;
 mod trial;
 
-use crate::{
-    report::FixReport,
-    scenario::{
-        problem::CommandError,
-        selection::{Selection, manifest_problem},
-    },
+use crate::scenario::{
+    problem::CommandError,
+    selection::{Selection, manifest_problem},
 };
 use anyhow::Context as _;
 use outside::OutsideDeployments;
@@ -31,6 +28,7 @@ use redis_conformance_manifest::{
     relative,
 };
 use redis_conformance_plan::{config_file, config_file::Config};
+use redis_conformance_report::FixReport;
 use redis_conformance_verdicts::Exit;
 pub(crate) use request::FixRequest;
 use search::{FixSearch, FixTarget};

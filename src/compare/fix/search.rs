@@ -14,10 +14,7 @@ use super::{
     tree::FileTree,
     trial::FixTrial,
 };
-use crate::{
-    report::{FixReport, NotFixed, VerifiedFix},
-    scenario::{problem::CommandError, protocol::CompareOptions},
-};
+use crate::scenario::{problem::CommandError, protocol::CompareOptions};
 use anyhow::Context as _;
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
@@ -26,6 +23,7 @@ use redis_conformance_manifest::{
     inventory::{DeploymentCandidate, DiscoveredDeployment},
     normalize_path,
 };
+use redis_conformance_report::{FixReport, NotFixed, VerifiedFix};
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{guard, guard::AcceptedRepair, push_new};
 use redis_conformance_verdicts::{

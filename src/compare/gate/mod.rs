@@ -53,13 +53,13 @@ mod version;
 
 use crate::{
     compare::versions::{Repository, VersionError},
-    report::Compared,
     scenario::problem::CommandError,
 };
 use anyhow::Context as _;
 use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::normalize_path;
 use redis_conformance_plan::{config_file, config_file::Config};
+use redis_conformance_report::Compared;
 use redis_conformance_verdicts::change::Changes;
 pub(crate) use request::GateRequest;
 use set::ComparedSet;

@@ -19,7 +19,6 @@ mod starts;
 mod subject;
 mod workloads;
 
-use crate::report::evidence::slug;
 use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
@@ -31,6 +30,7 @@ use redis_conformance_plan::{
     mutants::Mutant,
     spec::{Property, Scenario},
 };
+use redis_conformance_report::evidence::slug;
 use redis_conformance_survival::run::why_event_cannot_happen;
 use redis_conformance_target::{Target, TargetError};
 use redis_conformance_verdicts::survival;

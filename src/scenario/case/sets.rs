@@ -8,13 +8,13 @@
 //! A Redis is identified by its *position* in [`Roles::redis`]. An `index` is something else: it
 //! looks up the objects of the manifests.
 
-use crate::report::NOT_RESTARTED;
 use redis_conformance_manifest::{
     Object, ObjectIndex, Roles,
     applications::{AppConnection, RedisUsage},
     roles::{ContainerId, Redis, Volume},
 };
 use redis_conformance_observation::events::{Event, EventNeeds};
+use redis_conformance_report::NOT_RESTARTED;
 
 /// The representatives of all Redis servers of one system under test.
 #[derive(Debug, Default)]

@@ -4,7 +4,6 @@
 //! its standard error is its log.
 
 use super::{DecodeError, RunMessage, RunRequest, RunResults, TestOutcome, decode};
-use crate::report::escape_ci_commands;
 use anyhow::Context as _;
 use futures::future::try_join;
 use nix::{
@@ -12,6 +11,7 @@ use nix::{
     unistd::Pid,
 };
 use redis_conformance_base::trust::Trust;
+use redis_conformance_report::escape_ci_commands;
 use redis_conformance_verdicts::Exit;
 use std::{
     convert::Infallible,

@@ -11,8 +11,8 @@ use super::{
     },
     decode,
 };
-use crate::report::escape_ci_commands;
 use redis_conformance_base::build;
+use redis_conformance_report::escape_ci_commands;
 use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},

@@ -14,15 +14,9 @@ use super::{
     load::LoadMeter,
     release_unused_environment, violations,
 };
-use crate::{
-    report::{
-        Event,
-        evidence::{Evidence, EvidenceError},
-    },
-    scenario::{
-        case::{Case, Environments},
-        steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
-    },
+use crate::scenario::{
+    case::{Case, Environments},
+    steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
 };
 use futures::FutureExt as _;
 use redis_conformance_base::{
@@ -30,6 +24,10 @@ use redis_conformance_base::{
     wait::{pause, watched},
 };
 use redis_conformance_plan::spec::Guarantee;
+use redis_conformance_report::{
+    Event,
+    evidence::{Evidence, EvidenceError},
+};
 use redis_conformance_verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult, redaction::redact};
 use std::{
     cell::RefCell,

@@ -8,7 +8,8 @@
 //! and a second round for whatever is still undecided. A *case* is one scenario to run, and the
 //! *fate* of a change says whether a scenario noticed it.
 
-use crate::{report::Purpose, scenario::case::Case};
+use crate::scenario::case::Case;
+use redis_conformance_report::Purpose;
 use redis_conformance_verdicts::{ScenarioResult, mistakes::MutationRun};
 
 /// A set of changes to the manifests of one system, with the scenarios that should notice them.

@@ -714,11 +714,9 @@ fn final_fate(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        report::Purpose,
-        scenario::run::{Executor, Experiments},
-    };
+    use crate::scenario::run::{Executor, Experiments};
     use redis_conformance_plan::mutants::mistakes::MISTAKES;
+    use redis_conformance_report::Purpose;
     use redis_conformance_verdicts::mistakes::Proof;
     use rstest::rstest;
     use std::cell::RefCell;

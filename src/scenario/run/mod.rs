@@ -32,12 +32,9 @@ mod targeted;
 mod trial;
 mod violations;
 
+use crate::scenario::case::order_for_cluster;
 pub use crate::scenario::case::{
     Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant,
-};
-use crate::{
-    report::{Event, evidence::Store},
-    scenario::case::order_for_cluster,
 };
 use attempt::CaseAttempt;
 pub(crate) use binding::shadowing_definition_errors;
@@ -53,6 +50,7 @@ use redis_conformance_base::{
     open_files,
     wait::{Waiting, pause},
 };
+use redis_conformance_report::{Event, evidence::Store};
 use redis_conformance_traffic::Progress;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, SurvivalLimits};
 pub(crate) use side_checks::mark_untried;
@@ -355,9 +353,9 @@ fn emit(events: &UnboundedSender<Event>, event: Event) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::evidence::Clock;
     use async_trait::async_trait;
     use redis_conformance_base::wait::watched;
+    use redis_conformance_report::evidence::Clock;
     use redis_conformance_target::{Target, TargetError};
     use tokio::{sync::mpsc::unbounded_channel, time};
 

@@ -6,19 +6,17 @@
 //! is only a warning.
 
 use super::{Runner, binding, end::ScenarioEnd};
-use crate::{
-    report::Event,
-    scenario::{
-        case::Case,
-        steps::{
-            BoundStep, Circumstance, Failure, StepResult, World, recommendations,
-            requests::check_summary, with_fix,
-        },
+use crate::scenario::{
+    case::Case,
+    steps::{
+        BoundStep, Circumstance, Failure, StepResult, World, recommendations,
+        requests::check_summary, with_fix,
     },
 };
 use cucumber::gherkin::StepType;
 use redis_conformance_base::wait::{pause, watched};
 use redis_conformance_plan::spec::{Property, Scenario};
+use redis_conformance_report::Event;
 use redis_conformance_verdicts::{Cause, Outcome};
 use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};

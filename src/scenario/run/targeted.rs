@@ -7,12 +7,9 @@
 //! This module also classifies what a scenario checks. That decides which of the general mutants,
 //! such as those that lose data, the scenario should notice.
 
-use crate::{
-    report::evidence::slug,
-    scenario::{
-        case::{Case, DEPLOYS_TAG},
-        steps::requests::counterexample::Counterexample,
-    },
+use crate::scenario::{
+    case::{Case, DEPLOYS_TAG},
+    steps::requests::counterexample::Counterexample,
 };
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_manifest::{ManifestSet, Roles};
@@ -20,6 +17,7 @@ use redis_conformance_plan::{
     mutants::{Change, Killer, Mutant},
     spec::{Property, Scenario},
 };
+use redis_conformance_report::evidence::slug;
 use std::sync::Arc;
 
 /// The prefix of the name of a mutant that changes a Redis setting.

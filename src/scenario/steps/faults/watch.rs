@@ -12,19 +12,17 @@ use super::{
     pods::{OldPodCounts, PodWatch},
     record::{self, RedisImpact},
 };
-use crate::{
-    report::evidence::Evidence,
-    scenario::steps::{
-        StepResult, World,
-        stage::live::allowed_start_duration,
-        survival::workers,
-        words::{StepCheck, Wait},
-    },
+use crate::scenario::steps::{
+    StepResult, World,
+    stage::live::allowed_start_duration,
+    survival::workers,
+    words::{StepCheck, Wait},
 };
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::wait::{Poll, pause, poll, watched};
 use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::{Property, has_step_function};
+use redis_conformance_report::evidence::Evidence;
 use redis_conformance_survival::{
     fault::grace_period,
     run::{SurvivalRun, WaitGoal, tracker},

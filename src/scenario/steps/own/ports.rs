@@ -8,20 +8,18 @@
 //! The [`SurvivalRun`], or "run", is the part of a scenario that polls the Redis servers and
 //! injects faults. It knows which server is the master.
 
-use crate::{
-    report::evidence::Evidence,
-    scenario::steps::{
-        Failure, StepResult, World,
-        client_pods::client_in,
-        stage::{
-            names,
-            services::{container_ports_behind, services},
-        },
+use crate::scenario::steps::{
+    Failure, StepResult, World,
+    client_pods::client_in,
+    stage::{
+        names,
+        services::{container_ports_behind, services},
     },
 };
 use redis_conformance_base::wait::{pause, watched};
 use redis_conformance_manifest::{ManifestSet, Object, Workload};
 use redis_conformance_observation::view::RedisTopology;
+use redis_conformance_report::evidence::Evidence;
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::json;

@@ -8,15 +8,13 @@
 //! the whole system in the report. Each way in which the run differs from production is also
 //! recorded as an [`Assumption`], which may limit the scenario's verdict.
 
-use crate::{
-    report::NOT_STARTED,
-    scenario::steps::{
-        Failure, StepResult, needs_applications,
-        stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
-    },
+use crate::scenario::steps::{
+    Failure, StepResult, needs_applications,
+    stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_report::NOT_STARTED;
 use redis_conformance_target::{
     Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted,
 };
@@ -338,12 +336,10 @@ fn has_volume_of(objects: &[Object], class: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        report::evidence::{Clock, Store},
-        scenario::case::{Case, Environments, Provider},
-    };
+    use crate::scenario::case::{Case, Environments, Provider};
     use async_trait::async_trait;
     use redis_conformance_manifest::ManifestSet;
+    use redis_conformance_report::evidence::{Clock, Store};
     use redis_conformance_target::{Target, fake::FakeTarget};
     use std::sync::Arc;
 

@@ -36,12 +36,9 @@ mod stand_ins;
 mod start;
 mod tools;
 
-use crate::{
-    report::evidence::{Evidence, Recorded, diagnose},
-    scenario::{
-        case::{Case, Environments},
-        steps::{Failure, StepResult},
-    },
+use crate::scenario::{
+    case::{Case, Environments},
+    steps::{Failure, StepResult},
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
@@ -51,6 +48,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::events::FilledResource;
 use redis_conformance_plan::built_in::BuiltIns;
+use redis_conformance_report::evidence::{Evidence, Recorded, diagnose};
 use redis_conformance_runbook::ToolScope;
 use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
 use serde_json::Value;

@@ -9,7 +9,8 @@
 //! these periods. The `what` of an [`Event`] is its description. An *outage* is a period in which a
 //! fault kept the clients from writing.
 
-use crate::{report::evidence::Clock, scenario::steps::World};
+use crate::scenario::steps::World;
+use redis_conformance_report::evidence::Clock;
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
 use redis_conformance_verdicts::history::{

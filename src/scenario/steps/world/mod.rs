@@ -11,23 +11,21 @@ pub(super) mod runtime;
 mod settings;
 mod state;
 
-use crate::{
-    report::evidence::Evidence,
-    scenario::{
-        case::{Case, Environments},
-        steps::{
-            application::ApplicationState,
-            data::ScenarioData,
-            failure::{Failure, StepResult},
-            faults::FaultTimeline,
-            own,
-            recommendations::Recommendations,
-            stage::{ScenarioStage, assumed},
-            survival::SurvivalState,
-        },
+use crate::scenario::{
+    case::{Case, Environments},
+    steps::{
+        application::ApplicationState,
+        data::ScenarioData,
+        failure::{Failure, StepResult},
+        faults::FaultTimeline,
+        own,
+        recommendations::Recommendations,
+        stage::{ScenarioStage, assumed},
+        survival::SurvivalState,
     },
 };
 use redis_conformance_plan::spec::Property;
+use redis_conformance_report::evidence::Evidence;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::Progress;
 use redis_conformance_verdicts::Outcome;

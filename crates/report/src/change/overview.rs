@@ -1,0 +1,110 @@
+//! Writes the sentences about a `gate` comparison as a whole: the heading of its merge request
+//! comment, and the list of tests that did not run.
+//!
+//! A [`Change`] is the result of one guarantee or one event (a built-in disruption) before and
+//! after the change. Its [`Turn`] says whether it got better or worse.
+
+use super::tables::{describe_change, folder_list, row_label};
+use crate::style::plural;
+use redis_conformance_verdicts::{
+    Ending, Exit,
+    change::{Change, Changes, Found, Turn},
+    finding::Severity,
+    survival::Fate,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the heading. It names the first guarantee that the change breaks, or else an event that
+/// got worse. Results that were already bad appear only in the table.
+pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
+    let (guarantees, events): (Vec<&Change>, Vec<&Change>) =
+        changes.turned(&[Turn::Worse]).partition(|change| change.is_of_guarantee());
+    let first_unblocked = guarantees.iter().find(|change| !changes.is_blocked(change));
+    let regression = if let Some(first) = first_unblocked.or(guarantees.first()) {
+        let others = guarantees.len() - 1;
+        row_label(changes, first) + &and_more(others, &plural(others, "more guarantee"))
+    } else if let Some(first) = events.iter().min_by_key(|change| !change.fate_got_worse()) {
+        // An event whose effect on the data got worse is preferred to one with only a new finding.
+        let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
+        let others = subjects.len() - 1;
+        describe_harm(changes, first) + &and_more(others, &format!("{others} more Redis"))
+    } else if ending.exit == Exit::Conformant && has_only_old_faults(changes) {
+        return "nothing got worse".into();
+    } else {
+        return ending.reason.lines().next().unwrap_or_default().to_owned();
+    };
+
+    if changes.error.is_some() {
+        format!("unfinished, and worse so far: {regression}")
+    } else {
+        format!("worse than before: {regression}")
+    }
+}
+
+fn and_more(count: usize, words: &str) -> String {
+    if count == 0 { String::new() } else { format!(" (and {words})") }
+}
+
+/// Whether there are bad results, all of them were as bad before the change, and no Rule was
+/// edited.
+fn has_only_old_faults(changes: &Changes) -> bool {
+    let has_any_of = |turns: &[Turn]| changes.turned(turns).next().is_some();
+    has_any_of(&[Turn::AsBad])
+        && !has_any_of(&[Turn::NewAndBad, Turn::Accepted])
+        && changes.edited_rules().is_empty()
+}
+
+/// Describes how an event got worse for a Redis.
+fn describe_harm(changes: &Changes, change: &Change) -> String {
+    let redis = changes.in_input_terms(&change.system, &change.subject);
+    let event = row_label(changes, change);
+    if change.after == Some(Found::Fate(Fate::Loses)) && change.fate_got_worse() {
+        return format!("{redis} loses writes ({event})");
+    }
+
+    let new_findings = change
+        .findings
+        .iter()
+        .filter(|index| !changes.is_old_finding(**index))
+        .map(|index| &changes.findings[*index].finding);
+    // The first error is preferred, or else the first finding.
+    match new_findings.min_by_key(|finding| finding.severity != Severity::Error) {
+        Some(finding) => format!("{redis}: {}", finding.title()),
+        None => format!("{redis}: {} ({event})", describe_change(changes, change)),
+    }
+}
+
+/// Returns a sentence for each shared run, and one for all tests that an early end skipped.
+pub(super) fn coverage(changes: &Changes) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (tested_deployment, equal_deployments) in &changes.deployments_sharing_results {
+        lines.push(format!(
+            "The same Redis as in {tested_deployment}, so they share its run: {}.",
+            folder_list(equal_deployments)
+        ));
+    }
+
+    let mut skipped = Vec::new();
+    let mut systems_by_events = BTreeMap::<_, Vec<&String>>::new();
+    for not_run in &changes.not_run {
+        if not_run.events.is_empty() {
+            skipped.push(format!(
+                "some or all scenarios of {} in {}",
+                not_run.guarantees.join(", "),
+                not_run.system
+            ));
+        } else {
+            systems_by_events.entry(not_run.events.join(", ")).or_default().push(&not_run.system);
+        }
+    }
+    skipped.extend(
+        systems_by_events
+            .into_iter()
+            .map(|(events, systems)| format!("the events ({events}) in {}", folder_list(systems))),
+    );
+    if !skipped.is_empty() {
+        let why = if changes.error.is_some() { "the gate ended early" } else { "of --fail-fast" };
+        lines.push(format!("Not run, because {why}: {}.", skipped.join("; ")));
+    }
+    lines
+}
