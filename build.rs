@@ -109,7 +109,7 @@ fn embedded(root: &Path, folders: &[&str]) -> io::Result<String> {
 /// register of steps knows it.
 fn explanations(root: &Path) -> io::Result<String> {
     let mut table = String::from("&[\n");
-    for file in inputs(root, &["src/scenario/steps", "src/systems"])? {
+    for file in inputs(root, &["src/systems"])? {
         if file.extension().is_none_or(|extension| extension != "rs") {
             continue;
         }

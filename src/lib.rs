@@ -72,12 +72,11 @@ pub use cli::{
 pub use compat::manifest;
 use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, when};
 pub use redis;
-use scenario::steps::codegen;
+use redis_conformance_scenario::steps::codegen;
 
 pub mod cli;
 mod compare;
 mod compat;
-mod scenario;
 mod systems;
 
 #[doc(hidden)]

@@ -1,9 +1,9 @@
 //! The flags for Helm charts.
 
 use super::headings;
-use crate::scenario::selection::ChartSettings;
 use clap::Args;
 use redis_conformance_manifest::GivenSecrets;
+use redis_conformance_scenario::selection::ChartSettings;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ChartFlags {

@@ -12,7 +12,6 @@ use super::{
     output::{print, print_error},
     report_file::{ReportFile, report_parser},
 };
-use crate::scenario::selection::{manifest_problem, similar_names};
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
@@ -30,6 +29,7 @@ use redis_conformance_report::{
     ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line,
 };
 use redis_conformance_rules as rules;
+use redis_conformance_scenario::selection::{manifest_problem, similar_names};
 use redis_conformance_verdicts::{
     Exit, Reported,
     excerpt::Excerpts,

@@ -11,10 +11,7 @@ use super::{
     selection_args::SelectionArgs,
     session::RunSession,
 };
-use crate::{
-    scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements},
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use anyhow::Context as _;
 use clap::Args;
 use redis_conformance_base::wait::{at_most, pause};
@@ -24,6 +21,7 @@ use redis_conformance_report::{
     Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, RunReport, Style, Tour, capitalize,
     nearby, shell_words, show,
 };
+use redis_conformance_scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements};
 use redis_conformance_verdicts::{Exit, ScenarioResult};
 use std::{
     collections::BTreeSet,

@@ -1,8 +1,8 @@
 //! Parses the values of `--event` and `--require`. An event is something that a test does to a
 //! Redis, such as `pod-deleted`.
 
-use crate::scenario::selection::EventChoice;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use redis_conformance_scenario::selection::EventChoice;
 use redis_conformance_verdicts::survival::Event;
 
 fn names() -> impl Iterator<Item = PossibleValue> {

@@ -7,11 +7,12 @@ use super::{
     selection_args::SelectionArgs,
     whole_report,
 };
-use crate::{compare::fix::FixRequest, scenario::selection::EventChoice};
+use crate::compare::fix::FixRequest;
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{FIXED_FORMATS, Style, WholeReport};
+use redis_conformance_scenario::selection::EventChoice;
 use redis_conformance_verdicts::{Exit, survival::Event};
 use std::io;
 

@@ -13,12 +13,12 @@ use super::{
 };
 use crate::{
     compare::{gate, gate::GateRequest},
-    scenario::selection::{EventChoice, Selection},
     systems::BUILT_INS,
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line};
+use redis_conformance_scenario::selection::{EventChoice, Selection};
 use redis_conformance_verdicts::{Ending, Exit};
 use std::{env, io, path::Path};
 use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};

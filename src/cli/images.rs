@@ -9,7 +9,6 @@ use super::{
     progress::{cancelled_by_signals, send, show_progress},
     target::with_registries,
 };
-use crate::scenario::selection::Selection;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
@@ -18,6 +17,7 @@ use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Pull, Removal, Store};
 use redis_conformance_report::{Event, size};
+use redis_conformance_scenario::selection::Selection;
 use redis_conformance_verdicts::Exit;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -286,9 +286,10 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{scenario::selection::Selection, systems::BUILT_INS};
+    use crate::systems::BUILT_INS;
     use redis_conformance_base::trust::Trust;
     use redis_conformance_plan::config_file::Config;
+    use redis_conformance_scenario::selection::Selection;
 
     #[tokio::test]
     async fn a_guarantee_without_an_event_needs_the_image_of_redis() {

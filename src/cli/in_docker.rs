@@ -8,12 +8,6 @@ use super::{
     selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
     target::{check_docker_host, supplier},
 };
-use crate::scenario::{
-    named_files::named_files,
-    protocol::RunRequest,
-    selection::{Selection, home},
-    steps::own::rust_steps,
-};
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_docker as docker;
@@ -24,6 +18,12 @@ use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_registry::Pull;
 use redis_conformance_report::{ColorWhen, Event, Style};
+use redis_conformance_scenario::{
+    named_files::named_files,
+    protocol::RunRequest,
+    selection::{Selection, home},
+    steps::own::rust_steps,
+};
 use redis_conformance_verdicts::Exit;
 use std::{
     env, fs, io,

@@ -2,7 +2,6 @@
 //! outcomes nor the exit code.
 
 use super::{output::print_error, session::RunSession};
-use crate::scenario::run::KeptScenario;
 use futures::future::join_all;
 use redis_conformance_local::node;
 use redis_conformance_manifest::LoadOptions;
@@ -10,6 +9,7 @@ use redis_conformance_report::{
     InspectableScenario, InspectionCommand, KeptScenarios, Style, staying_text,
 };
 use redis_conformance_runbook::Front;
+use redis_conformance_scenario::run::KeptScenario;
 use redis_conformance_target::ContainerRef;
 use std::{env, path::Path, sync::Arc};
 

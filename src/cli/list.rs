@@ -1,7 +1,6 @@
 //! `list`: the deployments with a Redis below a path.
 
 use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
-use crate::scenario::selection::manifest_problem;
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::trust::Trust;
@@ -11,6 +10,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{DeploymentList, LIST_FORMATS, Style};
+use redis_conformance_scenario::selection::manifest_problem;
 use redis_conformance_verdicts::Exit;
 use std::{io, path::PathBuf};
 

@@ -53,19 +53,17 @@ mod verify;
 mod whole_report;
 mod without_pods;
 
-use crate::{
-    scenario::{
-        problem::CommandError,
-        protocol::{RunMessage, RunRequest},
-    },
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
 use redis_conformance_base::{build, open_files, root::BaseFolder};
 use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{ColorWhen, Style};
+use redis_conformance_scenario::{
+    problem::CommandError,
+    protocol::{RunMessage, RunRequest},
+};
 use redis_conformance_verdicts::Exit;
 use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};

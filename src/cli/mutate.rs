@@ -20,17 +20,7 @@ use super::{
     selection_args::SelectionArgs,
     session::RunSession,
 };
-use crate::{
-    scenario::{
-        case::{Case, Subject},
-        run::{
-            Experiment, Experiments, MistakeExperiment, ScenarioKeeper, TargetedMutant, Trial,
-            add_other_findings,
-        },
-        selection::similar_names,
-    },
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use clap::{Args, ValueEnum};
 use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{
@@ -40,6 +30,14 @@ use redis_conformance_plan::{
     mutants::mistakes::{GeneralMistake, MISTAKES},
 };
 use redis_conformance_report::{Style, mutation_run_json, mutation_run_text, nearby};
+use redis_conformance_scenario::{
+    case::{Case, Subject},
+    run::{
+        Experiment, Experiments, MistakeExperiment, ScenarioKeeper, TargetedMutant, Trial,
+        add_other_findings,
+    },
+    selection::similar_names,
+};
 use redis_conformance_verdicts::{
     Exit,
     mistakes::{MutationRun, MutationScope},

@@ -2,8 +2,8 @@
 //! the program exits with 70.
 
 use super::output::print_error;
-use crate::scenario::steps::own::{record_panic, rust_steps};
 use redis_conformance_base::redact::REDACTED;
+use redis_conformance_scenario::steps::own::{record_panic, rust_steps};
 use std::{
     backtrace::Backtrace,
     cell::Cell,

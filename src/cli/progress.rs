@@ -1,8 +1,8 @@
 //! Shows the progress of a run, and cancels the run on Ctrl-C or another termination signal.
 
-use crate::scenario::protocol::RunMessage;
 use anyhow::Context as _;
 use redis_conformance_report::{ColorWhen, Event, Progress, Screen, Style, show};
+use redis_conformance_scenario::protocol::RunMessage;
 use std::{
     io,
     sync::LazyLock,

@@ -2,9 +2,9 @@
 //! The current version passes a `RunRequest` instead, and this file converts the flags to its
 //! parts.
 
-use crate::scenario::protocol::{CompareOptions, TestFilter};
 use clap::Args;
 use redis_conformance_plan::config_file::Use;
+use redis_conformance_scenario::protocol::{CompareOptions, TestFilter};
 use std::collections::BTreeMap;
 
 // Each flag means the same as the matching field of a `RunRequest`.

@@ -5,14 +5,7 @@
 //! Evidence is the logs and reports that a run leaves behind.
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
-use crate::{
-    scenario::{
-        case::OldManifests,
-        run::JOBS_PER_CORE,
-        selection::{ChartSettings, Selection, home::is_checkout},
-    },
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use clap::Args;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_images::cache;
@@ -23,6 +16,11 @@ use redis_conformance_plan::{
 };
 use redis_conformance_report::evidence::{
     Clock, EvidenceContents, Store, replacement_for, reserve_run,
+};
+use redis_conformance_scenario::{
+    case::OldManifests,
+    run::JOBS_PER_CORE,
+    selection::{ChartSettings, Selection, home::is_checkout},
 };
 use std::{
     collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,

@@ -14,16 +14,6 @@ use super::{
     selection_args::SelectionArgs,
     target,
 };
-use crate::scenario::{
-    case::{Case, NodeDemand, Provider, Rendered, operators},
-    protocol::{Remark, RemarkKind, RunResults},
-    run::{
-        Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper, mark_untried,
-        shadowing_definition_errors,
-    },
-    selection::Subjects,
-    steps::own::rust_steps,
-};
 use anyhow::Context as _;
 use redis_conformance_base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339};
 use redis_conformance_manifest::LoadOptions;
@@ -32,6 +22,16 @@ use redis_conformance_report::{
     Event, Purpose, RunReport, SystemOrigin,
     evidence::{Clock, EvidenceContents},
     skipped_overlays_remark,
+};
+use redis_conformance_scenario::{
+    case::{Case, NodeDemand, Provider, Rendered, operators},
+    protocol::{Remark, RemarkKind, RunResults},
+    run::{
+        Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper, mark_untried,
+        shadowing_definition_errors,
+    },
+    selection::Subjects,
+    steps::own::rust_steps,
 };
 use redis_conformance_verdicts::{ScenarioResult, SurvivalLimits, Verdict};
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};

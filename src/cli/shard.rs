@@ -5,8 +5,8 @@
 //! Cases are grouped into units, and the units are spread over the shards by their expected load.
 
 use super::CommandError;
-use crate::scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time};
 use redis_conformance_manifest::Roles;
+use redis_conformance_scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time};
 use redis_conformance_target::Manner;
 use redis_conformance_verdicts::ShardScope;
 use std::{
@@ -224,9 +224,9 @@ fn assign<U: Ord>(loads: BTreeMap<U, ShardLoad>, count: usize) -> BTreeMap<U, us
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::case::Subject;
     use proptest::{collection::vec, prelude::*};
     use redis_conformance_plan::spec::System;
+    use redis_conformance_scenario::case::Subject;
 
     /// The names of the scenarios of each shard.
     fn shards(planned: &[Case], found: &[Case], count: usize) -> Vec<Vec<String>> {

@@ -5,20 +5,18 @@
 //! lists all parameter types.
 
 use super::{CliArguments, CommandError, output::print};
-use crate::{
-    scenario::steps::{
-        DocumentedStep,
-        codegen::PARAMETER_PATTERNS,
-        documented_steps,
-        own::rust_steps,
-        words::{CUCUMBER_TYPES, GRAMMAR, ParameterType},
-    },
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use clap::{Args, ValueEnum};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::spec::{Document, definitions};
 use redis_conformance_report::{Paint, Style};
+use redis_conformance_scenario::steps::{
+    DocumentedStep,
+    codegen::PARAMETER_PATTERNS,
+    documented_steps,
+    own::rust_steps,
+    words::{CUCUMBER_TYPES, GRAMMAR, ParameterType},
+};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt::Write as _};
 

@@ -5,10 +5,10 @@ use super::{
     CliArguments, CliCommand, CommandError, check::predict, list::runtime, output::print_error,
     selection_args::SelectionArgs, target,
 };
-use crate::scenario::selection::{Selection, manifest_problem};
 use redis_conformance_manifest::inventory::{Inventory, OnBuildError};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{Style, predictions};
+use redis_conformance_scenario::selection::{Selection, manifest_problem};
 use std::path::PathBuf;
 
 /// Points to `check` if a command failed because this machine cannot run pods. It prints to

@@ -1,10 +1,8 @@
 //! Released functions that use the built-in systems without being given them.
 
-use crate::{
-    scenario::{steps, steps::DocumentedStep},
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use redis_conformance_plan::mutants::Mutant;
+use redis_conformance_scenario::{steps, steps::DocumentedStep};
 
 // For such methods of lower crates, as `System::find`.
 inventory::submit!(BUILT_INS);

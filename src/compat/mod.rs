@@ -19,7 +19,7 @@ pub mod target;
 pub use target as targets;
 
 pub mod case {
-    pub use crate::scenario::case::{
+    pub use redis_conformance_scenario::case::{
         Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant, order,
     };
 }
@@ -57,11 +57,9 @@ pub mod monitoring {
 }
 
 pub mod mutants {
-    pub use crate::{
-        compat::built_in::mutants as all,
-        scenario::run::{NOTHING_TO_CHANGE, Trial},
-    };
+    pub use crate::compat::built_in::mutants as all;
     pub use redis_conformance_plan::mutants::{Change, Killer, Mutant};
+    pub use redis_conformance_scenario::run::{NOTHING_TO_CHANGE, Trial};
 }
 
 pub mod redact {
@@ -69,7 +67,7 @@ pub mod redact {
 }
 
 pub mod run {
-    pub use crate::scenario::run::{
+    pub use redis_conformance_scenario::run::{
         Case, DISRUPTIVE, Environments, Keeping, Kept, KeptScenario, NOTHING_TO_CHANGE, Places,
         Provider, Rendered, Runner, SHARED, ScenarioKeeper, Subject, Trial, Variant,
     };
@@ -108,14 +106,12 @@ pub mod servers {
 }
 
 pub mod spec {
+    pub use crate::compat::built_in::phrases;
     use crate::systems::BUILT_INS;
-    pub use crate::{
-        compat::built_in::phrases,
-        scenario::steps::{DocumentedStep, Phrase},
-    };
     pub use redis_conformance_plan::spec::{
         Document, Guarantee, Scenario, SpecError, StepList, System, SystemError, Tags,
     };
+    pub use redis_conformance_scenario::steps::{DocumentedStep, Phrase};
 
     /// The name of each built-in system, and the kustomization that its document applies.
     pub const BUILT_IN: &[(&str, &str)] = &{
@@ -131,12 +127,10 @@ pub mod spec {
 }
 
 pub mod steps {
-    pub use crate::{
-        compat::built_in::phrases,
-        scenario::{
-            released::collection::within_scenario,
-            steps::{DocumentedStep, Failure, Phrase, Step, StepResult, World},
-        },
+    pub use crate::compat::built_in::phrases;
+    pub use redis_conformance_scenario::{
+        released::collection::within_scenario,
+        steps::{DocumentedStep, Failure, Phrase, Step, StepResult, World},
     };
 }
 

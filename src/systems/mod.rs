@@ -23,6 +23,9 @@ pub(crate) mod mcp;
 mod tests;
 
 use redis_conformance_plan::built_in::BuiltIns;
+use redis_conformance_scenario::steps::phrase::Explanations;
+
+inventory::submit!(Explanations(include!(concat!(env!("OUT_DIR"), "/explanations.rs"))));
 
 /// The built-in systems, in the order in which reports and `demo --tour` show them.
 pub(crate) const BUILT_INS: BuiltIns =

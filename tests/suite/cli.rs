@@ -142,7 +142,9 @@ fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
     assert!(!listed.contains(".rs:"), "{listed}");
     let places = text(&run(&["steps", "--places"]).stdout);
     assert!(
-        places.lines().any(|line| line.starts_with("      src/scenario/steps/redis/mod.rs:")),
+        places
+            .lines()
+            .any(|line| line.starts_with("      crates/scenario/src/steps/redis/mod.rs:")),
         "{places}"
     );
 }

@@ -33,7 +33,7 @@ const LOG_LINES: i64 = 5;
 
 impl Cluster {
     /// Installs an operator and waits until it is ready. Implements
-    /// [`redis_conformance_root::scenario::case::Provider::install_operator`].
+    /// [`redis_conformance_scenario::case::Provider::install_operator`].
     ///
     /// Returns `None` if this run has installed the operator, now or earlier. Otherwise, returns a
     /// note for the user that says why the installation was skipped.
@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Returns the last log lines of all operator containers as one line, or `None` if there are
-    /// none. Implements [`redis_conformance_root::scenario::case::Provider::operator_log`].
+    /// none. Implements [`redis_conformance_scenario::case::Provider::operator_log`].
     pub async fn operator_log(&self) -> Result<Option<String>, TargetError> {
         let mut lines = Vec::new();
         for pod in self.operator_pods().await? {

@@ -1,9 +1,11 @@
 //! Runs `verify` as a child process of a `cargo test` program, and passes each outcome to the test
 //! that waits for it. There is one such process for each target, the place where pods run.
 
-use crate::scenario::protocol::{RunRequest, TestFilter, TestOutcome, VerifyCommand, VerifyOutput};
 use anyhow::Context as _;
 use redis_conformance_base::trust::Trust;
+use redis_conformance_scenario::protocol::{
+    RunRequest, TestFilter, TestOutcome, VerifyCommand, VerifyOutput,
+};
 use redis_conformance_verdicts::Exit;
 use std::{collections::BTreeMap, path::Path, sync::mpsc::Sender};
 use tokio::runtime::Builder;

@@ -14,16 +14,16 @@ use super::{
     CliArguments, CliCommand, CommandError, hidden, output::print_error, parse, print_problem,
     shard, target,
 };
-use crate::scenario::{
-    case::Case,
-    protocol::{PROGRAM_NAME, RunRequest, TestFilter, TestOutcome},
-};
 use anyhow::Context as _;
 use child::TargetRun;
 use clap::Parser as _;
 use flags::Flags;
 use libtest_mimic::{Completion, Trial};
 pub(super) use plan::TestPlan;
+use redis_conformance_scenario::{
+    case::Case,
+    protocol::{PROGRAM_NAME, RunRequest, TestFilter, TestOutcome},
+};
 use redis_conformance_verdicts::Exit;
 use std::{
     collections::{BTreeMap, BTreeSet},

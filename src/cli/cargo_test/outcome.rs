@@ -4,8 +4,8 @@
 //! A test covers one guarantee (a Gherkin Rule) or one event (a built-in disruption). Variants are
 //! scenarios that test a guarantee in an additional way, and they form a separate test.
 
-use crate::scenario::protocol::TestOutcome;
 use redis_conformance_report::{Format, RunReport, Style};
+use redis_conformance_scenario::protocol::TestOutcome;
 use redis_conformance_verdicts::{Exit, Outcome, ScenarioResult, Verdict};
 use std::collections::BTreeSet;
 

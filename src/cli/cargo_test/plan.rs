@@ -5,14 +5,12 @@
 //! as `pod-deleted`.
 
 use super::outcome::test_outcome;
-use crate::{
-    cli::target::TargetArgs,
-    scenario::{
-        case::{Case, VARIANT_TAG},
-        protocol::{RunMessage, TestFilter},
-    },
-};
+use crate::cli::target::TargetArgs;
 use redis_conformance_report::RunReport;
+use redis_conformance_scenario::{
+    case::{Case, VARIANT_TAG},
+    protocol::{RunMessage, TestFilter},
+};
 use redis_conformance_verdicts::{ScenarioResult, survival::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,7 +5,6 @@
 //! and then the manifests that they describe.
 
 use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
-use crate::scenario::selection::home::locate_built_ins;
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{
@@ -17,6 +16,7 @@ use redis_conformance_plan::{
     built_in::{BuiltIn, BuiltIns},
     spec::{Document, Markdown},
 };
+use redis_conformance_scenario::selection::home::locate_built_ins;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -2,12 +2,12 @@
 //!
 //! Each method sends a request to the scenario that runs the deployment, and waits for its reply.
 
-use crate::scenario::protocol::{
+use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
+use redis_conformance_report::escape_ci_commands;
+use redis_conformance_scenario::protocol::{
     FixtureServer, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply, ScenarioRequest,
     ScenarioRequestError,
 };
-use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
-use redis_conformance_report::escape_ci_commands;
 use std::{fmt, net::SocketAddr, time::Duration};
 use tokio::sync::{mpsc::UnboundedSender, oneshot};
 

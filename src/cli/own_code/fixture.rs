@@ -5,7 +5,7 @@ use super::{
     deployment::{Deployment, Error, deployment_ended, show_notes},
     program,
 };
-use crate::scenario::protocol::{FixtureServer, ScenarioRequest};
+use redis_conformance_scenario::protocol::{FixtureServer, ScenarioRequest};
 use std::{
     ffi::{OsStr, OsString},
     fmt,

@@ -5,12 +5,10 @@
 //! the container. So Docker publishes no port, and may be on another machine.
 
 use super::serve::read_input;
-use crate::{
-    cli::progress::interruption,
-    scenario::protocol::{Hidden, RunMessage, ScenarioReply},
-};
+use crate::cli::progress::interruption;
 use futures::FutureExt as _;
 use redis_conformance_docker::Conversation;
+use redis_conformance_scenario::protocol::{Hidden, RunMessage, ScenarioReply};
 use redis_conformance_target::Attached;
 use redis_conformance_traffic::{Client, Endpoint};
 use std::{

@@ -4,12 +4,10 @@
 //! the `main` of a test program. So the user's crate has the executable as a Cargo example. Cargo
 //! links it against the library that it has built for the tests.
 
-use crate::{
-    cli::this_build,
-    scenario::protocol::{EXAMPLE_FILE, PROGRAM_NAME, ScenarioRequestError},
-};
+use crate::cli::this_build;
 use anyhow::{Context as _, ensure};
 use redis_conformance_base::build;
+use redis_conformance_scenario::protocol::{EXAMPLE_FILE, PROGRAM_NAME, ScenarioRequestError};
 use std::{
     env,
     ffi::{OsStr, OsString},

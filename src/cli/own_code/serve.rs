@@ -6,19 +6,11 @@
 //! output, together with remarks: notes on the run, such as that an image was replaced.
 
 use super::steps::{Scenario, Steps};
-use crate::{
-    cli::{
-        CommandError,
-        progress::{interrupt, on_thread},
-        selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
-        session::RunSession,
-    },
-    scenario::{
-        case::{Case, DEPLOYS_TAG, DISRUPTIVE},
-        protocol::{ReplyResult, RunMessage, ScenarioRequest, ScenarioRequestError},
-        run::ScenarioKeeper,
-        steps::own::{STEP_SYNTAX_ADVICE, parse_steps},
-    },
+use crate::cli::{
+    CommandError,
+    progress::{interrupt, on_thread},
+    selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
+    session::RunSession,
 };
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
@@ -29,6 +21,12 @@ use redis_conformance_plan::{
     spec::{definitions, expand},
 };
 use redis_conformance_report::{Event, Purpose};
+use redis_conformance_scenario::{
+    case::{Case, DEPLOYS_TAG, DISRUPTIVE},
+    protocol::{ReplyResult, RunMessage, ScenarioRequest, ScenarioRequestError},
+    run::ScenarioKeeper,
+    steps::own::{STEP_SYNTAX_ADVICE, parse_steps},
+};
 use redis_conformance_verdicts::{Exit, Outcome, step_and_message};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{

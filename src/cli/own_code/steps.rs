@@ -2,14 +2,12 @@
 //! built-in steps.
 
 use super::deployment::Deployment;
-use crate::{
-    cli::cargo_test::cargo_test,
-    scenario::steps::{
-        Failure, StepResult,
-        own::{Keyword, RustStep, RustStepFunction, StepInvocation, register},
-    },
-};
+use crate::cli::cargo_test::cargo_test;
 use futures::future::LocalBoxFuture;
+use redis_conformance_scenario::steps::{
+    Failure, StepResult,
+    own::{Keyword, RustStep, RustStepFunction, StepInvocation, register},
+};
 use sealed::{Returned, Sealed};
 use std::{
     any::{Any, type_name},

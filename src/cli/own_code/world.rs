@@ -1,7 +1,6 @@
 //! Adds this crate's built-in Gherkin steps to a user's own cucumber-rs suite.
 
 use super::deployment::{Deployment, show_notes};
-use crate::scenario::protocol::{ParsedStep, ScenarioRequest};
 use cucumber_rs::{
     World,
     codegen::{Regex, WorldInventory},
@@ -9,6 +8,7 @@ use cucumber_rs::{
     step::{Collection, Context},
 };
 use futures::future::LocalBoxFuture;
+use redis_conformance_scenario::protocol::{ParsedStep, ScenarioRequest};
 use std::fmt::Debug;
 
 /// A `World` of cucumber-rs 0.23 that holds a [`Deployment`]. Its features can mix its own steps

@@ -5,7 +5,6 @@
 //! records the cleanup that is still due, in case the process is killed.
 
 use super::TargetArgs;
-use crate::scenario::case::Provider;
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use redis_conformance_images::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier};
@@ -15,6 +14,7 @@ use redis_conformance_kube::{
 };
 use redis_conformance_manifest::Object;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_scenario::case::Provider;
 use redis_conformance_target::{Target, TargetError};
 use std::{
     env,

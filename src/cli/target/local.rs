@@ -4,13 +4,13 @@
 //! on this machine. A stand-in is a program of this machine that runs in the place of an image.
 
 use super::super::{CommandError, progress::send};
-use crate::scenario::case::Provider;
 use async_trait::async_trait;
 use redis_conformance_images as image;
 use redis_conformance_images::{Programs, Replacement, is_without_registries};
 use redis_conformance_local::control::{LocalOptions, LocalTarget};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::Event;
+use redis_conformance_scenario::case::Provider;
 use redis_conformance_target::{Target, TargetError};
 use std::{
     sync::{

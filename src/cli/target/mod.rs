@@ -8,7 +8,6 @@ mod cluster;
 mod local;
 
 use super::{CommandError, headings};
-use crate::scenario::case::Provider;
 use clap::Args;
 #[cfg(feature = "docker")]
 pub(super) use local::supplier;
@@ -20,6 +19,7 @@ use redis_conformance_base::{
 use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::Event;
+use redis_conformance_scenario::case::Provider;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 

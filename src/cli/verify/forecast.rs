@@ -3,11 +3,9 @@
 //!
 //! A subject is one system or deployment under test.
 
-use crate::{
-    cli::output::print_error,
-    scenario::{case::Subject, run::forecast},
-};
+use crate::cli::output::print_error;
 use redis_conformance_images::{Programs, is_without_registries};
+use redis_conformance_scenario::{case::Subject, run::forecast};
 
 /// The most predictions that are printed for one subject.
 const MAX_PREDICTIONS: usize = 5;

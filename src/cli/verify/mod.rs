@@ -26,12 +26,6 @@ use super::{
     selection_args::SelectionArgs,
     shard::{ShardNumber, ShardSplit},
 };
-use crate::scenario::{
-    case::{Case, OldManifests},
-    protocol::{CompareOptions, RunRequest, TestFilter},
-    run::dry_run,
-    selection::{EventChoice, Subjects},
-};
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
@@ -42,6 +36,12 @@ use redis_conformance_plan::{
     spec::{Coverage, Scenario, Tags},
 };
 use redis_conformance_report::{FORMATS, RunReport, escape_ci_commands, plural};
+use redis_conformance_scenario::{
+    case::{Case, OldManifests},
+    protocol::{CompareOptions, RunRequest, TestFilter},
+    run::dry_run,
+    selection::{EventChoice, Subjects},
+};
 use redis_conformance_verdicts::{Exit, is_generic, survival::Event};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 

@@ -7,25 +7,17 @@
 //! `gate` and `fix`, whose runs are called comparisons, and a `cargo test` program.
 
 use super::{VerifyArgs, forecast::print_predictions};
-use crate::{
-    cli::{
-        CliArguments, CommandError,
-        cargo_test::TestPlan,
-        documents, keep,
-        output::{print, print_error},
-        own_code::serve,
-        progress::{send_waits_to_caller, show_progress},
-        selection_args::SelectionArgs,
-        session::RunSession,
-        shard::ShardSplit,
-        whole_report,
-    },
-    scenario::{
-        case::{Case, Subject},
-        protocol::{RunMessage, RunRequest},
-        run::{ScenarioKeeper, add_other_findings},
-        unmeasured::{RequestedApplications, RunRequirements},
-    },
+use crate::cli::{
+    CliArguments, CommandError,
+    cargo_test::TestPlan,
+    documents, keep,
+    output::{print, print_error},
+    own_code::serve,
+    progress::{send_waits_to_caller, show_progress},
+    selection_args::SelectionArgs,
+    session::RunSession,
+    shard::ShardSplit,
+    whole_report,
 };
 use anyhow::Context as _;
 use redis_conformance_manifest::applications::likely_workers;
@@ -35,6 +27,12 @@ use redis_conformance_report::{
     Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby,
 };
 use redis_conformance_rules as rules;
+use redis_conformance_scenario::{
+    case::{Case, Subject},
+    protocol::{RunMessage, RunRequest},
+    run::{ScenarioKeeper, add_other_findings},
+    unmeasured::{RequestedApplications, RunRequirements},
+};
 use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};

@@ -15,10 +15,6 @@ mod search;
 mod tree;
 mod trial;
 
-use crate::scenario::{
-    problem::CommandError,
-    selection::{Selection, manifest_problem},
-};
 use anyhow::Context as _;
 use outside::OutsideDeployments;
 use redis_conformance_local::node::Scratch;
@@ -29,6 +25,10 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_report::FixReport;
+use redis_conformance_scenario::{
+    problem::CommandError,
+    selection::{Selection, manifest_problem},
+};
 use redis_conformance_verdicts::Exit;
 pub(crate) use request::FixRequest;
 use search::{FixSearch, FixTarget};

@@ -8,7 +8,6 @@
 //! the fix is rolled out.
 
 use super::tree::FileTree;
-use crate::scenario::problem::CommandError;
 use redis_conformance_manifest::{
     ChartOptions, Edit, LoadOptions, ManifestSet,
     applications::ApplicationAnalysis,
@@ -19,6 +18,7 @@ use redis_conformance_manifest::{
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{guard, guard::AcceptedRepair};
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::finding::Finding;
 use std::{
     collections::BTreeSet,

@@ -3,8 +3,8 @@
 //! An event is a disruption that a run causes, such as `pod-deleted`. A migration is the list of
 //! manual steps that a fix needs so that its rollout does not endanger existing data.
 
-use crate::scenario::selection::{EventChoice, Selection};
 use redis_conformance_plan::config_file::{Config, PathLimits};
+use redis_conformance_scenario::selection::{EventChoice, Selection};
 use redis_conformance_verdicts::survival::Event;
 use std::{path::Path, time::Duration};
 

@@ -14,7 +14,6 @@ use super::{
     tree::FileTree,
     trial::FixTrial,
 };
-use crate::scenario::{problem::CommandError, protocol::CompareOptions};
 use anyhow::Context as _;
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
@@ -26,6 +25,7 @@ use redis_conformance_manifest::{
 use redis_conformance_report::{FixReport, NotFixed, VerifiedFix};
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{guard, guard::AcceptedRepair, push_new};
+use redis_conformance_scenario::{problem::CommandError, protocol::CompareOptions};
 use redis_conformance_verdicts::{
     Ending, Exit, Reported,
     finding::{Basis, Finding, Fix as Advice},

@@ -5,14 +5,14 @@
 //! run observed, or that was predicted from the manifests; a hint is a finding that is not shown as
 //! a warning by default.
 
-use crate::scenario::{
-    problem::CommandError,
-    protocol::{CompareOptions, RunRequest, VerifyCommand},
-};
 use redis_conformance_base::trust::Trust;
 use redis_conformance_manifest::applications::UseOrigin;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{Category, push_new};
+use redis_conformance_scenario::{
+    problem::CommandError,
+    protocol::{CompareOptions, RunRequest, VerifyCommand},
+};
 use redis_conformance_verdicts::{
     Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
     change::{Changes, Turn},

@@ -4,9 +4,9 @@
 //! A change cannot turn the applications off, and can turn them on only with `--trust-change`.
 
 use super::request::GateRequest;
-use crate::scenario::problem::CommandError;
 use redis_conformance_base::trust::TRUST_CHANGE_HINT;
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 
 /// Takes `run-applications` from the config files, unless the command line has decided. An

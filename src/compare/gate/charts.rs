@@ -11,7 +11,6 @@
 use super::{
     diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side,
 };
-use crate::scenario::{problem::CommandError, selection::Selection};
 use redis_conformance_base::{
     products::mentions_redis,
     root::{BaseFolder, Under as _},
@@ -23,6 +22,7 @@ use redis_conformance_manifest::{
     json::{list, text},
     relative,
 };
+use redis_conformance_scenario::{problem::CommandError, selection::Selection};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

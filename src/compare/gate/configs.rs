@@ -15,12 +15,12 @@ use super::{
     set::ComparedSet,
     version::{Side, VersionCheckout},
 };
-use crate::scenario::problem::CommandError;
 use anyhow::Context as _;
 use redis_conformance_manifest::{
     RedisContent, embedded, inventory::is_example, is_manifest_name, relative,
 };
 use redis_conformance_plan::config_file::{Acceptance, Config, FILE};
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 use serde_json::{Map, Value, json};
 use std::{

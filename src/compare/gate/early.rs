@@ -9,7 +9,7 @@
 use super::{
     rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState, version::Side,
 };
-use crate::scenario::case::Case;
+use redis_conformance_scenario::case::Case;
 use redis_conformance_verdicts::{Outcome, ScenarioResult};
 use std::collections::BTreeMap;
 

@@ -16,8 +16,8 @@ use super::{
     systems::{SystemNames, label},
     version::Side,
 };
-use crate::scenario::{problem::CommandError, selection::Selection};
 use redis_conformance_manifest::inventory::DeploymentCandidate;
+use redis_conformance_scenario::{problem::CommandError, selection::Selection};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// A system, or one of its variants.

@@ -11,12 +11,12 @@ use super::{
     side::{ComparedSide, RenderedDeployment},
     version::Side,
 };
-use crate::scenario::problem::CommandError;
 use redis_conformance_manifest::{
     ManifestSet, Object, Place, ReleaseSummary, Untested, is_kustomization_file, normalize_path,
     operator::referenced_objects, significant_content,
 };
 use redis_conformance_plan::config_file::{Acceptance, Config};
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::{
     Reported,
     change::Changes,

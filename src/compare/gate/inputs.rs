@@ -6,10 +6,6 @@
 //! steps can run. Built-in systems come with this program.
 
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
-use crate::scenario::{
-    case::{Subject, Variant},
-    named_files::{named_files, named_folders},
-};
 use redis_conformance_manifest::{
     LoadOptions, compose, folders_near,
     inputs::{InputGraph, files_below},
@@ -18,6 +14,10 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_monitoring::Dashboard;
 use redis_conformance_plan::spec::Property;
+use redis_conformance_scenario::{
+    case::{Subject, Variant},
+    named_files::{named_files, named_folders},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

@@ -6,8 +6,8 @@
 //! is ready to run.
 
 use super::{request::GateRequest, rules::RuleVersions, set::ComparedSet};
-use crate::scenario::{case::Case, selection::EventChoice};
 use redis_conformance_observation::events::Event;
+use redis_conformance_scenario::{case::Case, selection::EventChoice};
 use redis_conformance_target::Manner;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -19,16 +19,16 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use crate::scenario::{
+use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
+use redis_conformance_observation::{events::Event, result::Fate};
+use redis_conformance_plan::config_file::Config;
+use redis_conformance_rules::{Category, category};
+use redis_conformance_scenario::{
     case::Case,
     protocol::{Remark, RemarkKind},
     run::mark_untried,
     selection::EventChoice,
 };
-use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
-use redis_conformance_observation::{events::Event, result::Fate};
-use redis_conformance_plan::config_file::Config;
-use redis_conformance_rules::{Category, category};
 use redis_conformance_verdicts::{
     Outcome, Reported, Standing, Verdict,
     change::{Change, Changes, Found, GuaranteeRuns, Turn},
@@ -583,7 +583,7 @@ fn explain_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::protocol::RunResults;
+    use redis_conformance_scenario::protocol::RunResults;
 
     #[rstest::rstest]
     #[case::a_note(RemarkKind::Note, 0, 0)]

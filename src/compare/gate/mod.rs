@@ -51,15 +51,13 @@ mod values;
 mod verdict_cache;
 mod version;
 
-use crate::{
-    compare::versions::{Repository, VersionError},
-    scenario::problem::CommandError,
-};
+use crate::compare::versions::{Repository, VersionError};
 use anyhow::Context as _;
 use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::normalize_path;
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_report::Compared;
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 pub(crate) use request::GateRequest;
 use set::ComparedSet;

@@ -16,9 +16,9 @@ use super::{
     state::DeploymentState,
     version::Side,
 };
-use crate::scenario::{case::Case, problem::CommandError, selection::EventChoice};
 use futures::future::join_all;
 use redis_conformance_observation::events::Event;
+use redis_conformance_scenario::{case::Case, problem::CommandError, selection::EventChoice};
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult, Standing,
     change::{Change, Changes, Turn},

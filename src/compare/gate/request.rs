@@ -3,14 +3,14 @@
 //! `gate` tests a git change by running the manifests before and after it. A system is a named
 //! deployment with guarantees, written in Gherkin.
 
-use crate::scenario::{
-    problem::CommandError,
-    selection::{EventChoice, Selection, home::is_checkout},
-};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::{
     built_in::BuiltIns,
     config_file::{Config, FILE, ManifestArguments},
+};
+use redis_conformance_scenario::{
+    problem::CommandError,
+    selection::{EventChoice, Selection, home::is_checkout},
 };
 use redis_conformance_verdicts::Exit;
 use std::path::{Path, PathBuf};

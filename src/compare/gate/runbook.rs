@@ -9,10 +9,6 @@ use super::{
     used_files::{UsedFiles, used_by},
     version::VersionCheckout,
 };
-use crate::scenario::{
-    case::Subject,
-    steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
-};
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::{
     LoadOptions, folders_near,
@@ -22,6 +18,10 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::spec::{GherkinStep, Property, System};
 use redis_conformance_runbook::Document;
+use redis_conformance_scenario::{
+    case::Subject,
+    steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

@@ -17,16 +17,16 @@ use super::{
     verdict_cache::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
     version::{Side, VersionCheckout},
 };
-use crate::scenario::{
+use anyhow::Context as _;
+use redis_conformance_manifest::normalize_path;
+use redis_conformance_plan::config_file::Config;
+use redis_conformance_scenario::{
     case::{EVENT_PODS_PER_JOB, order},
     problem::CommandError,
     protocol,
     protocol::{CompareOptions, RunMessage, RunResults, VerifyCommand},
     selection::{EventChoice, Selection},
 };
-use anyhow::Context as _;
-use redis_conformance_manifest::normalize_path;
-use redis_conformance_plan::config_file::Config;
 use redis_conformance_verdicts::{Exit, ScenarioResult, is_generic, survival::Event};
 use serde_json::Value;
 use std::{fs, hash::Hash};

@@ -17,8 +17,8 @@ use super::{
     sharing,
     version::Side,
 };
-use crate::scenario::{problem::CommandError, selection::EventChoice};
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use redis_conformance_scenario::{problem::CommandError, selection::EventChoice};
 use redis_conformance_verdicts::{
     ScenarioResult,
     change::{Changes, NotRun, Turn},

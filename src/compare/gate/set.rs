@@ -12,8 +12,8 @@ use super::{
     state::{DeploymentState, claims},
     version::Side,
 };
-use crate::scenario::case::Case;
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_scenario::case::Case;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -24,13 +24,13 @@ use super::{
     unread,
     version::{Side, VersionCheckout},
 };
-use crate::scenario::problem::CommandError;
 use redis_conformance_base::root::Under as _;
 use redis_conformance_manifest::{
     ChartOptions, LoadOptions, Object, Releases, compose,
     inventory::{CandidateKind, DeploymentCandidate, is_example},
     normalize_path,
 };
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,

@@ -18,12 +18,6 @@ use super::{
     runbook::{procedures, steps_of},
     version::VersionCheckout,
 };
-use crate::scenario::{
-    case::{Subject, Variant},
-    named_files::{named_files, paths_of_command},
-    problem::CommandError,
-    selection::Selection,
-};
 use redis_conformance_base::{products::mentions_redis, root::Under as _, trust::Trust};
 use redis_conformance_manifest::{
     LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
@@ -34,6 +28,12 @@ use redis_conformance_manifest::{
 use redis_conformance_plan::{
     config_file::Config,
     spec::{Property, System},
+};
+use redis_conformance_scenario::{
+    case::{Subject, Variant},
+    named_files::{named_files, paths_of_command},
+    problem::CommandError,
+    selection::Selection,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -15,10 +15,6 @@ use super::{
     side::{ComparedSide, RenderedDeployment, render_variants},
     version::VersionCheckout,
 };
-use crate::scenario::{
-    case::{Case, Subject},
-    selection::Selection,
-};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
     applications::ApplicationAnalysis,
@@ -28,6 +24,10 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
+use redis_conformance_scenario::{
+    case::{Case, Subject},
+    selection::Selection,
+};
 use redis_conformance_survival::run::{peers, why_event_cannot_happen};
 use serde_json::Value;
 use std::{

@@ -17,14 +17,14 @@ use super::{
     state::DeploymentState,
     version::{Side, VersionCheckout},
 };
-use crate::scenario::{
-    problem::CommandError, run::shadowing_definition_errors, selection::Selection,
-};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::is_manifest_name;
 use redis_conformance_plan::{
     config_file::Config,
     spec::{Document, Markdown},
+};
+use redis_conformance_scenario::{
+    problem::CommandError, run::shadowing_definition_errors, selection::Selection,
 };
 use redis_conformance_verdicts::{change::Changes, is_generic};
 use std::{

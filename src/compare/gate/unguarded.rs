@@ -11,15 +11,15 @@ use super::{
     set::ComparedSet,
     state::{DeploymentState, without_tag},
 };
-use crate::scenario::{
-    case::Case,
-    steps::phrase::{files_read_by, named_by},
-};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
 use redis_conformance_monitoring::{Dashboard, has_rules};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_scenario::{
+    case::Case,
+    steps::phrase::{files_read_by, named_by},
+};
 use redis_conformance_target::Capability;
 use redis_conformance_verdicts::{Outcome, ScenarioResult};
 use std::path::Path;

@@ -16,13 +16,13 @@ use super::{
     state::DeploymentState,
     version::{Side, VersionCheckout},
 };
-use crate::scenario::{case::Case, steps::needs_applications};
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     Object, RedisContent, compose,
     inventory::{CandidateKind, is_in_excluded_folder},
     is_manifest_name, relative,
 };
+use redis_conformance_scenario::{case::Case, steps::needs_applications};
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,

@@ -13,10 +13,10 @@ use super::{
     used_files::has_shebang,
     version::{Side, VersionCheckout},
 };
-use crate::scenario::problem::CommandError;
 use anyhow::Context as _;
 use redis_conformance_base::trust::{Confinement, TRUST_CHANGE_HINT, Trust};
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 use serde_json::{Value, json};
 use std::{

@@ -5,7 +5,6 @@
 //! the base of the next, so the next `gate` need not run it again.
 
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
-use crate::scenario::protocol::{RemarkKind, RunResults};
 use redis_conformance_base::root::Under as _;
 use redis_conformance_images::{NODE_PROGRAMS, cache, is_without_registries};
 use redis_conformance_manifest::{
@@ -13,6 +12,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Docker, Store};
+use redis_conformance_scenario::protocol::{RemarkKind, RunResults};
 use redis_conformance_verdicts::{Outcome, ScenarioResult, survival::Fate};
 use std::{
     cell::RefCell,

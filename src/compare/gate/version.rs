@@ -5,16 +5,14 @@
 //! arrays of two, with the base first, and are indexed by it.
 
 use super::request::GateRequest;
-use crate::{
-    compare::versions::{LeftOut, Repository, VersionError},
-    scenario::{
-        problem::CommandError,
-        selection::{Selection, home::locate_built_ins},
-    },
-};
+use crate::compare::versions::{LeftOut, Repository, VersionError};
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{compose, normalize_path};
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_scenario::{
+    problem::CommandError,
+    selection::{Selection, home::locate_built_ins},
+};
 use std::{
     collections::BTreeSet,
     ops::{Index, IndexMut},

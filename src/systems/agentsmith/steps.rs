@@ -7,16 +7,16 @@
 //! A step returns `Failure::violated` if a guarantee is broken, `Failure::broken` if it cannot
 //! decide, and `Failure::absent` if the manifests lack the thing to check.
 
-use crate::scenario::steps::{
-    Failure, StepResult, World,
-    stage::{example_api::ExampleApi, invented::supply_advice, services::first_service_port},
-};
 use cucumber::{given, then, when};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
+use redis_conformance_scenario::steps::{
+    Failure, StepResult, World,
+    stage::{example_api::ExampleApi, invented::supply_advice, services::first_service_port},
+};
 use redis_conformance_traffic::{Client, Endpoint, HttpRequest, Limits};
 use serde_json::{Value, json};
 use std::{

@@ -5,11 +5,11 @@
 //! (customers). This tool has built-in scenarios for such a system, which follow that system's
 //! design documents. A server or value is "documented" if those list it.
 
-use crate::scenario::steps::{
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
+use redis_conformance_scenario::steps::{
     Failure, StepResult,
     stage::{ScenarioStage, invented::supply_advice, services::services},
 };
-use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 use redis_conformance_traffic::Endpoint;
 
 /// An MCP server as the design documents list it.

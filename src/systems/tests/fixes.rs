@@ -1,19 +1,17 @@
 //! The `Fix` lines in the doc comments of all steps.
 
-use crate::{
-    scenario::steps::{
-        BoundStep,
-        advice::{OTHERWISE, fixes_from_doc_comment},
-        documented_steps,
-        phrase::{ConditionalFix, doc_comment, split_doc_comment},
-        stage::workload::RedisUnderTest,
-        traits::{DeploymentTraits, RunTraits},
-    },
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use cucumber::step::Location;
 use redis_conformance_manifest::{ManifestSet, Roles};
 use redis_conformance_plan::spec::Document;
+use redis_conformance_scenario::steps::{
+    BoundStep,
+    advice::{OTHERWISE, fixes_from_doc_comment},
+    documented_steps,
+    phrase::{ConditionalFix, doc_comment, split_doc_comment},
+    stage::workload::RedisUnderTest,
+    traits::{DeploymentTraits, RunTraits},
+};
 
 /// A change must not speak of these unless its step needs them, or a condition asks for them.
 const OPTIONAL: [&str; 3] = ["the probes", "down-after-milliseconds", "cluster-node-timeout"];

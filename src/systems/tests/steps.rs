@@ -1,13 +1,11 @@
 //! The list of all steps, with their explanations.
 
-use crate::{
-    scenario::steps::{DocumentedStep, documented_steps, nearest_step},
-    systems::BUILT_INS,
-};
+use crate::systems::BUILT_INS;
 use cucumber::gherkin::{
     Step,
     StepType::{self, Given, Then, When},
 };
+use redis_conformance_scenario::steps::{DocumentedStep, documented_steps, nearest_step};
 
 #[test]
 fn no_phrase_shows_a_pattern() {
@@ -29,7 +27,7 @@ fn every_phrase_has_a_topic_and_is_explained_in_one_line() {
     {
         assert!(
             !topic.is_empty(),
-            "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics \
+            "{place}: add the file to crates/scenario/src/steps/phrase/topics.rs, or to the topics \
                  of its system"
         );
         assert!(

@@ -137,7 +137,7 @@ fn no_module_uses_a_released_path() {
 /// The type `World` aside, to which every phrase speaks.
 #[test]
 fn the_stage_imports_no_steps() {
-    let graph = imports("src/scenario/steps");
+    let graph = imports("crates/scenario/src/steps");
     assert!(reached("redis", &graph).contains("stage"), "the imports were not read: {graph:?}");
     let below: Vec<&str> =
         reached("stage", &graph).into_iter().filter(|name| graph.contains_key(*name)).collect();

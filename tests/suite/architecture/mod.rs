@@ -338,7 +338,7 @@ fn only_commands_and_released_functions_choose_their_own_trust() {
         ),
         ("ManifestSet::load(", &["crates/rules/src/recorded.rs"]),
         // A sample for tests.
-        ("Subject::new(", &["src/scenario/case/sharing.rs"]),
+        ("Subject::new(", &["crates/scenario/src/case/sharing.rs"]),
         ("Subject::supplied(", &[]),
         ("Runbook::new(", &[]),
         ("Front::open(", &[]),

@@ -18,13 +18,14 @@ fn searched_wordings(code: &str) -> Vec<String> {
 fn no_code_that_decides_about_steps_searches_for_their_words() {
     assert_eq!(searched_wordings(r#"text.split("the file \"")"#), ["the file \""]);
     let mut code = String::new();
-    for file in ["src/scenario", "src/compare", "crates/plan/src/config_file", "crates/plan/src"]
-        .into_iter()
-        .flat_map(sources)
+    for file in
+        ["crates/scenario/src", "src/compare", "crates/plan/src/config_file", "crates/plan/src"]
+            .into_iter()
+            .flat_map(sources)
     {
         // A step searches answers and logs, whose words it may share.
         let is_step =
-            file.starts_with("src/scenario/steps") && !file.ends_with("phrase/inspect.rs");
+            file.starts_with("crates/scenario/src/steps") && !file.ends_with("phrase/inspect.rs");
         if !is_step && !file.ends_with("tests.rs") {
             code.extend(read(&file).split("#[cfg(test)]\nmod tests {").next());
         }

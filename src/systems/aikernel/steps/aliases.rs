@@ -1,8 +1,8 @@
 //! Steps of the built-in system `aikernel` that are aliases of the general steps that write keys.
 //! They use the key prefix of its cache.
 
-use crate::scenario::steps::{StepResult, World, data};
 use cucumber::given;
+use redis_conformance_scenario::steps::{StepResult, World, data};
 use redis_conformance_survival::run;
 use redis_conformance_traffic::WorkloadKind;
 

@@ -1,10 +1,10 @@
 //! A step of the built-in system `aikernel`. It checks that the Prometheus exporters of Redis serve
 //! the metrics that the system's design document lists.
 
-use crate::scenario::steps::{
+use cucumber::{gherkin, then};
+use redis_conformance_scenario::steps::{
     Failure, Premise, StepResult, World, monitoring::scrape_exporters, phrase::table_rows,
 };
-use cucumber::{gherkin, then};
 
 /// Each exporter, or a Service of it, must have this port. Needs a table with a heading and the
 /// name of a metric in each row.

@@ -1,8 +1,8 @@
 //! Steps of the built-in system `aikernel` that make the append-only file grow, and check that
 //! Redis rewrites it.
 
-use crate::scenario::steps::{Premise, StepResult, World, data, redis::await_info};
 use cucumber::{then, when};
+use redis_conformance_scenario::steps::{Premise, StepResult, World, data, redis::await_info};
 use redis_conformance_traffic::Load;
 use std::time::Duration;
 

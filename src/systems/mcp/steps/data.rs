@@ -3,8 +3,8 @@
 //! The MCP servers share one Redis. Each stores its tenants, the customers that are registered with
 //! it, in a database of its own.
 
-use crate::scenario::steps::{StepResult, World, data};
 use cucumber::given;
+use redis_conformance_scenario::steps::{StepResult, World, data};
 use redis_conformance_survival::run;
 use redis_conformance_traffic::WorkloadKind;
 

@@ -11,19 +11,17 @@
 //! - `Failure::broken` means that the step could not decide, for example because of a bad table.
 
 use super::tenants::missing_server_failure;
-use crate::{
-    scenario::steps::{
-        Failure, Premise, StepResult, World,
-        phrase::table_rows,
-        stage::services::{container_ports_behind, services},
-    },
-    systems::mcp::workloads::{
-        CALCULATOR_PORT, ConfiguredServer, configured_servers, database_number,
-        environment_variable, require_known_database_numbers,
-    },
+use crate::systems::mcp::workloads::{
+    CALCULATOR_PORT, ConfiguredServer, configured_servers, database_number, environment_variable,
+    require_known_database_numbers,
 };
 use cucumber::{gherkin, then, when};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload};
+use redis_conformance_scenario::steps::{
+    Failure, Premise, StepResult, World,
+    phrase::table_rows,
+    stage::services::{container_ports_behind, services},
+};
 use redis_conformance_traffic::Endpoint;
 use std::collections::{BTreeMap, BTreeSet};
 

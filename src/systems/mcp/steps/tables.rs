@@ -6,13 +6,11 @@
 //! Teams choose their own headings and spelling, so columns and rows are matched loosely. `words`
 //! splits a text into lower-case words for that.
 
-use crate::{
-    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
-    systems::mcp::workloads::{ConfiguredServer, configured_servers},
-};
+use crate::systems::mcp::workloads::{ConfiguredServer, configured_servers};
 use cucumber::{gherkin, then};
 use redis_conformance_manifest::{Place, words};
 use redis_conformance_runbook::{Document, Row, Table};
+use redis_conformance_scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 /// The heading of the column with database numbers, as scenarios write it.

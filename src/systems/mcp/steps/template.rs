@@ -6,13 +6,11 @@
 //! on. `declare!` records what a step does, such as adding pods.
 
 use super::tenants::TenantsState;
-use crate::{
-    scenario::steps::{Failure, StepResult, World},
-    systems::mcp::{workloads, workloads::configured_servers},
-};
+use crate::systems::mcp::{workloads, workloads::configured_servers};
 use cucumber::when;
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, words};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_scenario::steps::{Failure, StepResult, World};
 use serde_json::json;
 use std::{path::Path, sync::Arc};
 

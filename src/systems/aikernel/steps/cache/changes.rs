@@ -5,10 +5,10 @@
 //! steps start that work and evaluate the clients' reports.
 
 use super::{CacheClientPod, ClientActivity, cache_client_containers, cache_clients};
-use crate::scenario::steps::{Failure, StepResult, World};
 use cucumber::{given, then};
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Look, Until, pause};
+use redis_conformance_scenario::steps::{Failure, StepResult, World};
 use redis_conformance_traffic::Limits;
 use serde::Deserialize;
 use std::time::Duration;
@@ -188,7 +188,7 @@ fn late_change_failure(reports: &[WatchReport], limit: Duration, summary: String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::steps::Circumstance;
+    use redis_conformance_scenario::steps::Circumstance;
     use rstest::rstest;
 
     #[rstest]

@@ -8,9 +8,9 @@ use super::{
     CacheClientPod, ClientActivity, ClientConnectionStatus, cache_clients,
     place_of_cache_client_setting,
 };
-use crate::scenario::steps::{Failure, StepResult, World, redis::memory::info_number};
 use cucumber::{then, when};
 use futures::future::try_join_all;
+use redis_conformance_scenario::steps::{Failure, StepResult, World, redis::memory::info_number};
 use redis_conformance_traffic::Limits;
 use serde::Deserialize;
 use std::time::Duration;

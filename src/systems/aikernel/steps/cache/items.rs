@@ -6,9 +6,9 @@
 use super::{
     CacheClientPod, ClientActivity, ItemResponse, cache_clients, place_of_cache_client_setting,
 };
-use crate::scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use cucumber::{gherkin, then, when};
 use redis_conformance_manifest::Place;
+use redis_conformance_scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use redis_conformance_traffic::{Answer, Bytes, Value};
 use std::time::{Duration, Instant};
 

@@ -13,13 +13,13 @@ mod items;
 mod statistics;
 mod timeouts;
 
-use crate::scenario::steps::{
-    Failure, StepResult, World,
-    stage::{ScenarioStage, example_api::ExampleApi},
-};
 use cucumber::{given, then};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId};
+use redis_conformance_scenario::steps::{
+    Failure, StepResult, World,
+    stage::{ScenarioStage, example_api::ExampleApi},
+};
 use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::status::ContainerStatus;
 use redis_conformance_traffic::{Client, HttpRequest, Limits};

@@ -4,15 +4,13 @@
 //! publication changes. `METRICS` holds the names of the metrics that a client must have.
 
 use super::{CacheClientPod, cache_clients, place_of_cache_client_setting};
-use crate::{
-    scenario::steps::{Failure, StepResult, World},
-    systems::aikernel::METRICS,
-};
+use crate::systems::aikernel::METRICS;
 use cucumber::then;
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::Place;
 use redis_conformance_monitoring::Sample;
+use redis_conformance_scenario::steps::{Failure, StepResult, World};
 use redis_conformance_traffic::Limits;
 use std::time::Duration;
 

@@ -8,11 +8,11 @@ use super::{
     CacheClientPod, ClientConnectionStatus, cache_clients, check_never_exited,
     place_of_cache_client_setting, ready_clients,
 };
-use crate::scenario::steps::{Failure, StepResult, World};
 use cucumber::{then, when};
 use futures::future::try_join_all;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::declare;
+use redis_conformance_scenario::steps::{Failure, StepResult, World};
 use redis_conformance_survival::run::{RedisFaultKind, SurvivalRun};
 use std::time::Duration;
 

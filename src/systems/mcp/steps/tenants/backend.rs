@@ -8,14 +8,14 @@
 //! that a server can reach the backend.
 
 use super::{BackendKey, TenantKey, TenantServer, TenantsState};
-use crate::scenario::steps::{
+use cucumber::given;
+use redis_conformance_manifest::words;
+use redis_conformance_plan::config_file::mcp::ServerKind;
+use redis_conformance_scenario::steps::{
     StepResult, World,
     manifests::pods::standalone_pod,
     stage::{ScenarioStage, admission::allow_traffic_to_pod},
 };
-use cucumber::given;
-use redis_conformance_manifest::words;
-use redis_conformance_plan::config_file::mcp::ServerKind;
 use serde_json::{Map, Value, json};
 
 /// The user that backends run as. Any user but root would do.

@@ -19,9 +19,9 @@ use super::{
     stored::stored_tenant,
     tools::{ToolInvocation, ToolPurpose},
 };
-use crate::scenario::steps::{Failure, StepResult, World, faults};
 use cucumber::{gherkin, then, when};
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_scenario::steps::{Failure, StepResult, World, faults};
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Client, HttpRequest, ToolCallResult};
 use serde_json::{Value, json};

@@ -7,16 +7,16 @@
 //! `declare!` records what a step does, such as starting Redis.
 
 use super::server::start_and_detect_crash;
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{ScenarioStage, variants::edit::upsert_by_name},
-    },
-    systems::mcp::workloads::{DOCUMENTED_SERVERS, configured_servers, environment_variable},
+use crate::systems::mcp::workloads::{
+    DOCUMENTED_SERVERS, configured_servers, environment_variable,
 };
 use cucumber::{given, then};
 use redis_conformance_manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_scenario::steps::{
+    Failure, StepResult, World,
+    stage::{ScenarioStage, variants::edit::upsert_by_name},
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

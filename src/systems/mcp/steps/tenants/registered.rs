@@ -18,9 +18,9 @@ use super::{
     stored::stored_tenant,
     tools::{ToolInvocation, ToolPurpose},
 };
-use crate::scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use cucumber::{gherkin, given, then, when};
 use redis_conformance_plan::{config_file::mcp::ServerKind, spec::declare};
+use redis_conformance_scenario::steps::{Failure, StepResult, World, phrase::table_rows};
 use redis_conformance_traffic::ToolCallResult;
 use serde_json::Value;
 

@@ -16,15 +16,15 @@ use super::{
     },
     tools::ToolPurpose,
 };
-use crate::scenario::steps::{
-    Failure, StepResult, World, faults,
-    stage::{live::pods_of, variants::edit::upsert_by_name},
-    survival::workers,
-};
 use cucumber::when;
 use redis_conformance_base::wait::Look;
 use redis_conformance_manifest::{Object, ObjectKey, words};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_scenario::steps::{
+    Failure, StepResult, World, faults,
+    stage::{live::pods_of, variants::edit::upsert_by_name},
+    survival::workers,
+};
 use redis_conformance_survival::{fault, fault::Deletion};
 use redis_conformance_target::{Kill, Target};
 use serde_json::{Map, Value, json};

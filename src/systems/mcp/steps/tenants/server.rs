@@ -16,18 +16,8 @@ use super::{
     environment::injected_port,
     tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover_invocation},
 };
-use crate::{
-    scenario::steps::{
-        Failure, StepResult, World,
-        stage::{
-            ScenarioStage,
-            live::{container_in, is_terminating},
-            services::services,
-        },
-    },
-    systems::mcp::workloads::{
-        ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer, configured_servers,
-    },
+use crate::systems::mcp::workloads::{
+    ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer, configured_servers,
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
@@ -36,6 +26,14 @@ use redis_conformance_manifest::{
 use redis_conformance_plan::config_file::{
     FILE,
     mcp::{ServerConfig, ServerKind},
+};
+use redis_conformance_scenario::steps::{
+    Failure, StepResult, World,
+    stage::{
+        ScenarioStage,
+        live::{container_in, is_terminating},
+        services::services,
+    },
 };
 use redis_conformance_target::{Applied, Capability, ContainerRef};
 use redis_conformance_traffic::{Client, McpEndpoint, Tool, ToolListResult};

@@ -17,13 +17,11 @@ use super::{
     server::ensure_servers_run,
     tools::{ToolInvocation, ToolPurpose},
 };
-use crate::{
-    scenario::steps::{Failure, Premise, StepResult, World, data},
-    systems::mcp::workloads::DOCUMENTED_SERVERS,
-};
+use crate::systems::mcp::workloads::DOCUMENTED_SERVERS;
 use cucumber::{given, then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_plan::spec::declare;
+use redis_conformance_scenario::steps::{Failure, Premise, StepResult, World, data};
 use redis_conformance_traffic::{Client, Endpoint, Load, ToolCallResult};
 use serde_json::Value;
 use std::{cell::Cell, time::Duration};

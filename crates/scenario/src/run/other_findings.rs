@@ -1,0 +1,204 @@
+//! Adds the findings that no scenario reports to the verdict of a system under test (the subject).
+//!
+//! These are the predictions, which the command `check` derives from the manifests without running
+//! them, and the crashes at startup that another fault has hidden.
+
+use crate::case::Subject;
+use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames};
+use redis_conformance_rules as rules;
+use redis_conformance_verdicts::{
+    Reported, ScenarioResult, Verdict,
+    excerpt::Excerpts,
+    finding::{Finding, Severity},
+    redaction::redact_finding,
+};
+
+/// Adds the subject's findings that none of its scenarios reports to the verdict.
+///
+/// `is_whole_run` is false if only some scenarios were selected. The errors of `check` then become
+/// warnings, because the exit code of such a run is about the selected scenarios.
+pub async fn add_other_findings(
+    verdict: &mut Verdict,
+    subject: &Subject,
+    redactor: &Redactor,
+    is_whole_run: bool,
+) {
+    let Ok(manifests) = subject.manifests().await else { return };
+    let system = &subject.system.name;
+    let scenarios: Vec<&ScenarioResult> =
+        verdict.scenarios.iter().filter(|scenario| scenario.system == *system).collect();
+
+    let mut reported: Vec<Finding> =
+        scenarios.iter().flat_map(|scenario| scenario.findings()).collect();
+    let start_errors = unreported_start_errors(subject, &scenarios, &reported, redactor);
+    reported.extend(start_errors.iter().cloned());
+
+    let mut predictions =
+        unreported_predictions(subject, &manifests, &scenarios, &reported, redactor).await;
+    for finding in &mut predictions {
+        finding.accepted = reason_for_acceptance(subject, finding);
+        if finding.accepted.is_some() || !is_whole_run {
+            finding.severity = Severity::Warning;
+        }
+    }
+
+    let mut excerpts = Excerpts::default();
+    let is_compose = manifests.objects.iter().any(Object::is_of_compose);
+    for mut finding in start_errors.into_iter().chain(predictions) {
+        redact_finding(redactor, &mut excerpts, &mut finding);
+        let excerpt = finding.excerpt.clone();
+        verdict.other_findings.push(Reported {
+            of_compose: is_compose,
+            names: ComposeNames::for_set(&manifests),
+            ..Reported::new(finding, system, excerpt)
+        });
+    }
+}
+
+/// Returns the errors from starting the manifests that are neither the cause of a scenario's result
+/// nor among the `reported` findings. Each is returned once.
+fn unreported_start_errors(
+    subject: &Subject,
+    scenarios: &[&ScenarioResult],
+    reported: &[Finding],
+    redactor: &Redactor,
+) -> Vec<Finding> {
+    let mut unreported: Vec<Finding> = Vec::new();
+    for (error, cause) in subject.start_history.errors() {
+        let cause_text = cause.map(|cause| redactor.text(&cause.text));
+        let is_cause_of_scenario = scenarios
+            .iter()
+            .filter_map(|scenario| scenario.cause.as_ref())
+            .any(|scenario_cause| Some(&scenario_cause.text) == cause_text.as_ref());
+        if is_cause_of_scenario {
+            continue;
+        }
+
+        let is_reported = reported
+            .iter()
+            .chain(&unreported)
+            .any(|other| other.has_cause_of(&error) && other.place == error.place);
+        if !is_reported {
+            unreported.push(error);
+        }
+    }
+    unreported
+}
+
+/// Returns the findings of `check` that the run has not reported. If the manifests come from Helm
+/// releases, the findings point at the chart values.
+async fn unreported_predictions(
+    subject: &Subject,
+    manifests: &ManifestSet,
+    scenarios: &[&ScenarioResult],
+    reported: &[Finding],
+    redactor: &Redactor,
+) -> Vec<Finding> {
+    let index = ObjectIndex::new(manifests);
+    let roles = Roles::of(manifests);
+    let applications = subject.applications().await;
+    manifests.register_secrets(redactor);
+    applications.register_secrets(redactor);
+
+    let comes_from_guarantee =
+        |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
+    let mut findings =
+        not_yet_reported(subject.predictions().await, reported, comes_from_guarantee);
+
+    for finding in &mut findings {
+        let redis = rules::concerned_redis(&roles, finding).next();
+        if let Some(redis) = redis
+            && let Some(releases) = subject.releases()
+            && !releases.has_no_rendered_chart()
+        {
+            let usage = subject.config.usage(&applications, redis);
+            let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
+            let values_place =
+                Box::pin(rules::advise_values(&facts, releases, finding, redactor)).await;
+            finding.move_to_values_line(values_place);
+        }
+    }
+    findings
+}
+
+/// Returns the reason for which the config file accepts the finding, if it does.
+fn reason_for_acceptance(subject: &Subject, finding: &Finding) -> Option<String> {
+    let acceptance = finding
+        .files_for_accept(&subject.system.manifests)
+        .find_map(|file| subject.config.acceptance(&finding.id, file))?;
+    Some(acceptance.reason.clone())
+}
+
+/// Returns the predictions whose cause is not among the `reported` findings.
+///
+/// `comes_from_guarantee` says whether a finding comes from a violated guarantee rather than from a
+/// rule of `check`. Such a finding covers a prediction on the same line of the manifests, if that
+/// is the only prediction there.
+fn not_yet_reported(
+    predictions: &[Finding],
+    reported: &[Finding],
+    comes_from_guarantee: impl Fn(&Finding) -> bool,
+) -> Vec<Finding> {
+    let mut unreported = Vec::new();
+    for predicted in predictions {
+        // `Untested` marks what `check` cannot decide from the files. The scenarios have tested
+        // that since, except for connections: no scenario enforces the policy of a network plugin.
+        let was_tested =
+            predicted.severity == Severity::Untested && !rules::is_about_connection(predicted);
+        if was_tested {
+            continue;
+        }
+
+        let is_alone_on_line = predicted.place.is_some()
+            && predictions.iter().filter(|other| other.place == predicted.place).count() == 1;
+        let covers_line = |other: &Finding| {
+            is_alone_on_line && comes_from_guarantee(other) && other.place == predicted.place
+        };
+        let is_reported = reported
+            .iter()
+            .filter(|other| other.severity >= predicted.severity)
+            .any(|other| other.has_cause_of(predicted) || covers_line(other));
+        if !is_reported {
+            unreported.push(predicted.clone());
+        }
+    }
+    unreported
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_manifest::Place;
+
+    #[test]
+    fn a_cause_that_the_run_has_is_not_predicted_again() {
+        let at = |id: &str, line| {
+            Finding::warning(
+                id,
+                "redis".into(),
+                String::new(),
+                Some(Place { line, ..Place::of_file("a.yaml") }),
+            )
+        };
+        let predictions = [
+            at("observed", 1),
+            at("violated", 2),
+            at("one", 3),
+            at("another", 3),
+            at("beside-a-crash", 4),
+        ];
+        let known = [at("observed", 9), at("A-1", 2), at("A-1", 3), at("crash", 4)];
+        let left = not_yet_reported(&predictions, &known, |finding| finding.id == "A-1");
+        assert_eq!(
+            left.iter().map(|finding| finding.id.as_str()).collect::<Vec<_>>(),
+            ["one", "another", "beside-a-crash"]
+        );
+        let error = Finding { severity: Severity::Error, ..at("observed", 1) };
+        assert_eq!(
+            not_yet_reported(&[error], &known, |_| false).len(),
+            1,
+            "a warning does not stand for an error"
+        );
+    }
+}

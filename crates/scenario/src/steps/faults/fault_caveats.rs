@@ -1,0 +1,381 @@
+//! Adds caveats to a passing scenario whose fault was milder than its steps suggest, or milder than
+//! it would be in production.
+//!
+//! A *caveat* is a few words, such as "without a power cut", that the report shows beside the
+//! guarantee that the scenario has checked. To add one is to *qualify* the pass.
+//!
+//! An *operation* is a step that may act as a fault, such as a shell procedure or `SHUTDOWN`, and
+//! whose effect only polling can show. The *run* ([`SurvivalRun`]) does that polling, and keeps
+//! what it has seen in its `observation`.
+
+use super::{
+    record::{self, FaultRecord},
+    retried,
+    watch::poll_for_unfinished_rollout,
+};
+use crate::steps::{Failure, StepResult, World};
+use cucumber::gherkin::StepType;
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_manifest::{Object, ObjectKey, Workload};
+use redis_conformance_observation::{
+    events::Event,
+    observation::{EventObservation, ShardRecord},
+    persistence::{PersistenceSetup, StorageKind},
+    view::Member,
+};
+use redis_conformance_plan::spec::Property;
+use redis_conformance_survival::run::SurvivalRun;
+use std::collections::BTreeSet;
+
+/// Adds a caveat that leaves the pass valid. `summary` is the short text on the line of the
+/// guarantee, and `reason` explains it.
+pub(in crate::steps) fn add_caveat(world: &mut World, summary: &str, reason: impl Into<String>) {
+    world.stage.assumptions.add(Assumption::new(
+        AssumptionKind::Caveat,
+        VerdictEffect::Helps,
+        summary,
+        reason,
+    ));
+}
+
+/// Adds all caveats that apply to a scenario whose steps have passed.
+pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
+    Box::pin(retried::qualify_pass(world)).await?;
+    qualify_same_node(world)?;
+
+    // The remaining caveats do not apply to the scenarios that `verify PATH` runs on any manifests.
+    // The tags of such a scenario name its fault.
+    if world.stage.case.tagged_event().is_some() {
+        return Ok(());
+    }
+    record::update(world);
+
+    if let Some(reason) = poll_for_unfinished_rollout(world).await? {
+        add_caveat(world, "before the end of the rollout", reason);
+    } else if may_have_meant_restart(world) {
+        if world.fault_timeline.records.values().any(FaultRecord::has_hit_anything) {
+            qualify_spared_pods(world).await?;
+        } else {
+            let first_step = 0;
+            qualify_unless_redis_was_hit(world, first_step);
+        }
+    }
+
+    if world.fault_timeline.has_read_stale_replica {
+        let reason = "a replica answered before it had the data of its master; first wait with: \
+                      Then Redis recovers within 60 seconds";
+        add_caveat(world, "before the replicas synchronised", reason);
+    }
+
+    let mut checks =
+        world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
+    let may_check_data = checks.any(|step| !Property::IgnoresData.applies_to(step));
+    if may_check_data && world.engine.run.as_deref().is_some_and(relies_on_page_cache) {
+        let reason = "the lost node kept the writes that Redis had not synced; test their loss \
+                      with: When \"power-cut\" happens to it";
+        add_caveat(world, "without a power cut", reason);
+    }
+    Ok(())
+}
+
+/// Whether the scenario ran an operation that may have been meant as a restart.
+///
+/// A user's procedure may run `kubectl delete pod` with a selector that matches nothing, and no
+/// step shows whether a restart was meant. There is no such doubt in a built-in scenario, whose
+/// operations are known, or in one that ends with the check of a backup.
+fn may_have_meant_restart(world: &World) -> bool {
+    let case = &world.stage.case;
+    let is_backup =
+        case.scenario.steps.last().is_some_and(|step| Property::ChecksBackup.applies_to(step));
+    world.fault_timeline.has_operation_before(world.step_index) && !is_backup && !case.is_built_in()
+}
+
+/// Adds a caveat if a new pod found the data only because the scheduler chose the node of the old
+/// one.
+fn qualify_same_node(world: &mut World) -> StepResult {
+    let Some(run) = world.engine.run.clone() else { return Ok(()) };
+    let masters = run.shard_masters();
+    let observation = run.observation.borrow();
+    let mut shards = observation.shards.iter().zip(&masters);
+    if !shards.any(|(shard, master)| found_data_on_node(&observation, shard, master)) {
+        return Ok(());
+    }
+
+    let manifests = world.stage.written_manifests()?;
+    if !manifests.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
+        let reason = "the pod stays on its node; on another node it would start without the data, \
+                      which is on a hostPath";
+        add_caveat(world, "assuming that the pod stays on its node", reason);
+    }
+    Ok(())
+}
+
+/// Whether `master` is a new pod on the old pod's node, whose only source of data was a hostPath.
+fn found_data_on_node(
+    observation: &EventObservation,
+    shard: &ShardRecord,
+    master: &Member,
+) -> bool {
+    let before = &observation.before.view;
+    let has_replica_as_other_source = before.replicas().next().is_some();
+    if has_replica_as_other_source {
+        return false;
+    }
+
+    let persistence = &shard.persistence;
+    let is_on_host_path =
+        persistence.is_on_host_path() && (persistence.append_only || persistence.snapshots);
+    let has_all_data = shard.read_back.as_ref().is_none_or(|read_back| read_back.lost == 0);
+    let is_new_on_same_node = before
+        .redis()
+        .any(|(old, _)| old.pod == shard.pod && old.uid != master.uid && old.node == master.node);
+    is_on_host_path && has_all_data && is_new_on_same_node
+}
+
+/// Whether the pods of the workload always come back on the same node.
+fn is_pinned_to_node(object: &Object) -> bool {
+    let Some(workload) = Workload::of(object) else { return false };
+    if object.kind() == "DaemonSet" || object.is_of_compose() {
+        return true;
+    }
+
+    let pod_spec = workload.pod_spec();
+    let field =
+        |name: &str| object.at(&format!("{pod_spec}/{name}")).filter(|value| !value.is_null());
+    let selector_fields =
+        ["nodeSelector", "affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution"];
+    let selectors: String =
+        selector_fields.into_iter().filter_map(field).map(ToString::to_string).collect();
+
+    // A selector names a node by its hostname label, or by `metadata.name` in `matchFields`.
+    field("nodeName").is_some()
+        || selectors.contains("kubernetes.io/hostname")
+        || selectors.contains("metadata.name")
+}
+
+/// Adds a caveat for each workload whose old pods outlived an operation that may have been meant to
+/// replace them.
+async fn qualify_spared_pods(world: &mut World) -> StepResult {
+    let spared: Vec<ObjectKey> = world
+        .fault_timeline
+        .request_steps
+        .keys()
+        .filter(|key| world.fault_timeline.has_spared(key))
+        .cloned()
+        .collect();
+    let first_step = 0;
+    for workload in &spared {
+        let again =
+            if world.fault_timeline.has_ended_since(workload, first_step) { " again" } else { "" };
+        let reason = format!("{workload} answered from the pods that it had before");
+        add_caveat(world, &format!("{} did not restart{again}", workload.name), reason);
+    }
+
+    let target = world.stage.target().await?;
+    let mut partly_updated = BTreeSet::new();
+    for record in world.fault_timeline.records.values().filter(|record| record.is_operation) {
+        partly_updated.extend(record.pods.partly_updated_workloads(target.as_ref()).await?);
+    }
+    for workload in partly_updated.iter().filter(|workload| !spared.contains(workload)) {
+        let reason = format!(
+            "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
+        );
+        add_caveat(world, "with old pods left", reason);
+    }
+    Ok(())
+}
+
+/// Adds a caveat if the steps from this index on did not restart Redis. A check that data or
+/// readiness has outlasted those steps proves little then.
+pub(in crate::steps) fn qualify_unless_redis_was_hit(world: &mut World, first_step: usize) {
+    // A scenario that deletes the data and then restores it proves its point without a restart.
+    if world.premises.data_was_deleted {
+        return;
+    }
+
+    if world.fault_timeline.has_hit_redis_since(first_step) {
+        // For example, Redis is killed and checked, and then a procedure deletes no pod. The second
+        // check must not take credit for the first fault.
+        let was_checked_before_last_operation =
+            world.fault_timeline.fault_awaiting_recovery().is_none();
+        if was_checked_before_last_operation {
+            add_caveat(
+                world,
+                "Redis did not restart again",
+                "the commands since the check of the last fault ended no Redis",
+            );
+        }
+        return;
+    }
+
+    let mut records = world.fault_timeline.records.range(first_step..);
+    let has_hit_other_workload = records.any(|(_, record)| record.has_hit_anything());
+    if has_hit_other_workload {
+        add_caveat(
+            world,
+            "Redis did not restart",
+            "the steps before the check ended no Redis, and no master changed",
+        );
+    } else {
+        add_caveat(
+            world,
+            "nothing restarted",
+            "the steps before the check ended no process, and no master changed",
+        );
+    }
+}
+
+/// Fails if a check of the data would read a pod that should have been replaced.
+pub(in crate::steps) async fn require_finished_rollout(world: &mut World) -> StepResult {
+    match poll_for_unfinished_rollout(world).await? {
+        Some(reason) => Err(Failure::skipped(format!("only the old pods could be read: {reason}"))),
+        None => Ok(()),
+    }
+}
+
+/// Whether a master has read its data from a node that was stopped, and would have lost some of
+/// that data in a power cut. A stopped node keeps the writes that Redis has not synced to disk.
+fn relies_on_page_cache(run: &SurvivalRun) -> bool {
+    let tracker = run.tracker.borrow();
+    let pods_on_stopped_nodes = &tracker.pods_on_stopped_nodes;
+    if pods_on_stopped_nodes.is_empty() {
+        return false;
+    }
+
+    let observation = run.observation.borrow();
+    let before = &observation.before.view;
+    for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
+        // Such a master is a former replica, or one that the fault spared. It has its data in
+        // memory.
+        let ran_on_another_node = before
+            .redis()
+            .any(|(old, _)| old.pod == master.pod && !pods_on_stopped_nodes.contains(&old.pod));
+        let syncs_later = shard.persistence.append_only
+            && shard.config.get("appendfsync").is_none_or(|policy| policy != "always");
+        if !ran_on_another_node && syncs_later {
+            return true;
+        }
+    }
+    false
+}
+
+/// Adds a caveat to a check that all writes are lost, if a snapshot would have kept older writes.
+pub(in crate::steps) fn qualify_total_loss(world: &mut World) {
+    let Some(run) = world.engine.run.clone() else { return };
+    if world.premises.data_was_deleted {
+        return;
+    }
+
+    let observation = run.observation.borrow();
+
+    // A procedure names no kind of fault. It counts as a killed container if the master's pod is
+    // still the same, and otherwise as a deleted pod.
+    let has_same_pod = observation.before.view.redis().any(|(old, _)| old.uid == run.master().uid);
+    let event = match observation.event {
+        Some(event) => event,
+        None if has_same_pod => Event::ContainerKilled,
+        None => Event::PodForceDeleted,
+    };
+    if observation.shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
+        let reason = "the fault came before a save rule took a snapshot; older writes would \
+                      survive on the volume";
+        add_caveat(world, "only before the first snapshot", reason);
+    }
+}
+
+/// Whether the shard persists only by snapshots, the event gives Redis no chance to save, and an
+/// existing snapshot would survive the event.
+fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
+    let persistence = &shard.persistence;
+    let has_only_snapshots = persistence.snapshots && !persistence.append_only;
+
+    // `source` names the claim or hostPath that holds the data directory, if there is one.
+    let outlives_pod = persistence.source.is_some();
+
+    // Other storage survives only some events, as an `emptyDir` survives a killed container. A
+    // snapshot survives wherever an append-only file would, so ask what that setup would guarantee.
+    let with_append_only = PersistenceSetup { append_only: true, ..persistence.clone() };
+    // `BesideClaim` means that the container mounts a claim, but not at the data directory.
+    let is_volume_misplaced =
+        persistence.storage == StorageKind::BesideClaim || persistence.has_misplaced_volume;
+    let keeps_files =
+        outlives_pod || (!is_volume_misplaced && with_append_only.guarantee(event).is_some());
+
+    has_only_snapshots && keeps_files && !event.spec().graceful
+}
+
+/// Adds a caveat to a check of recovery if the run restarted a Compose service that Docker would
+/// leave stopped.
+pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRun) -> StepResult {
+    let observation = run.observation.borrow();
+    let Some(fault) = observation.faults.last() else { return Ok(()) };
+
+    // No restart policy is needed if the scenario itself starts Redis again: in a script that stops
+    // or restarts the container, or in a step that heals the fault.
+    let was_stopped_by_script = !fault.stops.is_empty();
+    let was_started_on_purpose = was_stopped_by_script
+        || world
+            .fault_timeline
+            .last_redis_record()
+            .is_some_and(|record| record.fault_healed_at.is_some());
+    let has_restarted = run
+        .view()
+        .redis()
+        .any(|(member, _)| member.restarts > 0 && fault.pods.contains(&member.pod));
+    if !has_restarted || was_started_on_purpose {
+        return Ok(());
+    }
+
+    if world.stage.redis_object()?.missing_restart_policy().is_some() {
+        add_caveat(
+            world,
+            "restarted by the test",
+            "Docker leaves this Redis stopped; set `restart: unless-stopped`",
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_manifest::ManifestSet;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::of_the_pod(StorageKind::HostPath, None, true, true)]
+    #[case::behind_a_claim(StorageKind::Claim, Some("disk"), true, true)]
+    #[case::another_claim(StorageKind::Claim, None, true, false)]
+    #[case::the_same_pod(StorageKind::HostPath, None, false, false)]
+    fn a_new_pod_finds_a_host_path_by_chance(
+        #[case] storage: StorageKind,
+        #[case] host_volume: Option<&str>,
+        #[case] is_new: bool,
+        #[case] expected: bool,
+    ) {
+        let json = redis_conformance_testing::read(
+            "fixtures/survival/observations/control-single.pod-deleted.json",
+        );
+        let observation: EventObservation = serde_json::from_str(&json).expect("an observation");
+        let mut shard = observation.shards[0].clone();
+        shard.persistence.storage = storage;
+        shard.persistence.host_volume = host_volume.map(str::to_owned);
+        let mut master = observation.before.view.members[0].clone();
+        if is_new {
+            master.uid = "new".into();
+        }
+        assert_eq!(found_data_on_node(&observation, &shard, &master), expected);
+    }
+
+    #[rstest]
+    #[case("", false)]
+    #[case("nodeSelector: {kubernetes.io/os: linux}", false)]
+    #[case("nodeSelector: {kubernetes.io/hostname: a}", true)]
+    #[case("nodeName: a", true)]
+    fn only_the_name_of_a_node_pins_a_pod(#[case] field: &str, #[case] expected: bool) {
+        let yaml = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: \
+                    a}], FIELD}}";
+        let set = ManifestSet::parse(&yaml.replace("FIELD", field), "a.yaml").expect("manifests");
+        assert_eq!(is_pinned_to_node(&set.objects[0]), expected);
+    }
+}

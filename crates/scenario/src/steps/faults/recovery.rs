@@ -1,0 +1,401 @@
+//! Steps that check how long Redis takes to recover.
+//!
+//! The time counts from the fault or its healing, however long the steps since then have taken. So
+//! a check relies on the polls that the *run* ([`SurvivalRun`]) has made meanwhile. A [`Recovery`]
+//! holds the last poll that saw a problem (`last_failing_poll`), and the first poll since which all
+//! is well (`held_since`). The real moment of recovery lies between the two.
+//!
+//! A *lasting* fault, such as a freeze, stays in effect until a step heals it. A *caveat* is a
+//! limitation that the report shows beside a pass. In the docs of a step, a sentence with "Fix …:"
+//! is the advice that users get if the step fails.
+
+use super::{
+    failover::max_unreplicated_time,
+    fault_caveats,
+    record::{EarlierFault, FaultRecord, RedisImpact},
+    watch::run_with_updated_records,
+};
+use crate::steps::{
+    Circumstance, Failure, Premise, StepResult, World, faults::set_recovery_limit,
+    survival::unless_stalled, words,
+};
+use cucumber::then;
+use redis_conformance_manifest::ObjectKey;
+use redis_conformance_observation::{effect::Recovery, observation::SettledState};
+use redis_conformance_plan::spec::declare;
+use redis_conformance_survival::run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+/// How long a recovery is awaited after its limit, to distinguish a late recovery from none.
+const OVERTIME: Duration = Duration::from_secs(10);
+/// Two polls that follow each other are at most this far apart, even if a server is silent.
+const POLL_GAP: Duration = Duration::from_secs(2);
+
+/// Notes that a step checks the recovery from the last fault against a limit, and returns the
+/// moment from which that recovery counts. Returns `None` if no fault awaits such a check.
+fn start_clock(world: &mut World) -> Option<Instant> {
+    let record = world.fault_timeline.fault_awaiting_recovery()?;
+    record.is_recovery_timed = true;
+    record.recovery_start()
+}
+
+/// Returns the timeout of a wait for the recovery. If polls have already seen the recovery, the
+/// wait gets enough time to confirm it.
+fn time_left(recovery: Recovery, began: Instant, limit: Duration) -> Duration {
+    let remaining = limit.saturating_sub(began.elapsed());
+    if recovery.held_since.is_some() { remaining.max(POLL_GAP) } else { remaining }
+}
+
+/// Returns how long the recovery took. Fails unless polls show that it was in time. `problem`
+/// begins the message, such as `Redis was not ready`.
+fn check_recovery_time(
+    recovery: Recovery,
+    began: Instant,
+    limit: Duration,
+    problem: &str,
+) -> StepResult<Duration> {
+    let at_most = recovery.held_since.unwrap_or_else(Instant::now).saturating_duration_since(began);
+    let at_least = recovery.last_failing_poll.unwrap_or(began).saturating_duration_since(began);
+    if at_most <= limit {
+        return Ok(at_most);
+    }
+
+    // The recovery was seen after the limit. It was late if a poll after the limit still saw the
+    // problem, or if polls followed each other closely. But with a limit of 5 s, a failing poll at
+    // 1 s and no other poll until 30 s, it may have been in time, and the check is skipped.
+    let was_watched_closely = at_most <= at_least + POLL_GAP;
+    if at_least > limit || was_watched_closely {
+        return Err(Failure::late(format!(
+            "{problem} after {:.1} s: it took {:.1} s",
+            limit.as_secs_f64(),
+            at_most.as_secs_f64()
+        )));
+    }
+    Err(Failure::skipped(
+        "the time ran out during an earlier step, which did not watch Redis; put this check right \
+         after the fault",
+    ))
+}
+
+/// Checks the recovery from each earlier fault of the same step against the limit. A step has
+/// earlier faults if, for example, it deletes each pod in turn. `select_recovery` chooses what
+/// counts as recovered, such as being ready.
+fn check_earlier_recoveries(
+    world: &mut World,
+    select_recovery: fn(&RecoveryTimes) -> Recovery,
+    limit: Duration,
+    problem: &str,
+) -> StepResult {
+    let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return Ok(()) };
+    let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
+
+    for EarlierFault { began, recovery_times: health } in record.earlier_faults.clone() {
+        let recovery = select_recovery(&health);
+        let deadline = began + limit;
+        let was_seen_recovered = recovery.held_since.is_some();
+        let was_seen_late =
+            recovery.last_failing_poll.is_some_and(|polled_at| polled_at > deadline);
+        if was_seen_recovered || was_seen_late {
+            // If no poll saw the recovery, it took at least until the last poll that saw a problem.
+            let held_since = recovery.held_since.or(recovery.last_failing_poll);
+            check_recovery_time(Recovery { held_since, ..recovery }, began, limit, problem)?;
+        } else if last_fault_at > deadline {
+            // No poll shows how this recovery went, and the step went on for longer than the limit.
+            let reason =
+                "the step injected several faults, and did not wait for this recovery from each";
+            fault_caveats::add_caveat(world, "timing only the last fault", reason);
+        }
+    }
+    Ok(())
+}
+
+/// Whether polls have shown more than a busy machine causes: a process that ended, a new role, or a
+/// problem that outlasted one poll.
+fn is_fault_evident(impact: RedisImpact, recovery: Recovery) -> bool {
+    impact == RedisImpact::Hit || !recovery.failed_at_least.is_zero()
+}
+
+/// Adds a caveat if the fault has shown no more effect than a busy machine could have caused.
+fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
+    world.record_faults(run);
+    let recovered = run.tracker.borrow().recovery_times.recovered;
+    let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return };
+    if !is_fault_evident(record.redis_impact, recovered) {
+        fault_caveats::add_caveat(
+            world,
+            "nothing restarted",
+            "Redis missed a single poll; no process ended, and no master changed",
+        );
+    }
+}
+
+/// Fails unless Redis is ready this long after its fault. Without a fault, the time counts from
+/// now.
+pub(in crate::steps) async fn check_ready_within(world: &mut World, limit: Duration) -> StepResult {
+    check_ready_within_limit_from(world, limit, "the document").await
+}
+
+/// Like [`check_ready_within`]. `source` tells the report where the limit comes from.
+pub(super) async fn check_ready_within_limit_from(
+    world: &mut World,
+    limit: Duration,
+    source: &str,
+) -> StepResult {
+    if world.engine.run.is_none() {
+        return world.await_redis_ready(Some(limit)).await;
+    }
+
+    let ready_so_far = run_with_updated_records(world).await?.tracker.borrow().recovery_times.ready;
+    let Some(began) = start_clock(world) else {
+        // No fault awaits this check. If a procedure or command came before it, that may have been
+        // meant as a restart, so the report says that none happened.
+        if world.fault_timeline.has_operation_before(world.step_index) {
+            let first_step = 0;
+            fault_caveats::qualify_unless_redis_was_hit(world, first_step);
+        }
+        return world.await_redis_ready(Some(limit)).await;
+    };
+
+    let place = None;
+    set_recovery_limit(world, began, limit, source, place);
+    world.await_redis_ready(Some(time_left(ready_so_far, began, limit))).await?;
+
+    let run = world.get_or_start_run().await?;
+    let ready = run.tracker.borrow().recovery_times.ready;
+    let problem = "Redis was not ready";
+    // `unless_stalled` makes a failure inconclusive if this machine stalled during the run.
+    let recovery_time = check_recovery_time(ready, began, limit, problem)
+        .map_err(|failure| unless_stalled(&run, failure))?;
+    check_earlier_recoveries(world, |health| health.ready, limit, problem)
+        .map_err(|failure| unless_stalled(&run, failure))?;
+
+    qualify_unless_fault_is_evident(world, &run);
+    fault_caveats::qualify_restart_without_policy(world, &run)?;
+    world.record_redis_recovery();
+    world
+        .stage
+        .note(format!("ready and answering {:.1} s after the fault", recovery_time.as_secs_f64()));
+    Ok(())
+}
+
+declare!(redis_is_ready: IgnoresData);
+/// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last
+/// fault or its healing, if there is one.
+#[then(expr = "Redis is ready within {duration}")]
+async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult {
+    check_ready_within(world, limit.0).await
+}
+
+/// Waits until the master would refuse writes, if a lasting fault may leave it too few replicas.
+///
+/// A master with `min-replicas-to-write` notices that replicas are gone only after
+/// `min-replicas-max-lag`. Without this wait, a check right after a replica is frozen would pass on
+/// a master that refuses writes a few seconds later.
+pub(in crate::steps) async fn await_delayed_refusal(
+    world: &mut World,
+    run: &SurvivalRun,
+) -> StepResult {
+    let Some(record) = world.fault_timeline.last_redis_record() else { return Ok(()) };
+    let Some(began) = record.fault_began_at else { return Ok(()) };
+    if run.has_lasting_fault() && may_lack_replicas(run) {
+        run.poll_for(max_unreplicated_time(run).saturating_sub(began.elapsed())).await?;
+    }
+    Ok(())
+}
+
+/// Whether the fault spares the master, but may leave it fewer replicas than
+/// `min-replicas-to-write`.
+fn may_lack_replicas(run: &SurvivalRun) -> bool {
+    let master = run.master();
+    if run.is_under_lasting_fault(&master) {
+        return false;
+    }
+
+    let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
+    let required_replicas: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
+
+    // Packet loss between the pods is a fault without a single victim. It may affect any replica.
+    let unaffected_replicas = if run.pods_under_lasting_faults().is_empty() {
+        0
+    } else {
+        run.view()
+            .replicas_of(&master)
+            .filter(|(replica, _)| !run.is_under_lasting_fault(replica))
+            .count()
+    };
+    unaffected_replicas < required_replicas
+}
+
+declare!(redis_recovers: ChecksRecovery, IgnoresData);
+/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts
+/// from the last fault or its healing. Fix with a lasting fault, without failover, without
+/// replicas: Add a replica and automatic failover. Fix with a lasting fault, without failover, with
+/// replicas: Add automatic failover, so that a replica takes over.
+#[then(expr = "Redis recovers within {duration}")]
+async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult {
+    let limit = limit.0;
+    let run = run_with_updated_records(world).await?;
+    if !world.fault_timeline.has_when_or_fault_before(world.step_index) {
+        return Err(Failure::broken("no earlier step injected a fault"));
+    }
+
+    // If the earlier steps had no effect on Redis, the check goes on, but the scenario cannot pass.
+    let recovery_start = start_clock(world);
+    world.require_premise(Premise::Fault, recovery_start.is_some());
+    let began = recovery_start.unwrap_or_else(Instant::now);
+    let place = None;
+    set_recovery_limit(world, began, limit, "the document", place);
+    await_delayed_refusal(world, &run).await?;
+
+    let timeout = time_left(recovery_of(&run), began, limit);
+    let final_state = await_recovery(&run, timeout).await?;
+    let problem = "Redis has not recovered";
+    let message = format!("{problem} after {:.1} s", limit.as_secs_f64());
+    if let Err(failure) = world.ensure_settled(&run, &message, final_state).await {
+        // Wait a little longer, so that the failure can say whether Redis is only late. A scenario
+        // that runs with a deliberate mistake in its manifests (a mutant) gets no such overtime.
+        let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
+        if may_be_late && recovers_in_overtime(&run).await {
+            return Err(failure.due_to(Some(Circumstance::Late)));
+        }
+        return Err(failure);
+    }
+
+    let recovery_time = check_recovery_time(recovery_of(&run), began, limit, problem)
+        .map_err(|late| unless_stalled(&run, late))?;
+    if !run.has_lasting_fault() {
+        check_earlier_recoveries(world, |health| health.recovered, limit, problem)
+            .map_err(|late| unless_stalled(&run, late))?;
+        world.await_service_answer(&run, limit.saturating_sub(began.elapsed())).await?;
+    }
+
+    qualify_unless_fault_is_evident(world, &run);
+    fault_caveats::qualify_restart_without_policy(world, &run)?;
+    world.record_redis_recovery();
+    world.stage.note(format!("recovered after {:.1} s", recovery_time.as_secs_f64()));
+    Ok(())
+}
+
+/// Returns what polls have seen of the recovery. During a lasting fault, a master that accepts
+/// writes is enough.
+fn recovery_of(run: &SurvivalRun) -> Recovery {
+    let health = run.tracker.borrow().recovery_times;
+    if run.has_lasting_fault() { health.writable } else { health.recovered }
+}
+
+async fn await_recovery(run: &SurvivalRun, limit: Duration) -> StepResult<SettledState> {
+    if run.has_lasting_fault() {
+        return Ok(run.await_masters(Some(limit)).await?);
+    }
+    Ok(run.await_goal(WaitGoal::Recovered, Some(limit)).await?)
+}
+
+async fn recovers_in_overtime(run: &SurvivalRun) -> bool {
+    await_recovery(run, OVERTIME).await.is_ok_and(|final_state| final_state.problems.is_empty())
+}
+
+/// The outages that the last fault has caused so far. A time limit on the answer to a later request
+/// must count them too.
+#[derive(Debug, Default)]
+pub(in crate::steps) struct Downtime {
+    /// The index of the step that caused the fault or healed it.
+    pub(in crate::steps) step: usize,
+    /// How long polls saw no master that answers. This is a lower bound of the master's downtime.
+    pub(in crate::steps) master_at_least: Duration,
+    /// An upper bound of the master's downtime. It includes the gaps between the polls, which can
+    /// be seconds on a busy machine.
+    master_at_most: Duration,
+    /// How long each application had no ready pod.
+    pub(in crate::steps) workloads: BTreeMap<ObjectKey, Duration>,
+}
+
+impl Downtime {
+    /// Returns the outages since the last fault or healing. It leaves out an outage that still
+    /// lasts, and an outage of the master that a step has already checked against a limit.
+    pub(in crate::steps) fn from_last_fault(world: &World) -> Self {
+        let records = &world.fault_timeline.records;
+        let Some((step, record)) = records.iter().rfind(|(_, record)| is_fault_or_healing(record))
+        else {
+            return Self::default();
+        };
+
+        let mut downtime =
+            Self { step: *step, workloads: record.pods.outages(), ..Self::default() };
+        downtime
+            .workloads
+            .retain(|key, _| !world.fault_timeline.stopped_applications.contains_key(key));
+        let Some(run) = &world.engine.run else { return downtime };
+
+        // Redis and its Sentinels are not applications. Their outage counts as that of the master.
+        for server in &run.deployment.servers {
+            downtime.workloads.remove(&server.role.id.workload);
+        }
+
+        let concerns_redis = record.redis_impact != RedisImpact::None || record.is_healing;
+        let last_redis_fault =
+            records.values().rfind(|record| record.redis_impact != RedisImpact::None);
+        let is_unchecked = last_redis_fault.is_some_and(|record| !record.is_recovery_timed);
+        let is_over = !run.has_lasting_fault();
+        if concerns_redis && is_over && is_unchecked {
+            let reachable = run.tracker.borrow().recovery_times.reachable;
+            downtime.master_at_least = reachable.failed_at_least;
+            downtime.master_at_most = reachable.failed_at_most;
+        }
+        downtime
+    }
+
+    /// Returns the longest time that the master or any application may have been down.
+    pub(in crate::steps) fn longest(&self) -> Duration {
+        self.workloads.values().copied().fold(self.master_at_most, Duration::max)
+    }
+}
+
+fn is_fault_or_healing(record: &FaultRecord) -> bool {
+    record.is_healing || record.fault_began_at.is_some() || record.has_hit_anything()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::one_slow_poll(RedisImpact::Disturbed, 0, false)]
+    #[case::a_pause(RedisImpact::Disturbed, 2, true)]
+    #[case::a_restart_between_two_polls(RedisImpact::Hit, 0, true)]
+    fn a_single_missed_poll_shows_no_fault(
+        #[case] impact: RedisImpact,
+        #[case] missed_for: u64,
+        #[case] expected: bool,
+    ) {
+        let recovery = Recovery {
+            last_failing_poll: Some(Instant::now()),
+            failed_at_least: Duration::from_secs(missed_for),
+            ..Recovery::default()
+        };
+        assert_eq!(is_fault_evident(impact, recovery), expected);
+    }
+
+    #[rstest::rstest]
+    #[case::in_time(3, 4, Some(true))]
+    #[case::late(11, 12, Some(false))]
+    #[case::late_and_then_unwatched(6, 30, Some(false))]
+    #[case::unwatched(1, 30, None)]
+    fn a_recovery_is_judged_only_by_what_polls_saw(
+        #[case] missed: u64,
+        #[case] held: u64,
+        #[case] is_in_time: Option<bool>,
+    ) {
+        let began = Instant::now();
+        let at = |seconds| Some(began + Duration::from_secs(seconds));
+        let recovery =
+            Recovery { last_failing_poll: at(missed), held_since: at(held), ..Recovery::default() };
+        let verdict = match check_recovery_time(recovery, began, Duration::from_secs(5), "late") {
+            Ok(_) => Some(true),
+            Err(failure) => failure.is_violation().then_some(false),
+        };
+        assert_eq!(verdict, is_in_time);
+    }
+}

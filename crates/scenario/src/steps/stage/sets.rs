@@ -1,0 +1,434 @@
+//! Loads the manifests of a scenario, and the other files of the user's *tree*: the folder with the
+//! manifests.
+//!
+//! A set of manifests is rendered from its files. It is either the system's own, which steps call
+//! `.`, or a named *variant* of them, such as an overlay. If the case has a *mutant*, a deliberate
+//! change that the scenario must detect, the mutant changes the set. Then the set is completed with
+//! *stand-ins*: generated objects for those that are needed and are in no file.
+//!
+//! The *document* is the description of the system that the scenarios test. A *remark* is a
+//! sentence that the report shows beside the results.
+
+use crate::{
+    case::{Rendered, Subject, Variant},
+    steps::{
+        Failure, StepResult,
+        stage::{ScenarioStage, TreeCopy, changes, stand_ins::SetStandIns, variants},
+    },
+};
+use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_manifest::{
+    Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
+    compose, folders_near, home,
+};
+use redis_conformance_plan::mutants::Change;
+use redis_conformance_target::Capability;
+use serde_json::json;
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// Returns the path of the file of this name in the manifests' folder or in a folder above it. If
+/// there is none, returns the path that it would have in `tree`.
+pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
+    // For `app/k8s/overlays/prod`, the three folders may be that one, `app/k8s`, which also holds
+    // the bases, and `app`. A README in `app` is about something else, so it is not looked for.
+    let folder_count = if name == "README.md" { 2 } else { 3 };
+    folders_near(tree, BaseFolder::CURRENT)
+        .into_iter()
+        .take(folder_count)
+        .map(|folder| folder.join(name))
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| tree.join(name))
+}
+
+impl ScenarioStage {
+    /// Loads the variant of this name, or the system's own manifests for `.`. Applies the case's
+    /// mutant, adds the stand-ins, and makes the result the current set.
+    pub async fn load_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
+        let rendered = self.render_variant(name).await?;
+        // If these manifests failed to start earlier and a rule knows an edit that fixes them, the
+        // scenario runs with that edit.
+        let repaired = self.case.subject.start_history.repaired(rendered);
+        let mutated = self.apply_mutant(repaired)?;
+        let without_stand_ins = self.with_image_volumes(mutated).await?;
+        let completed = self.complete_with_stand_ins(&without_stand_ins).await?;
+
+        self.assumptions.extend(changes::for_generated_objects(&without_stand_ins, &completed));
+        if name == "." {
+            self.summarise_unrelated(&without_stand_ins)?;
+        }
+        self.record_set(completed)
+    }
+
+    /// Like [`Self::load_set`], but without stand-ins and without a cluster, for checks of the
+    /// manifests alone.
+    pub(in crate::steps) async fn load_set_without_cluster(
+        &mut self,
+        name: &str,
+    ) -> StepResult<Arc<ManifestSet>> {
+        let set = self.render_variant(name).await?;
+        let set = self.apply_mutant(set)?;
+        self.stand_ins = SetStandIns::default();
+        self.record_set(set)
+    }
+
+    /// Makes a set that a runbook applied the current one. Adds the objects that the user supplied
+    /// with `--with`, and the stand-ins. A runbook is the shell commands in the system's README.
+    pub async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> StepResult {
+        let without_stand_ins = self
+            .case
+            .subject
+            .add_supplied_objects(set)
+            .await
+            .map_err(|error| Failure::from(error.as_ref()))?;
+        let set = self.complete_with_stand_ins(&without_stand_ins).await?;
+        self.set_as_loaded = Some(Arc::clone(&set));
+        self.replace_set(set);
+        Ok(())
+    }
+
+    /// Saves the set as evidence, reports its remarks, and makes it the current set.
+    fn record_set(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
+        self.evidence().manifests(&set).map_err(|error| Failure::broken(format!("{error:#}")))?;
+        for (place, remark) in &set.remarks {
+            self.case.subject.remark(format!("{place}: {remark}"));
+        }
+        self.set_as_loaded = Some(Arc::clone(&set));
+        self.replace_set(Arc::clone(&set));
+        Ok(set)
+    }
+
+    /// Renders the variant of this name, or the system's own manifests for `.`. A mutant may put
+    /// another variant in its place.
+    pub(in crate::steps) async fn render_variant(
+        &mut self,
+        mut name: &str,
+    ) -> StepResult<Arc<ManifestSet>> {
+        if let Some(mutant) = self.case.mutant
+            && let Change::Instead(other_variant) = mutant.change
+        {
+            self.is_mutated = true;
+            name = other_variant;
+        }
+
+        let subject = Arc::clone(&self.case.subject);
+        self.overlay = None;
+        if name == "." {
+            return own_manifests(&subject).await;
+        }
+        match subject.variant(name).await {
+            Variant::Overlay(path, rendered) => self.use_overlay(name, &path, rendered).await,
+            Variant::Derived => self.derive_variant(name).await,
+        }
+    }
+
+    /// Records that the scenario uses a variant that the user wrote, and returns its set.
+    async fn use_overlay(
+        &mut self,
+        name: &str,
+        path: &Path,
+        rendered: Rendered,
+    ) -> StepResult<Arc<ManifestSet>> {
+        self.overlay = Some(name.to_owned());
+        self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
+
+        let subject = &self.case.subject;
+        // A variant from the config file that changes nothing probably has a mistyped key.
+        let is_in_config_file = subject.parts.variants.contains_key(name);
+        if is_in_config_file {
+            subject.register_secrets(self.evidence().redactor());
+            if let Ok(own) = subject.manifests().await
+                && let Ok(set) = &rendered
+                && set.hashes() == own.hashes()
+            {
+                subject.remark(format!(
+                    "the variant {name} gives the same objects as {}; check its keys",
+                    subject.system.name
+                ));
+            }
+        }
+
+        let set = rendered.map_err(|error| Failure::from(error.as_ref()))?;
+        set.register_secrets(self.evidence().redactor());
+        Ok(set)
+    }
+
+    /// Makes a variant by editing the system's own manifests, because the tree has no overlay for
+    /// it.
+    async fn derive_variant(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
+        let subject = &self.case.subject;
+        let set = own_manifests(subject).await?;
+
+        // If the config file declares variants, an unknown name is a mistake in the step, so the
+        // message lists the known names. Otherwise `derive` reports that the overlay is absent.
+        let is_derivable = variants::derivable().any(|derivable| derivable == name);
+        if !is_derivable && !subject.parts.variants.is_empty() {
+            return Err(Failure::broken(format!(
+                "there is no variant {name}; the variants are: {}",
+                subject.variant_names().join(", ")
+            )));
+        }
+
+        let derived = variants::derive(name, set.as_ref(), self.built_ins())?;
+        self.note(format!(
+            "the tree has no overlay {name}: the variant was made from its manifests"
+        ));
+        self.record_derived_variant(name);
+        self.assumptions.extend(changes::between(&set, &derived.objects));
+        Ok(Arc::new(derived))
+    }
+
+    /// Loads only the objects that Redis needs, with stand-ins for those that are in no file, and
+    /// makes them the current set.
+    pub(in crate::steps) async fn load_needed_objects(&mut self) -> StepResult<Arc<ManifestSet>> {
+        let (mut set, remark_on_unrelated) =
+            self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let all_manifests = own_manifests(&self.case.subject).await?;
+        all_manifests.register_names(self.evidence().redactor());
+
+        // Workers are the applications that the user allows to run. A scenario that runs them uses
+        // their set in place of the one that has only what Redis needs.
+        let workers = self.case.subject.workers().await;
+        if self.case.runs_applications() && !workers.is_empty() {
+            set = Arc::new(workers.set.clone());
+        }
+
+        let set = self.apply_mutant(self.without_excluded_workloads(set))?;
+        // The subject's shared analysis describes the original manifests, so a mutant needs its
+        // own.
+        let applications = if self.is_mutated {
+            Arc::new(ApplicationAnalysis::from_set(self.apply_mutant(all_manifests)?.as_ref()))
+        } else {
+            self.case.subject.applications().await
+        };
+        self.applications = Some(applications);
+
+        let set = self.with_image_volumes(set).await?;
+        let completed = self.complete_for_cluster(&set).await?;
+        if self.case.runs_applications() {
+            self.record_generated_certificate(&completed.set);
+        }
+
+        if workers.is_empty()
+            && let Some(remark) = remark_on_unrelated
+        {
+            self.case.subject.remark(remark);
+        }
+        for remark in completed.remarks {
+            self.case.subject.remark(remark);
+        }
+
+        self.has_only_needed_objects = true;
+        self.record_set(Arc::new(completed.set))
+    }
+
+    /// Returns all objects that the user wrote, even if the scenario runs only those that Redis
+    /// needs.
+    pub(in crate::steps) async fn whole_set(&mut self) -> StepResult<Arc<ManifestSet>> {
+        let current = self.written_manifests()?;
+        if !self.has_only_needed_objects {
+            return Ok(current);
+        }
+
+        let rendered = own_manifests(&self.case.subject).await?;
+        let mut whole = Arc::unwrap_or_clone(self.apply_mutant(rendered)?);
+        // The current objects take precedence, because a later step may have applied a variant.
+        whole.objects.retain(|object| current.get(&object.key()).is_none());
+        whole.objects.extend(current.objects.iter().cloned());
+        Ok(Arc::new(whole))
+    }
+
+    /// Returns the set with the volumes that the pulled images of its Compose services declare.
+    pub(in crate::steps) async fn with_image_volumes(
+        &mut self,
+        set: Arc<ManifestSet>,
+    ) -> StepResult<Arc<ManifestSet>> {
+        let mut volumes_by_image = BTreeMap::new();
+        for service in set.workloads().filter(|workload| workload.object.is_of_compose()) {
+            for container in service.containers() {
+                let image = container.json["image"].as_str().unwrap_or_default();
+                let target = self.target().await?;
+                if let Some(volumes) = target.image_volumes(image).await {
+                    volumes_by_image.insert(image.to_owned(), volumes);
+                }
+            }
+        }
+
+        if volumes_by_image.is_empty() {
+            return Ok(set);
+        }
+        Ok(Arc::new(compose::with_image_volumes(&set, &volumes_by_image)))
+    }
+
+    /// Returns the set with stand-ins that fit the cluster.
+    pub(in crate::steps) async fn complete_for_cluster(
+        &mut self,
+        set: &ManifestSet,
+    ) -> StepResult<Completed> {
+        let target = self.target().await?;
+        let nodes = target.list("Node", None).await?;
+        let classes = target.list("StorageClass", None).await?;
+        let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
+
+        let completed =
+            complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
+        self.assumptions.extend(changes::for_generated_objects(set, &completed.set));
+        Ok(completed)
+    }
+
+    /// Returns the set as changed by the case's mutant. It is unchanged if there is no mutant, or
+    /// if the mutant does not edit objects.
+    fn apply_mutant(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
+        let Some(mutant) = self.case.mutant else { return Ok(set) };
+        // Both kinds of change edit the objects, and return whether there was anything to edit.
+        let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
+            Change::Objects(change) => change,
+            Change::Computed(change) => change,
+            Change::Instead(_) | Change::File { .. } | Change::Runbook { .. } => return Ok(set),
+        };
+
+        let mut changed = set.as_ref().clone();
+        if change(&mut changed) {
+            self.is_mutated = true;
+            return Ok(Arc::new(changed));
+        }
+        Ok(set)
+    }
+
+    /// Returns the limits on what the manifests and features may access.
+    pub(in crate::steps) fn trust(&self) -> &Trust {
+        &self.case.subject.options.trust
+    }
+
+    /// Reads a file of the tree that the system's document names, such as its README. Returns its
+    /// path, and its text after the mutant's change.
+    pub async fn read_system_file(&mut self, name: &str) -> StepResult<(PathBuf, String)> {
+        let tree = match &self.tree_copy {
+            Some(copy) => &copy.path,
+            None => &self.case.subject.system.tree,
+        };
+        let path = file_near(tree, name);
+        let may_leave_tree = name.starts_with('/') || name.contains("..");
+        if may_leave_tree && !self.trust().admits_path(&path) {
+            return Err(Failure::skipped(self.trust().refuse_path(&path)));
+        }
+
+        let text = tokio::fs::read_to_string(&path)
+            .await
+            .map_err(|error| unreadable_file(name, &path, &error))?;
+        // Passwords in the file must be hidden in later reports.
+        self.evidence().redactor().learn_from_output(text.as_bytes());
+
+        // The files in a copy of the tree have the mutant's change already.
+        let text = if self.tree_copy.is_some() { text } else { self.mutate_file(name, text) };
+        Ok((path, text))
+    }
+
+    /// Returns the text of a file as changed by the case's mutant, if that changes this file.
+    fn mutate_file(&mut self, name: &str, text: String) -> String {
+        if let Some(mutant) = self.case.mutant
+            && let Change::File { name: changed, from, to } = mutant.change
+            && changed == name
+            && text.contains(from)
+        {
+            self.is_mutated = true;
+            return text.replace(from, to);
+        }
+        text
+    }
+
+    /// Copies the tree to a temporary folder, which a runbook may change. Later steps read the
+    /// files of that copy.
+    pub(in crate::steps) fn copy_the_tree(&mut self) -> StepResult {
+        let copy_failure =
+            |error: io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
+        // `home` returns the folder that holds a kustomization and all those that it builds on.
+        let source = home(&self.case.subject.system.tree).canonicalize().map_err(copy_failure)?;
+        let temporary_folder = tempfile::tempdir().map_err(copy_failure)?;
+
+        // The runbook's commands refer to the tree as `k8s/<system>`, so the copy keeps the last
+        // two components of the path.
+        let grandparent = source.ancestors().nth(2).unwrap_or(&source);
+        let destination =
+            temporary_folder.path().join(source.strip_prefix(grandparent).unwrap_or(&source));
+        copy_folder(&source, &destination).map_err(copy_failure)?;
+        // If file access is limited to the repository, the copy is allowed like its original.
+        if self.trust().is_inside_repository(&source) {
+            self.trust().record_copy(&destination);
+        }
+
+        if let Some(mutant) = self.case.mutant
+            && let Change::File { name, .. } = mutant.change
+        {
+            let file = destination.join(name);
+            let text = fs::read_to_string(&file).map_err(copy_failure)?;
+            fs::write(&file, self.mutate_file(name, text)).map_err(copy_failure)?;
+        }
+
+        self.tree_copy = Some(TreeCopy { path: destination, _folder: temporary_folder });
+        Ok(())
+    }
+
+    /// Maps a location in the copy back to the user's tree. Other locations are returned unchanged.
+    pub fn original_place(&self, place: Place) -> Place {
+        let Some(copy) = &self.tree_copy else { return place };
+        let Ok(relative) = place.file.strip_prefix(&copy.path) else { return place };
+        let file = home(&self.case.subject.system.tree).join(relative);
+        Place { file: Arc::new(file), ..place }
+    }
+
+    /// Renders a folder of the tree, as its files are now.
+    pub(in crate::steps) async fn render_folder(
+        &self,
+        folder: &Path,
+    ) -> StepResult<Arc<ManifestSet>> {
+        if let Some(copy) = &self.tree_copy {
+            let set = ManifestSet::load_with(folder, &self.case.subject.options)
+                .await
+                .map_err(|error| Failure::from(&error))?;
+            // Move the locations from the copy to the user's tree, because the copy is deleted
+            // before the report is read.
+            let original = home(&self.case.subject.system.tree);
+            return Ok(Arc::new(set.told_below(&copy.path, &original)));
+        }
+        self.case.subject.render(folder).await.map_err(|error| Failure::from(error.as_ref()))
+    }
+}
+
+/// Returns the system's own manifests, rendered without any variant.
+async fn own_manifests(subject: &Subject) -> StepResult<Arc<ManifestSet>> {
+    subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))
+}
+
+/// Returns the failure for a file that the document names and that cannot be read.
+fn unreadable_file(name: &str, path: &Path, error: &io::Error) -> Failure {
+    if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+        return Failure::absent(format!("the manifests have no file {name}"));
+    }
+
+    let message =
+        format!("the document names {name}, and {} cannot be read: {error}", path.display());
+    // `titled` ignores a text that is too long or has a path in it, so the first is a fallback.
+    Failure::violated(message)
+        .titled("a file that the document names cannot be read")
+        .titled(&format!("the document names {name}, which cannot be read"))
+}
+
+fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let source = entry.path();
+        let destination = to.join(entry.file_name());
+        if source.is_dir() {
+            copy_folder(&source, &destination)?;
+        } else {
+            fs::copy(&source, &destination)?;
+        }
+    }
+    Ok(())
+}

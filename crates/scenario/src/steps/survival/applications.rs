@@ -1,0 +1,130 @@
+//! Steps about the applications of a Redis: their connections, and what they use it for.
+//!
+//! The steps do not run the applications. The survival engine, which drives the scenario's
+//! deployment, connects a test client with the settings of each application. A *fault* is a
+//! disruption that an earlier step has injected.
+
+use crate::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words};
+use cucumber::{given, then};
+use redis_conformance_base::products::mentions_redis;
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, json::every_text, roles::Server,
+};
+use redis_conformance_observation::{
+    observation::{ConnectionAttempt, ConnectionOutcome},
+    result::Severity,
+};
+use redis_conformance_rules as rules;
+use redis_conformance_rules::ManifestFacts;
+use redis_conformance_verdicts::finding::Finding;
+
+/// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.
+const NOT_TRIED: &str =
+    "may use Redis, and its kind does not run here; test a copy as a Deployment";
+
+/// States the use for this scenario. It decides what later steps find.
+#[given(expr = "Redis is used as a {use}")]
+async fn redis_is_used_as(world: &mut World, kind: words::Use) -> StepResult {
+    world.stage.stated_use = Some(kind.0);
+    Ok(())
+}
+
+/// Connects as each application of the manifests is configured to: with its address, its login and
+/// its labels.
+#[then("every application reaches Redis")]
+async fn every_application_reaches_redis(world: &mut World) -> StepResult {
+    let run = recovered_run(world).await?;
+    if run.has_faults() {
+        let settled_state = run.await_masters(None).await?;
+        world.ensure_settled(&run, "Redis has no master", settled_state).await?;
+    }
+
+    let earlier_attempt_count = run.observation.borrow().connections.len();
+    Box::pin(run.try_connections()).await?;
+
+    let observation = run.observation.borrow().clone();
+    let plan = &run.plan;
+    let index = ObjectIndex::new(&plan.set);
+    let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    let (errors, warnings): (Vec<_>, Vec<_>) =
+        rules::connection_findings(&facts, Some(&observation))
+            .into_iter()
+            .partition(|finding| finding.severity == Severity::Error);
+    if let Some(first) = errors.first() {
+        return Err(Failure::violated(&first.text).with_findings(errors));
+    }
+
+    // After a disruption, the report notes that this pass shows less than the step's text claims.
+    if run.has_faults() || world.fault_timeline.has_when_or_fault_before(world.step_index) {
+        let reason = "a test client connected with the settings of each application, which does \
+                      not show that the application reconnects";
+        caveat::add(world, "if the applications reconnect", reason);
+    }
+    let untried = clients_of_other_controllers(world.stage.set()?.as_ref(), &plan.redis.server);
+    for client in &untried {
+        world.record_not_checked(client.clone(), NOT_TRIED);
+    }
+
+    check_conclusive(&observation.connections[earlier_attempt_count..], &warnings, &untried)
+}
+
+/// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this
+/// Redis. `untried` names the possible clients that could not run.
+fn check_conclusive(
+    attempts: &[ConnectionAttempt],
+    warnings: &[Finding],
+    untried: &[String],
+) -> StepResult {
+    if let Some(warning) = warnings.first() {
+        return Err(Failure::skipped(&warning.text));
+    }
+    if let Some(attempt) = attempts.iter().find(|attempt| is_inconclusive(attempt)) {
+        let reason = attempt.reason.as_deref().unwrap_or("not tested");
+        let client = &attempt.clients[0];
+        return Err(Failure::skipped(format!("{} of {client}: {reason}", attempt.setting)));
+    }
+
+    if attempts.iter().any(|attempt| attempt.result != ConnectionOutcome::External) {
+        return Ok(());
+    }
+    match untried.first() {
+        Some(client) => Err(Failure::skipped(format!("{client} {NOT_TRIED}"))),
+        None => Err(Failure::absent("no workload has the address of this Redis")),
+    }
+}
+
+/// Whether an attempt leaves open if the application reaches Redis. An attempt whose address leads
+/// outside the manifests does not count.
+fn is_inconclusive(attempt: &ConnectionAttempt) -> bool {
+    match attempt.result {
+        ConnectionOutcome::External => false,
+        ConnectionOutcome::Works => attempt.reason.is_some(),
+        _ => true,
+    }
+}
+
+/// Returns the custom resources, such as a Rollout, that may be clients of this Redis.
+fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
+    set.objects
+        .iter()
+        .filter(|object| object.is_custom_workload() && may_use(object, redis))
+        .map(Object::report_name)
+        .collect()
+}
+
+/// Whether the workload's pods name a Service of this Redis, or mention Redis and are in its
+/// namespace.
+fn may_use(workload: &Object, redis: &Server) -> bool {
+    let pod = &workload.json["spec"]["template"]["spec"];
+    let is_in_same_namespace = workload.namespace() == redis.id.workload.namespace;
+    if is_in_same_namespace && mentions_redis(&pod.to_string()) {
+        return true;
+    }
+
+    let mut texts = Vec::new();
+    every_text(pod, &mut texts);
+    texts
+        .iter()
+        .flat_map(|text| text.split(['/', ':', '@', ',', '=', ' ']))
+        .any(|host| redis.is_reached_by(host))
+}

@@ -1,0 +1,870 @@
+//! Builds the [`History`] of a scenario with faults: the timeline that reports draw. It judges
+//! nothing.
+//!
+//! There are three time bases. The agents in the client pods record Unix time in nanoseconds
+//! (`_unix_ns`). A [`SurvivalRun`], which drives one Redis, counts milliseconds from its own start
+//! (`_ms`). The history counts from the start of the whole test run, as a `Duration`.
+//!
+//! A [`Stood`] is a period in which one server stayed in one state, and a server's `stood` lists
+//! these periods. The `what` of an [`Event`] is its description. An *outage* is a period in which a
+//! fault kept the clients from writing.
+
+use crate::steps::World;
+use redis_conformance_report::evidence::Clock;
+use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
+use redis_conformance_verdicts::history::{
+    Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters, Writes,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
+
+/// The number of time bins in which writes are counted. In a chart, each is then a few pixels wide.
+const BIN_COUNT: u32 = 120;
+/// The maximum number of states per server. The shortest are merged.
+const MAX_STATES: usize = 60;
+/// The maximum number of servers and of events in a history.
+const MAX_LISTED: usize = 24;
+/// The minimum time that is shown before the first fault and after the last change.
+const MIN_MARGIN: Duration = Duration::from_millis(500);
+
+/// Everything that a scenario has recorded about its faults.
+struct HistorySources<'s> {
+    clock: Clock,
+    /// The faults and their healing.
+    events: &'s [Event],
+    /// The time limit for the recovery.
+    limit: Option<&'s Limit>,
+    /// The writes of the clients.
+    ledger: &'s Ledger,
+    outages: &'s [Outage],
+    /// The result of reading the writes back.
+    comparison: Option<&'s Comparison>,
+    /// The roles of the servers over time.
+    polled_roles: Option<&'s Observation>,
+}
+
+/// A time span in nanoseconds of Unix time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct UnixSpan {
+    from: u64,
+    until: u64,
+}
+
+impl UnixSpan {
+    /// Returns the span from the request of a write to its answer.
+    fn for_write(write: &Write) -> Self {
+        Self { from: write.sent_unix_ns, until: write.answered_unix_ns }
+    }
+
+    /// Returns the shortest span that covers both.
+    fn union(self, other: Self) -> Self {
+        Self { from: self.from.min(other.from), until: self.until.max(other.until) }
+    }
+}
+
+/// Numbers of writes by time.
+struct BinnedCounts {
+    /// The number before the first bin.
+    before: u32,
+    /// The number in each bin. Empty if all are 0.
+    bins: Vec<u32>,
+}
+
+impl World {
+    /// Returns the timeline of the scenario; `None` if it had no fault.
+    #[must_use]
+    pub fn history(&self) -> Option<History> {
+        let records = HistorySources {
+            clock: self.stage.evidence().clock(),
+            events: &self.fault_timeline.events,
+            limit: self.fault_timeline.recovery_limit.as_ref(),
+            ledger: &self.engine.ledger,
+            outages: &self.engine.outages,
+            comparison: self.engine.last_comparison.as_ref(),
+            polled_roles: self.engine.observed.as_ref(),
+        };
+        Some(History {
+            contents: self.fault_timeline.application_contents.clone(),
+            ..records.history()?
+        })
+    }
+
+    /// Whether every write that was acknowledged before the first fault is lost.
+    pub(in crate::steps) fn has_lost_all(&self, ledger: &Ledger, comparison: &Comparison) -> bool {
+        self.faults_unix_ns().first().is_some_and(|fault| is_total_loss(ledger, comparison, *fault))
+    }
+
+    /// Returns the longest outage of the faults that began at these times.
+    pub(in crate::steps) fn longest_outage(
+        &self,
+        run: &SurvivalRun,
+        faults_unix_ns: &[u64],
+    ) -> Option<Outage> {
+        longest_of_outages(&outages_of_faults(self, run, faults_unix_ns)).cloned()
+    }
+
+    /// Adds a note with the longest outage (RTO) and the longest span of lost writes (RPO).
+    pub(in crate::steps) fn note_outage(
+        &mut self,
+        run: &SurvivalRun,
+        ledger: &Ledger,
+        comparison: &Comparison,
+    ) {
+        let is_total = self.has_lost_all(ledger, comparison);
+        if is_total {
+            self.stage.note("total loss: all data from before the fault is gone".to_owned());
+        }
+
+        let outages = outages_of_run(self, run);
+        let Some(outage) = longest_of_outages(&outages) else { return };
+        let clock = self.stage.evidence().clock();
+        let lost_span = longest_loss(&outages, comparison, &clock).unwrap_or_default();
+
+        // An outage that has not ended gives only a lower bound, as in `RTO over 5000 ms`.
+        let over_prefix = if outage.recovered { "" } else { "over " };
+        let rpo = if is_total {
+            String::new()
+        } else {
+            format!("; RPO {} ms", lost_span.time().as_millis())
+        };
+        self.stage.note(format!("RTO {over_prefix}{} ms{rpo}", outage.span.time().as_millis()));
+    }
+
+    /// Returns the Unix time at which each fault began.
+    pub(in crate::steps) fn faults_unix_ns(&self) -> Vec<u64> {
+        let clock = self.stage.evidence().clock();
+        let faults =
+            self.fault_timeline.events.iter().filter(|event| event.kind == EventKind::Fault);
+        faults.map(|fault| to_unix_ns(&clock, fault.at)).collect()
+    }
+}
+
+/// Returns the outage of each fault that interrupted the clients. Call it after they have stopped.
+pub(in crate::steps) fn outages_of_run(world: &World, run: &SurvivalRun) -> Vec<Outage> {
+    outages_of_faults(world, run, &world.faults_unix_ns())
+}
+
+/// Returns the outage of each fault that began at one of these times, if it interrupted the
+/// clients. An outage belongs to the last fault before it.
+fn outages_of_faults(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Vec<Outage> {
+    let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
+
+    let mut outages = Vec::new();
+    for (index, &fault_ms) in faults_ms.iter().enumerate() {
+        let next_fault_ms = faults_ms.get(index + 1).copied().unwrap_or(u64::MAX);
+        let measured = run.observation.borrow().outage(&(fault_ms..next_fault_ms));
+        let Some(measured) = measured else { continue };
+
+        if measured.down_ms > 0 || measured.is_ongoing {
+            let from = from_run_ms(world, run, measured.from_ms);
+            let until = from + Duration::from_millis(measured.down_ms);
+            outages.push(Outage { span: Span { from, until }, recovered: !measured.is_ongoing });
+        }
+    }
+    outages
+}
+
+/// Keeps the outages for the history.
+///
+/// The run may have skipped the delay of a readiness probe to save time. The event at which Redis
+/// became ready is then moved to the time at which Kubernetes would have found it ready.
+pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
+    world.engine.outages = outages_of_run(world, run);
+
+    let Some(probe_due_ms) = run.observation.borrow().skipped_until_ms else { return };
+    let probe_due = from_run_ms(world, run, probe_due_ms);
+    let mut events = world.fault_timeline.events.iter_mut();
+    let early_ready = events.rfind(|event| event.kind == EventKind::Ready && event.at < probe_due);
+    if let Some(ready) = early_ready {
+        ready.at = probe_due;
+        ready.what =
+            "a cluster would find Redis ready; the test did not wait for its probes".into();
+    }
+}
+
+/// Converts milliseconds since the start of `run` to a time of the history.
+fn from_run_ms(world: &World, run: &SurvivalRun, at_ms: u64) -> Duration {
+    let test_run_began = world.stage.evidence().clock().began();
+    let offset = run.clock_origin.duration_since(test_run_began).unwrap_or_default();
+    offset + Duration::from_millis(at_ms)
+}
+
+/// Converts a Unix time to a time of the history.
+fn from_unix_ns(clock: &Clock, unix_ns: u64) -> Duration {
+    Duration::from_nanos(unix_ns).saturating_sub(start_since_epoch(clock))
+}
+
+/// Converts a time of the history to a Unix time.
+fn to_unix_ns(clock: &Clock, at: Duration) -> u64 {
+    u64::try_from((start_since_epoch(clock) + at).as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn start_since_epoch(clock: &Clock) -> Duration {
+    clock.began().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns the longest outage. One without an end is longer than any other.
+fn longest_of_outages(outages: &[Outage]) -> Option<&Outage> {
+    outages.iter().max_by_key(|outage| {
+        let is_ongoing = !outage.recovered;
+        (is_ongoing, outage.span.time())
+    })
+}
+
+/// Returns the longest span from a lost write to the next outage. That is how far back in time a
+/// fault has lost data.
+fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> Option<Span> {
+    let lost_writes = comparison.missed_unix_ns.iter().map(|at| from_unix_ns(clock, *at));
+    lost_writes.filter_map(|at| span_to_next_outage(outages, at)).max_by_key(Span::time)
+}
+
+fn span_to_next_outage(outages: &[Outage], from: Duration) -> Option<Span> {
+    // Outages are measured in whole milliseconds, so a write just before an outage may seem to come
+    // up to a millisecond after its start.
+    let precision = Duration::from_millis(1);
+    let next = outages.iter().find(|outage| from < outage.span.from + precision)?;
+    Some(Span { from, until: next.span.from.max(from) })
+}
+
+/// Whether every write that was acknowledged before the fault is lost.
+fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
+    let acknowledged = ledger
+        .writes
+        .iter()
+        .filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns)
+        .count();
+    let lost = comparison.missed_unix_ns.iter().filter(|at| **at < fault_unix_ns).count();
+    comparison.is_lost() || (lost > 0 && lost == acknowledged)
+}
+
+impl HistorySources<'_> {
+    /// Builds the history; `None` if there was no fault.
+    fn history(&self) -> Option<History> {
+        let first_fault = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
+
+        let servers = self.servers();
+        let mut events = self.all_events(&servers, first_fault);
+        let outage = longest_of_outages(self.outages).cloned();
+        let loss = self.loss(first_fault);
+        let two_masters =
+            self.polled_roles.and_then(Observation::two_writable).map(|writable_pair| TwoMasters {
+                span: self
+                    .span_from_unix_ns(writable_pair.from_unix_ns, writable_pair.until_unix_ns),
+                servers: writable_pair.servers.map(ToOwned::to_owned),
+            });
+
+        // Choose the time to show, and divide it into bins of whole milliseconds.
+        let effect_starts = [
+            loss.as_ref().map(|loss| loss.span.from),
+            outage.as_ref().map(|outage| outage.span.from),
+        ];
+        let first_effect = effect_starts.into_iter().flatten().min();
+        let last_change = last_change(&servers, &events, outage.as_ref(), two_masters.as_ref());
+        let eventful = Span {
+            from: first_effect.unwrap_or(first_fault),
+            until: last_change.unwrap_or(first_fault),
+        };
+        let shown = self.with_margins(eventful, first_fault);
+        let shown_ms = u64::try_from(shown.time().as_millis()).unwrap_or(u64::MAX);
+        let bin_width = Duration::from_millis(shown_ms / u64::from(BIN_COUNT) + 1);
+        let span = Span { from: shown.from, until: shown.from + bin_width * BIN_COUNT };
+
+        // Leave out everything outside that time.
+        events.retain(|event| event.at >= span.from);
+        let servers = servers
+            .into_iter()
+            .filter_map(|server| clip_server(server, span))
+            .take(MAX_LISTED)
+            .collect();
+        let writes = (!self.ledger.writes.is_empty()).then(|| self.writes(span, bin_width));
+
+        Some(History {
+            span,
+            events,
+            writes,
+            servers,
+            outage,
+            loss,
+            two_masters,
+            limit: self.limit.cloned(),
+            // `World::history` fills these in.
+            contents: Vec::new(),
+        })
+    }
+
+    /// Returns the faults and the reactions of Sentinels and servers, sorted by time.
+    fn all_events(&self, servers: &[Server], first_fault: Duration) -> Vec<Event> {
+        let mut events = self.events.to_vec();
+        events.extend(self.sentinel_events());
+        events
+            .extend(servers.iter().filter_map(|server| self.became_writable(server, first_fault)));
+
+        events.sort_by_key(|event| event.at);
+        events.truncate(MAX_LISTED);
+        events
+    }
+
+    /// Returns the time to show: the span in which something happened, with a margin on each side.
+    fn with_margins(&self, eventful: Span, first_fault: Duration) -> Span {
+        let margin = (eventful.until.saturating_sub(first_fault) / 8).max(MIN_MARGIN);
+
+        // The span may begin with a lost write that is minutes older than the fault. The chart is
+        // about the fault, so it follows that write back by at most four margins.
+        let earliest = first_fault.saturating_sub(margin * 4);
+        let from = eventful.from.clamp(earliest, first_fault).saturating_sub(margin);
+        let until = eventful.until + margin;
+
+        // Before the first write or poll, and after the last one, there is nothing to draw. The
+        // margin is cut there, but keeps a quarter of its width.
+        let narrow_margin = margin / 4;
+        let recorded = self.recorded_span();
+        let lower_limit = recorded.from.min(first_fault.saturating_sub(narrow_margin));
+        let upper_limit = recorded.until.max(eventful.until + narrow_margin);
+
+        Span { from: from.max(lower_limit), until: until.min(upper_limit) }
+    }
+
+    /// Returns the span from the first write or poll to the last.
+    fn recorded_span(&self) -> Span {
+        let mut spans: Vec<UnixSpan> = self.ledger.writes.iter().map(UnixSpan::for_write).collect();
+        if let Some(observed) = self.polled_roles {
+            for polled in &observed.spans {
+                spans.push(UnixSpan { from: polled.from_unix_ns, until: polled.until_unix_ns });
+            }
+        }
+
+        let covering_span = spans.into_iter().reduce(UnixSpan::union);
+        covering_span.map(|span| self.span_from_unix_ns(span.from, span.until)).unwrap_or_default()
+    }
+
+    /// Converts two Unix times to a span of the history.
+    fn span_from_unix_ns(&self, from_ns: u64, until_ns: u64) -> Span {
+        Span {
+            from: from_unix_ns(&self.clock, from_ns),
+            until: from_unix_ns(&self.clock, until_ns),
+        }
+    }
+
+    /// Returns the number of lost writes, with the longest span from one of them to an outage.
+    /// `None` if nothing was lost or the writes were not read back.
+    fn loss(&self, first_fault: Duration) -> Option<Loss> {
+        let comparison = self.comparison?;
+        let loss = comparison.loss.as_ref()?;
+
+        let first_lost = from_unix_ns(&self.clock, loss.first_unix_ns);
+        let until_fault = Span { from: first_lost, until: first_fault.max(first_lost) };
+        let span = longest_loss(self.outages, comparison, &self.clock).unwrap_or(until_fault);
+
+        let is_total = is_total_loss(self.ledger, comparison, to_unix_ns(&self.clock, first_fault));
+        Some(Loss { span, writes: loss.writes, total: is_total })
+    }
+
+    /// Counts the acknowledged, refused, unanswered and lost writes in each bin of the span.
+    fn writes(&self, span: Span, bin_width: Duration) -> Writes {
+        let mut acknowledged = Vec::new();
+        let mut unknown = Vec::new();
+        let mut refused = Vec::new();
+        for write in &self.ledger.writes {
+            if write.is_acknowledged() {
+                acknowledged.push(write.answered_unix_ns);
+            } else if write.is_unknown() {
+                unknown.push(write.answered_unix_ns);
+            } else {
+                refused.push(write.answered_unix_ns);
+            }
+        }
+        let lost =
+            self.comparison.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
+
+        let acknowledged = self.count_by_bin(&acknowledged, span, bin_width);
+        let lost = self.count_by_bin(lost, span, bin_width);
+        Writes {
+            bin: bin_width,
+            acknowledged: acknowledged.bins,
+            refused: self.count_by_bin(&refused, span, bin_width).bins,
+            unknown: self.count_by_bin(&unknown, span, bin_width).bins,
+            lost: lost.bins,
+            acknowledged_before: acknowledged.before,
+            lost_before: lost.before,
+            went_on: self.writing_periods(span),
+            compared: self.comparison.is_some(),
+        }
+    }
+
+    /// Returns the part of `shown` in which each client workload wrote, sorted by start.
+    fn writing_periods(&self, shown: Span) -> Vec<Span> {
+        // The writes of one workload share a seed.
+        let mut by_seed: BTreeMap<u64, UnixSpan> = BTreeMap::new();
+        for write in &self.ledger.writes {
+            let span = UnixSpan::for_write(write);
+            let period = by_seed.entry(write.seed).or_insert(span);
+            *period = period.union(span);
+        }
+
+        let mut periods: Vec<Span> = by_seed
+            .into_values()
+            .filter_map(|period| self.span_from_unix_ns(period.from, period.until).within(shown))
+            .take(MAX_LISTED)
+            .collect();
+        periods.sort_by_key(|period| period.from);
+        periods
+    }
+
+    /// Counts the times before the span, and those in each of its bins.
+    fn count_by_bin(&self, times_unix_ns: &[u64], span: Span, bin_width: Duration) -> BinnedCounts {
+        let mut counts = BinnedCounts { before: 0, bins: vec![0; BIN_COUNT as usize] };
+        for &unix_ns in times_unix_ns {
+            let Some(offset) = from_unix_ns(&self.clock, unix_ns).checked_sub(span.from) else {
+                counts.before += 1;
+                continue;
+            };
+            let index =
+                usize::try_from(offset.as_nanos() / bin_width.as_nanos()).unwrap_or(usize::MAX);
+            if let Some(count) = counts.bins.get_mut(index) {
+                *count += 1;
+            }
+        }
+
+        if counts.bins.iter().all(|count| *count == 0) {
+            counts.bins.clear();
+        }
+        counts
+    }
+
+    /// Returns the states of each Redis over time, from polls or else from the clients' writes.
+    fn servers(&self) -> Vec<Server> {
+        match self.polled_roles {
+            Some(observed) => self.servers_from_polls(observed),
+            None => self.servers_from_writes(),
+        }
+    }
+
+    fn servers_from_polls(&self, observed: &Observation) -> Vec<Server> {
+        let mut states_by_server: BTreeMap<&str, Vec<Stood>> = BTreeMap::new();
+        // Sentinels are left out by their flag. Their state would not be enough, because one that
+        // does not answer is `Silent`, just like such a Redis.
+        for polled in observed.spans.iter().filter(|polled| !polled.sentinel) {
+            let state = match &polled.standing {
+                ServerState::Writable => State::Writable,
+                ServerState::Master { .. } => State::Refusing,
+                ServerState::Replica { linked: true, .. } => State::Replica,
+                ServerState::Replica { linked: false, .. } => State::Unlinked,
+                ServerState::Silent => State::Silent,
+                ServerState::Sentinel { .. } => continue,
+            };
+            let span = self.span_from_unix_ns(polled.from_unix_ns, polled.until_unix_ns);
+            states_by_server.entry(&polled.server).or_default().push(Stood { span, state });
+        }
+
+        states_by_server
+            .into_iter()
+            .map(|(name, states)| Server { name: name.to_owned(), stood: merge_states(states) })
+            .collect()
+    }
+
+    /// Returns a server for each run id that acknowledged a write. Redis gets a new run id at each
+    /// start.
+    fn servers_from_writes(&self) -> Vec<Server> {
+        let mut by_run_id: BTreeMap<&str, UnixSpan> = BTreeMap::new();
+        for write in self.ledger.writes.iter().filter(|write| write.is_acknowledged()) {
+            let Some(run_id) = &write.run_id else { continue };
+            let answered = UnixSpan { from: write.answered_unix_ns, until: write.answered_unix_ns };
+            let lifetime = by_run_id.entry(run_id).or_insert(answered);
+            *lifetime = lifetime.union(answered);
+        }
+        let mut lifetimes: Vec<UnixSpan> = by_run_id.into_values().collect();
+        lifetimes.sort_unstable();
+
+        let mut servers = Vec::new();
+        for (index, lifetime) in lifetimes.into_iter().enumerate() {
+            let span = self.span_from_unix_ns(lifetime.from, lifetime.until);
+            let periods = vec![Stood { span, state: State::Writable }];
+            servers.push(Server { name: name_of_process(index), stood: periods });
+        }
+        servers
+    }
+
+    /// Returns the first `+sdown`, `+odown` and `+switch-master` for each master.
+    fn sentinel_events(&self) -> Vec<Event> {
+        let Some(observed) = self.polled_roles else { return Vec::new() };
+
+        let mut already_listed = BTreeSet::new();
+        let mut events = Vec::new();
+        for published in &observed.published {
+            let Some((kind, master)) = parse_sentinel_message(published) else { continue };
+            if !already_listed.insert((kind, master)) {
+                continue;
+            }
+
+            let sentinel = &published.sentinel;
+            let description = match kind {
+                EventKind::SwitchMaster => format!("the {sentinel} names {master} as master"),
+                EventKind::ObjectivelyDown => describe_agreement(&published.message, master),
+                _ => format!("the {sentinel} counts {master} as down"),
+            };
+            events.push(Event {
+                at: from_unix_ns(&self.clock, published.at_unix_ns),
+                kind,
+                what: description,
+            });
+        }
+        events
+    }
+
+    /// Returns the event at which the server began to accept writes after the fault, if it did.
+    fn became_writable(&self, server: &Server, first_fault: Duration) -> Option<Event> {
+        // With polls, a server's first state is how the first poll found it, and not a change.
+        // Without polls, each server is a process, and its only state begins with its first write.
+        let initial_state_count = usize::from(self.polled_roles.is_some());
+        let mut changes = server.stood.iter().skip(initial_state_count);
+        let writable = changes
+            .find(|period| period.state == State::Writable && period.span.from > first_fault)?;
+
+        let description = format!("{} takes writes", server.name);
+        Some(Event { at: writable.span.from, kind: EventKind::Writable, what: description })
+    }
+}
+
+/// Returns the last time at which anything changed.
+fn last_change(
+    servers: &[Server],
+    events: &[Event],
+    outage: Option<&Outage>,
+    two_masters: Option<&TwoMasters>,
+) -> Option<Duration> {
+    let states = servers.iter().flat_map(|server| &server.stood);
+    let mut times: Vec<Duration> = states.map(|period| period.span.from).collect();
+    times.extend(events.iter().map(|event| event.at));
+    times.extend(outage.map(|outage| outage.span.until));
+    times.extend(two_masters.map(|two_masters| two_masters.span.until));
+    times.into_iter().max()
+}
+
+/// Names a Redis by the order in which the clients met it, because they know only its run id.
+fn name_of_process(index: usize) -> String {
+    match index {
+        0 => "the original Redis".to_owned(),
+        1 => "the new Redis".to_owned(),
+        _ => format!("Redis number {}", index + 1),
+    }
+}
+
+/// Returns the kind of a Sentinel's message and the master that it is about; `None` for a message
+/// that the history does not show.
+fn parse_sentinel_message(published: &Published) -> Option<(EventKind, &str)> {
+    let words: Vec<&str> = published.message.split(' ').collect();
+    let (kind, host) = match (published.channel.as_str(), words.as_slice()) {
+        ("+sdown", ["master", _name, host, ..]) => (EventKind::SubjectivelyDown, *host),
+        ("+odown", ["master", _name, host, ..]) => (EventKind::ObjectivelyDown, *host),
+        ("+switch-master", [_name, _old_host, _old_port, host, _port]) => {
+            (EventKind::SwitchMaster, *host)
+        }
+        _ => return None,
+    };
+
+    // A DNS name is cut to its first label, and an IP address stays whole.
+    let first_label = host.split('.').next().unwrap_or(host);
+    let is_ip_address = first_label.parse::<u8>().is_ok();
+    Some((kind, if is_ip_address { host } else { first_label }))
+}
+
+/// Describes an `+odown` message, which ends in the votes and the quorum: `#quorum 3/2`.
+fn describe_agreement(message: &str, master: &str) -> String {
+    match message.split_once("#quorum ").and_then(|(_, numbers)| numbers.split_once('/')) {
+        Some((votes, quorum)) => {
+            format!("the Sentinels agree that {master} is down: votes {votes}, quorum {quorum}")
+        }
+        None => format!("the Sentinels agree that {master} is down"),
+    }
+}
+
+/// Sorts the states of a server, closes the gaps between them, and merges equal neighbours. If
+/// there are more than [`MAX_STATES`], the shortest become part of the state before them.
+fn merge_states(mut states: Vec<Stood>) -> Vec<Stood> {
+    states.sort_by_key(|period| period.span.from);
+    for index in 1..states.len() {
+        if states[index].state == State::Silent {
+            // Silence is noticed only when a poll times out. It began after the last answer.
+            states[index].span.from = states[index - 1].span.until;
+        } else {
+            states[index - 1].span.until = states[index].span.from;
+        }
+    }
+
+    // Only the `MAX_STATES` longest periods may stay. The cutoff is the length of the next one, and
+    // there is none if all fit.
+    let mut longest_first: Vec<Duration> = states.iter().map(|period| period.span.time()).collect();
+    longest_first.sort_unstable_by(|left, right| right.cmp(left));
+    let cutoff = longest_first.get(MAX_STATES).copied();
+
+    let mut merged: Vec<Stood> = Vec::new();
+    for period in states {
+        let is_too_short = cutoff.is_some_and(|cutoff| period.span.time() <= cutoff);
+        match merged.last_mut() {
+            Some(last) if last.state == period.state || is_too_short => {
+                last.span.until = period.span.until;
+            }
+            _ => merged.push(period),
+        }
+    }
+    merged
+}
+
+/// Cuts the states of a server to the span; `None` if no state is left.
+fn clip_server(server: Server, span: Span) -> Option<Server> {
+    let periods: Vec<Stood> = server
+        .stood
+        .into_iter()
+        .filter_map(|period| Some(Stood { span: period.span.within(span)?, ..period }))
+        .collect();
+    if periods.is_empty() { None } else { Some(Server { stood: periods, ..server }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_traffic::{Content, Fate, Published, Span as Observed, WriteKind};
+
+    const NOBODY: Ledger = Ledger { writes: Vec::new(), workloads: Vec::new() };
+
+    fn unix_ns(clock: Clock, at_ms: u64) -> u64 {
+        let began = clock.began().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
+        u64::try_from(began.as_nanos()).expect("before 2554") + at_ms * 1_000_000
+    }
+
+    fn ms(time: u64) -> Duration {
+        Duration::from_millis(time)
+    }
+
+    fn killed(at_ms: u64) -> Event {
+        Event { at: ms(at_ms), kind: EventKind::Fault, what: "redis-0 is killed".into() }
+    }
+
+    /// A write each `every` milliseconds; those from 2000 to 2500 are refused, by a Redis that is
+    /// another one afterwards.
+    fn ledger(clock: Clock, every: usize) -> Ledger {
+        let write = |at: u64| {
+            let is_away = (2000..2500).contains(&at);
+            let run_id = if at < 2000 { "a" } else { "b" };
+            Write {
+                seed: 1,
+                number: at,
+                writer: 0,
+                db: 0,
+                key: format!("k:{at}"),
+                kind: WriteKind::Set { content: Content::of(b"v") },
+                fate: if is_away {
+                    Fate::Refused { reason: "connection refused".into() }
+                } else {
+                    Fate::Acknowledged
+                },
+                sent_unix_ns: unix_ns(clock, at),
+                answered_unix_ns: unix_ns(clock, at),
+                run_id: (!is_away).then(|| run_id.into()),
+            }
+        };
+        Ledger { writes: (0..4000).step_by(every).map(write).collect(), workloads: Vec::new() }
+    }
+
+    #[test]
+    fn a_restart_is_told_with_what_clients_met_and_lost() {
+        let (clock, events) = (Clock::start(), [killed(1990)]);
+        let lost = Comparison {
+            loss: Some(redis_conformance_traffic::Loss {
+                writes: 10,
+                first_unix_ns: unix_ns(clock, 1900),
+                last_unix_ns: unix_ns(clock, 1990),
+            }),
+            missed_unix_ns: (1900..2000).step_by(10).map(|at| unix_ns(clock, at)).collect(),
+            ..Comparison::default()
+        };
+        let ledger = ledger(clock, 10);
+        let outages = [Outage { span: Span { from: ms(2000), until: ms(2500) }, recovered: true }];
+        let seen = HistorySources {
+            clock,
+            events: &events,
+            limit: None,
+            ledger: &ledger,
+            outages: &outages,
+            comparison: Some(&lost),
+            polled_roles: None,
+        };
+        let history = seen.history().expect("something was broken");
+        let outage = history.outage.expect("an outage");
+        assert!(
+            outage.recovered && outage.span == Span { from: ms(2000), until: ms(2500) },
+            "{outage:?}"
+        );
+        assert_eq!(
+            history.loss,
+            Some(Loss { span: Span { from: ms(1900), until: ms(2000) }, writes: 10, total: false })
+        );
+        let writes = history.writes.expect("clients wrote");
+        let sum = |bins: &[u32]| bins.iter().sum::<u32>();
+        assert_eq!(
+            (sum(&writes.refused), sum(&writes.lost), sum(&writes.unknown), writes.compared),
+            (50, 10, 0, true)
+        );
+        assert!(
+            writes.acknowledged_before > 0,
+            "what was written long before is counted and not drawn: {writes:?}"
+        );
+        assert_eq!(
+            history.servers.iter().map(|server| server.name.as_str()).collect::<Vec<_>>(),
+            ["the original Redis", "the new Redis"]
+        );
+        let events: Vec<(EventKind, Duration)> =
+            history.events.iter().map(|event| (event.kind, event.at)).collect();
+        assert_eq!(events, [(EventKind::Fault, ms(1990)), (EventKind::Writable, ms(2500))]);
+    }
+
+    #[test]
+    fn it_takes_no_more_room_for_thousands_of_writes() {
+        let (clock, events) = (Clock::start(), [killed(1990)]);
+        let size = |every| {
+            let ledger = ledger(clock, every);
+            let seen = HistorySources {
+                clock,
+                events: &events,
+                limit: None,
+                ledger: &ledger,
+                outages: &[],
+                comparison: None,
+                polled_roles: None,
+            };
+            serde_json::to_vec(&seen.history()).expect("JSON").len()
+        };
+        assert!(
+            size(1) < 2 * size(100),
+            "{} bytes for a hundred times the writes of {}",
+            size(1),
+            size(100)
+        );
+    }
+
+    #[test]
+    fn where_nothing_was_broken_there_is_nothing_to_tell() {
+        let seen = HistorySources {
+            clock: Clock::start(),
+            events: &[],
+            limit: None,
+            ledger: &NOBODY,
+            outages: &[],
+            comparison: None,
+            polled_roles: None,
+        };
+        assert_eq!(seen.history(), None);
+    }
+
+    #[test]
+    fn servers_and_sentinels_are_told_as_they_were_observed() {
+        let (clock, events) = (Clock::start(), [killed(1000)]);
+        let seen = [
+            ("redis-0", ServerState::Writable, 0, 1000),
+            ("redis-0", ServerState::Silent, 2050, 3000),
+            ("redis-1", ServerState::Replica { of: "redis-0:6379".into(), linked: true }, 0, 1000),
+            (
+                "redis-1",
+                ServerState::Replica { of: "redis-0:6379".into(), linked: false },
+                1050,
+                2400,
+            ),
+            ("redis-1", ServerState::Writable, 2450, 3000),
+            (
+                "Sentinel of redis-1",
+                ServerState::Sentinel { names: "redis-1.a:6379".into() },
+                0,
+                3000,
+            ),
+            ("Sentinel of redis-0", ServerState::Silent, 2050, 3000),
+        ];
+        let published = [
+            ("redis-1", "+sdown", "sentinel 5f redis-0.a 26379 @ cache redis-0.a 6379", 2040),
+            ("redis-1", "+sdown", "master cache redis-0.a 6379", 2050),
+            ("redis-2", "+sdown", "master cache redis-0.a 6379", 2060),
+            ("redis-1", "+odown", "master cache redis-0.a 6379 #quorum 2/2", 2200),
+            ("redis-1", "+switch-master", "cache redis-0.a 6379 redis-1.a 6379", 2450),
+        ];
+        let published = published.map(|(pod, channel, message, at)| Published {
+            sentinel: format!("Sentinel of {pod}"),
+            channel: channel.into(),
+            message: message.into(),
+            at_unix_ns: unix_ns(clock, at),
+        });
+        let span = |(server, standing, from, until): (&str, ServerState, u64, u64)| Observed {
+            server: server.into(),
+            sentinel: server.starts_with("Sentinel"),
+            standing,
+            from_unix_ns: unix_ns(clock, from),
+            until_unix_ns: unix_ns(clock, until),
+        };
+        let observed = Observation {
+            spans: seen.into_iter().map(span).collect(),
+            published: published.into(),
+        };
+        let seen = HistorySources {
+            clock,
+            events: &events,
+            limit: None,
+            ledger: &NOBODY,
+            outages: &[],
+            comparison: None,
+            polled_roles: Some(&observed),
+        };
+        let history = seen.history().expect("something was broken");
+        let stood = |server: &Server| {
+            server
+                .stood
+                .iter()
+                .map(|stood| (stood.state, stood.span.from.as_millis()))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(history.servers.len(), 2, "Sentinels are no Redis: {:?}", history.servers);
+        assert_eq!(
+            stood(&history.servers[0])[1],
+            (State::Silent, 1000),
+            "silent from its last answer on"
+        );
+        assert_eq!(
+            stood(&history.servers[1])[1..],
+            [(State::Unlinked, 1050), (State::Writable, 2450)]
+        );
+        let events: Vec<&str> = history.events.iter().map(|event| event.what.as_str()).collect();
+        let expected = [
+            "redis-0 is killed",
+            "the Sentinel of redis-1 counts redis-0 as down",
+            "the Sentinels agree that redis-0 is down: votes 2, quorum 2",
+            "the Sentinel of redis-1 names redis-1 as master",
+            "redis-1 takes writes",
+        ];
+        assert_eq!(events, expected);
+    }
+
+    #[test]
+    fn a_loss_is_total_if_no_write_from_before_the_fault_is_left() {
+        let clock = Clock::start();
+        let ledger = ledger(clock, 10);
+        let lost_from = |first: u64| Comparison {
+            missed_unix_ns: (first..2000).step_by(10).map(|at| unix_ns(clock, at)).collect(),
+            ..Comparison::default()
+        };
+        let totals = [0, 10, 2000]
+            .map(|first| is_total_loss(&ledger, &lost_from(first), unix_ns(clock, 1995)));
+        assert_eq!(totals, [true, false, false]);
+    }
+
+    #[test]
+    fn a_server_that_changes_its_mind_all_the_time_takes_bounded_room() {
+        let stood = |number: u64| Stood {
+            span: Span {
+                from: ms(number * 50),
+                until: ms(number * 50 + if number.is_multiple_of(100) { 49 } else { 10 }),
+            },
+            state: if number.is_multiple_of(2) { State::Writable } else { State::Silent },
+        };
+        assert!(merge_states((0..5000).map(stood).collect()).len() <= MAX_STATES + 1);
+    }
+}
