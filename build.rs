@@ -1,5 +1,5 @@
 //! Puts `features/` and `k8s/` into the program, so that an installed one knows its systems
-//! anywhere, with what each phrase of a feature does, and lets it start quickly.
+//! anywhere, and lets it start quickly.
 
 #[path = "src/cli/init/origin.rs"]
 mod origin;
@@ -30,8 +30,7 @@ fn main() -> io::Result<()> {
         env::var("TARGET").map_err(io::Error::other)?
     );
     record_source(&root);
-    fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"])?)?;
-    fs::write(out.join("explanations.rs"), explanations(&root)?)
+    fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"])?)
 }
 
 /// Records the commit and the repository, to which `init` pins its CI job. A commit that changes no
@@ -100,35 +99,6 @@ fn embedded(root: &Path, folders: &[&str]) -> io::Result<String> {
             "    ({name:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {:?}))),\n",
             format!("/{name}")
         ));
-    }
-    table.push_str("]\n");
-    Ok(table)
-}
-
-/// The doc comment of each step function, with the file and line of its attribute: by these the
-/// register of steps knows it.
-fn explanations(root: &Path) -> io::Result<String> {
-    let mut table = String::from("&[\n");
-    for file in inputs(root, &["src/systems"])? {
-        if file.extension().is_none_or(|extension| extension != "rs") {
-            continue;
-        }
-        let name = file.strip_prefix(root).map_err(io::Error::other)?;
-        let text = fs::read_to_string(&file)?;
-        let mut explanation = Vec::new();
-        for (line, number) in text.lines().zip(1..) {
-            if let Some(words) = line.strip_prefix("///") {
-                explanation.push(words.trim());
-            } else if ["#[given(", "#[when(", "#[then("]
-                .iter()
-                .any(|attribute| line.starts_with(attribute))
-            {
-                table
-                    .push_str(&format!("    ({name:?}, {number}, {:?}),\n", explanation.join(" ")));
-            } else {
-                explanation.clear();
-            }
-        }
     }
     table.push_str("]\n");
     Ok(table)

@@ -57,11 +57,6 @@
 
 #![warn(missing_docs, reason = "users read only the docs of this crate")]
 
-// The code that Cucumber's macros generate refers to `::cucumber::codegen`. This crate takes the
-// name `cucumber`, so that the macros find our own `codegen` module. The other items that they
-// need are imported from the real Cucumber below.
-extern crate cucumber as cucumber_rs;
-extern crate self as cucumber;
 pub use cli::{
     cargo_test::cargo_test,
     own_code::{
@@ -70,14 +65,11 @@ pub use cli::{
 };
 #[doc(inline)]
 pub use compat::manifest;
-use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, when};
 pub use redis;
-use redis_conformance_scenario::steps::codegen;
 
 pub mod cli;
 mod compare;
 mod compat;
-mod systems;
 
 #[doc(hidden)]
 pub use compat::*;

@@ -11,7 +11,6 @@ use super::{
     selection_args::SelectionArgs,
     session::RunSession,
 };
-use crate::systems::BUILT_INS;
 use anyhow::Context as _;
 use clap::Args;
 use redis_conformance_base::wait::{at_most, pause};
@@ -22,6 +21,7 @@ use redis_conformance_report::{
     nearby, shell_words, show,
 };
 use redis_conformance_scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements};
+use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::{Exit, ScenarioResult};
 use std::{
     collections::BTreeSet,

@@ -1,11 +1,12 @@
 //! Dispatches the internal commands, which this program runs when it is started under another name
 //! or with a hidden first argument.
 
-use crate::{cli::this_build, systems::BUILT_INS};
+use crate::cli::this_build;
 use redis_conformance_images as image;
 use redis_conformance_local::node;
 use redis_conformance_plan::example_server;
 use redis_conformance_runbook::kubectl;
+use redis_conformance_systems::BUILT_INS;
 use redis_conformance_traffic::agent;
 use std::{env, process::ExitCode};
 

@@ -2,9 +2,9 @@
 //! the real image.
 
 use super::{CliArguments, CommandError, output::print};
-use crate::systems::BUILT_INS;
 use clap::Args;
 use redis_conformance_images::{Programs, archive};
+use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::Exit;
 use std::path::PathBuf;
 

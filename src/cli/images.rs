@@ -286,10 +286,10 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::systems::BUILT_INS;
     use redis_conformance_base::trust::Trust;
     use redis_conformance_plan::config_file::Config;
     use redis_conformance_scenario::selection::Selection;
+    use redis_conformance_systems::BUILT_INS;
 
     #[tokio::test]
     async fn a_guarantee_without_an_event_needs_the_image_of_redis() {

@@ -53,7 +53,6 @@ mod verify;
 mod whole_report;
 mod without_pods;
 
-use crate::systems::BUILT_INS;
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
 use redis_conformance_base::{build, open_files, root::BaseFolder};
@@ -64,6 +63,7 @@ use redis_conformance_scenario::{
     problem::CommandError,
     protocol::{RunMessage, RunRequest},
 };
+use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::Exit;
 use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};

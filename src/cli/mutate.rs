@@ -20,7 +20,6 @@ use super::{
     selection_args::SelectionArgs,
     session::RunSession,
 };
-use crate::systems::BUILT_INS;
 use clap::{Args, ValueEnum};
 use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{
@@ -38,6 +37,7 @@ use redis_conformance_scenario::{
     },
     selection::similar_names,
 };
+use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::{
     Exit,
     mistakes::{MutationRun, MutationScope},

@@ -5,7 +5,6 @@
 //! Evidence is the logs and reports that a run leaves behind.
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
-use crate::systems::BUILT_INS;
 use clap::Args;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_images::cache;
@@ -22,6 +21,7 @@ use redis_conformance_scenario::{
     run::JOBS_PER_CORE,
     selection::{ChartSettings, Selection, home::is_checkout},
 };
+use redis_conformance_systems::BUILT_INS;
 use std::{
     collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,
 };

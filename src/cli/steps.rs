@@ -5,7 +5,6 @@
 //! lists all parameter types.
 
 use super::{CliArguments, CommandError, output::print};
-use crate::systems::BUILT_INS;
 use clap::{Args, ValueEnum};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::spec::{Document, definitions};
@@ -17,6 +16,7 @@ use redis_conformance_scenario::steps::{
     own::rust_steps,
     words::{CUCUMBER_TYPES, GRAMMAR, ParameterType},
 };
+use redis_conformance_systems::BUILT_INS;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt::Write as _};
 

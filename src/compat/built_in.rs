@@ -1,8 +1,8 @@
 //! Released functions that use the built-in systems without being given them.
 
-use crate::systems::BUILT_INS;
 use redis_conformance_plan::mutants::Mutant;
 use redis_conformance_scenario::{steps, steps::DocumentedStep};
+use redis_conformance_systems::BUILT_INS;
 
 // For such methods of lower crates, as `System::find`.
 inventory::submit!(BUILT_INS);

@@ -53,7 +53,7 @@ pub mod monitoring {
     };
 
     /// The metrics of the example cache client.
-    pub const OF_THE_CLIENT: [&str; 3] = crate::systems::aikernel::METRICS.names();
+    pub const OF_THE_CLIENT: [&str; 3] = redis_conformance_systems::aikernel::METRICS.names();
 }
 
 pub mod mutants {
@@ -85,8 +85,8 @@ pub mod runbook {
 }
 
 pub mod servers {
-    use crate::systems::{BUILT_INS, agentsmith, aikernel, mcp};
     use redis_conformance_plan::example_server;
+    use redis_conformance_systems::{BUILT_INS, agentsmith, aikernel, mcp};
     use std::process::ExitCode;
 
     /// The MCP servers.
@@ -107,11 +107,11 @@ pub mod servers {
 
 pub mod spec {
     pub use crate::compat::built_in::phrases;
-    use crate::systems::BUILT_INS;
     pub use redis_conformance_plan::spec::{
         Document, Guarantee, Scenario, SpecError, StepList, System, SystemError, Tags,
     };
     pub use redis_conformance_scenario::steps::{DocumentedStep, Phrase};
+    use redis_conformance_systems::BUILT_INS;
 
     /// The name of each built-in system, and the kustomization that its document applies.
     pub const BUILT_IN: &[(&str, &str)] = &{

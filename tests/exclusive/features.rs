@@ -92,7 +92,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn a_planted_password_is_in_no_evidence_log_or_report() {
     let _alone = alone();
     assert!(
-        include_str!("../../src/systems/mcp/steps/tenants/backend.rs").contains(PLANTED),
+        include_str!("../../crates/systems/src/mcp/steps/tenants/backend.rs").contains(PLANTED),
         "the scenarios' tenants have another password"
     );
     let folder = tempfile::tempdir().expect("a folder");

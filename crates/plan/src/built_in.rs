@@ -3,7 +3,7 @@
 //! A built-in system ships with this tool: example manifests, and features with the guarantees that
 //! a document makes about them. A mutant is a deliberate mistake in the manifests, which a
 //! guarantee must notice. The "generic features" are those that apply to any Redis. The
-//! descriptions are in `src/systems/`, and the command line passes their list down.
+//! descriptions are in `crates/systems/src/`, and the command line passes their list down.
 
 use crate::{
     example_server::ExampleServer,
@@ -19,7 +19,7 @@ pub type WorkloadSelector = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
 
 /// A system that comes with the program.
 pub struct BuiltIn {
-    /// Its folder in `features/`, `k8s/` and `src/systems/`.
+    /// Its folder in `features/`, `k8s/` and `crates/systems/src/`.
     pub name: &'static str,
     /// The prefix of the ids of its guarantees.
     pub id_prefix: &'static str,
@@ -28,7 +28,7 @@ pub struct BuiltIn {
     pub entry_kustomization: &'static str,
     /// The files that its steps look for in and above the folder of its manifests.
     pub files: &'static [&'static str],
-    /// The topics of its steps, with paths below `src/systems/`.
+    /// The topics of its steps, with paths below `crates/systems/src/`.
     pub topics: &'static [StepTopic],
     /// The small servers that run in place of the images of its applications.
     pub servers: &'static [ExampleServer],

@@ -2,7 +2,6 @@
 //! place of images, cores, open files and disk space.
 
 use super::{super::CliArguments, DoctorRow};
-use crate::systems::BUILT_INS;
 use redis_conformance_base::{
     host::{
         Host, HostCheckStatus,
@@ -15,6 +14,7 @@ use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_local::node;
 use redis_conformance_registry::Store;
 use redis_conformance_report::evidence::free_mebibytes;
+use redis_conformance_systems::BUILT_INS;
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 
 /// Runs the checks, and returns one row of output for each.

@@ -25,7 +25,6 @@ use super::{
     list::{inventory, runtime},
     output::print,
 };
-use crate::systems::BUILT_INS;
 use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
@@ -47,6 +46,7 @@ use redis_conformance_plan::{
 };
 use redis_conformance_report::{command_line, escape_ci_commands};
 use redis_conformance_survival::run::peers;
+use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::Exit;
 use serde_json::Value;
 use std::{

@@ -1,7 +1,7 @@
 //! Adds this crate's built-in Gherkin steps to a user's own cucumber-rs suite.
 
 use super::deployment::{Deployment, show_notes};
-use cucumber_rs::{
+use cucumber::{
     World,
     codegen::{Regex, WorldInventory},
     gherkin::{Scenario, Step, StepType},

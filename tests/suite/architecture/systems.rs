@@ -21,7 +21,7 @@ fn folders(parent: &str) -> BTreeSet<String> {
 
 /// What the ids of a system's guarantees begin with.
 fn id_prefix(system: &str) -> String {
-    let text = read(format!("src/systems/{system}/mod.rs"));
+    let text = read(format!("crates/systems/src/{system}/mod.rs"));
     let (_, rest) = text
         .split_once(&format!("BuiltIn::new({system:?}, \""))
         .expect("a system has the name of its folder");
@@ -48,7 +48,7 @@ fn has_word(line: &str, word: &str) -> bool {
 fn each_folder_is_in_the_register_and_has_features_and_manifests() {
     let registered: BTreeSet<String> =
         redis_conformance::spec::BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
-    assert_eq!(folders("src/systems"), registered);
+    assert_eq!(folders("crates/systems/src"), registered);
     assert!(
         registered.is_subset(&folders("features")) && registered.is_subset(&folders("k8s")),
         "{registered:?}"
@@ -78,7 +78,7 @@ fn inherent_type(line: &str) -> Option<&str> {
 fn no_system_offers_an_item_on_a_type_of_the_engine() {
     let mut strays = Vec::new();
     let texts: Vec<_> =
-        sources("src/systems").into_iter().map(|path| (read(&path), path)).collect();
+        sources("crates/systems/src").into_iter().map(|path| (read(&path), path)).collect();
     let declared = texts.iter().flat_map(|(text, _)| code(text)).filter_map(|(_, line)| {
         let (_, rest) = line.split_once("struct ").or_else(|| line.split_once("enum "))?;
         rest.split(|letter: char| !letter.is_alphanumeric()).next()
@@ -129,9 +129,9 @@ fn the_engine_calls_no_released_method_that_knows_the_systems() {
 #[test]
 fn a_system_is_named_only_in_its_folder() {
     let mut strays = Vec::new();
-    for system in folders("src/systems") {
-        let (prefix, own) = (id_prefix(&system), format!("src/systems/{system}"));
-        let allowed = [own.as_str(), "src/systems/mod.rs", "src/compat"];
+    for system in folders("crates/systems/src") {
+        let (prefix, own) = (id_prefix(&system), format!("crates/systems/src/{system}"));
+        let allowed = [own.as_str(), "crates/systems/src/lib.rs", "src/compat"];
         for path in sources("src") {
             let is_protocol =
                 system == "mcp" && OF_THE_PROTOCOL.iter().any(|file| path.ends_with(file));

@@ -179,7 +179,7 @@ pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> To
     // may start there. A file that is not below a folder gets an empty path, which matches no part.
     let file = file.to_string_lossy();
     let path_in_steps = path_below(&file, "/steps/");
-    let path_in_systems = path_below(&file, "/systems/");
+    let path_in_systems = path_below(&file, "/src/");
     find_part(built_ins, |part| {
         path_in_steps.starts_with(part) || path_in_systems.starts_with(part)
     })
