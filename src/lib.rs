@@ -68,7 +68,6 @@ pub use compat::manifest;
 pub use redis;
 
 pub mod cli;
-mod compare;
 mod compat;
 
 #[doc(hidden)]

@@ -7,9 +7,9 @@ use super::{
     selection_args::SelectionArgs,
     whole_report,
 };
-use crate::compare::fix::FixRequest;
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_compare::fix::FixRequest;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{FIXED_FORMATS, Style, WholeReport};
 use redis_conformance_scenario::selection::EventChoice;
@@ -73,7 +73,8 @@ impl FixArgs {
             with_unsafe: self.with_unsafe,
             progress: print_error,
         };
-        let fixed = runtime.block_on(Box::pin(crate::compare::fix::run(&request, &cancel)))?;
+        let fixed =
+            runtime.block_on(Box::pin(redis_conformance_compare::fix::run(&request, &cancel)))?;
 
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;

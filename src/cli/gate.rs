@@ -11,9 +11,9 @@ use super::{
     selection_args::SelectionArgs,
     whole_report,
 };
-use crate::compare::{gate, gate::GateRequest};
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_compare::{gate, gate::GateRequest};
 use redis_conformance_report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line};
 use redis_conformance_scenario::selection::{EventChoice, Selection};
 use redis_conformance_systems::BUILT_INS;

@@ -191,7 +191,7 @@ pub mod verdict {
 }
 
 pub mod versions {
-    pub use crate::compare::versions::{LeftOut, Repository, VersionError};
+    pub use redis_conformance_compare::versions::{LeftOut, Repository, VersionError};
 }
 
 pub mod wait {

@@ -18,10 +18,14 @@ fn searched_wordings(code: &str) -> Vec<String> {
 fn no_code_that_decides_about_steps_searches_for_their_words() {
     assert_eq!(searched_wordings(r#"text.split("the file \"")"#), ["the file \""]);
     let mut code = String::new();
-    for file in
-        ["crates/scenario/src", "src/compare", "crates/plan/src/config_file", "crates/plan/src"]
-            .into_iter()
-            .flat_map(sources)
+    for file in [
+        "crates/scenario/src",
+        "crates/compare/src",
+        "crates/plan/src/config_file",
+        "crates/plan/src",
+    ]
+    .into_iter()
+    .flat_map(sources)
     {
         // A step searches answers and logs, whose words it may share.
         let is_step =

@@ -9,7 +9,7 @@
 //! [`super::policies`] checks the network policies.
 
 use super::view::{DeploymentPair, DeploymentView};
-use crate::compare::gate::loss::PredictedLoss;
+use crate::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
     Object, Place,
     applications::{AppConnection, RedisUsage, Use},

@@ -8,7 +8,7 @@ use super::{
     routes::{ComparedRedis, routes_to},
     view::{DeploymentPair, DeploymentView},
 };
-use crate::compare::gate::loss::PredictedLoss;
+use crate::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
     ObjectKey, Place,
     applications::AppConnection,

@@ -5,7 +5,7 @@
 //! arrays of two, with the base first, and are indexed by it.
 
 use super::request::GateRequest;
-use crate::compare::versions::{LeftOut, Repository, VersionError};
+use crate::versions::{LeftOut, Repository, VersionError};
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{compose, normalize_path};
 use redis_conformance_plan::config_file::Config;

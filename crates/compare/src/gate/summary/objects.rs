@@ -9,7 +9,7 @@
 //! terms of Compose.
 
 use super::{fields::FieldEdit, text};
-use crate::compare::gate::version::Side;
+use crate::gate::version::Side;
 use redis_conformance_base::redact::{Redactor, is_switch, names::resembles_secret_name};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Place,

@@ -4,9 +4,7 @@
 //! `gate` compares two versions of a repository: the base (`old`) and the change (`new`). The
 //! checks in the parent module use these views to find what the change takes away.
 
-use crate::compare::gate::{
-    applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState,
-};
+use crate::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState};
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,
     applications::RedisUsage,

@@ -4,7 +4,7 @@
 //! and after the change, without a run.
 
 use super::view::{DeploymentPair, DeploymentView};
-use crate::compare::gate::{loss::PredictedLoss, state::DeploymentState};
+use crate::gate::{loss::PredictedLoss, state::DeploymentState};
 use redis_conformance_manifest::{
     Object, ObjectKey, Place, Releases, Workload,
     applications::{changed_configuration, is_reloaded},

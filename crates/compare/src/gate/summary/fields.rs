@@ -4,7 +4,7 @@
 //! Each array of two holds the old version at [`Side::Base`] and the new one at [`Side::Change`].
 //! Items of a list are matched by their names, because overlays shift their positions.
 
-use crate::compare::gate::version::Side;
+use crate::gate::version::Side;
 use redis_conformance_manifest::pointer;
 use serde_json::Value;
 use std::collections::BTreeSet;

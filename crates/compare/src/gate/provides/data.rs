@@ -6,7 +6,7 @@
 //! a Compose volume, written as text such as `claim shop/redis-data`.
 
 use super::view::DeploymentPair;
-use crate::compare::gate::{
+use crate::gate::{
     applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
     version::Side,
 };

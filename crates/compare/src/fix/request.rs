@@ -9,22 +9,22 @@ use redis_conformance_verdicts::survival::Event;
 use std::{path::Path, time::Duration};
 
 /// The command line and the config file of one `fix` command.
-pub(crate) struct FixRequest<'a> {
+pub struct FixRequest<'a> {
     /// The paths or the system to fix.
-    pub(crate) selection: Selection,
-    pub(crate) config: Config,
+    pub selection: Selection,
+    pub config: Config,
     /// From `--config`.
-    pub(crate) config_file: Option<&'a Path>,
+    pub config_file: Option<&'a Path>,
     /// From `--event`.
-    pub(crate) events: &'a [EventChoice],
+    pub events: &'a [EventChoice],
     /// From `--require`.
-    pub(crate) required: &'a [Event],
+    pub required: &'a [Event],
     /// Whether the fixes are written to the user's files.
-    pub(crate) write: bool,
+    pub write: bool,
     /// Whether fixes that need a migration are written too.
-    pub(crate) with_unsafe: bool,
+    pub with_unsafe: bool,
     /// Prints a line of progress.
-    pub(crate) progress: fn(&str),
+    pub progress: fn(&str),
 }
 
 /// The limits that one deployment must keep.

@@ -5,7 +5,7 @@
 //! run enforces those, so a change that depends on one stays untested.
 
 use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
-use crate::compare::gate::loss::PredictedLoss;
+use crate::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
     Object, json,
     network_policy::{Direction, PolicyPod, plugin_policy_message},

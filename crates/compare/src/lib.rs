@@ -11,6 +11,6 @@
 //! Nothing here changes an index or a branch, and only `fix --write` changes the user's manifests.
 //! Start at `compare` in `gate/mod.rs`, or at `run` in `fix/mod.rs`.
 
-pub(crate) mod fix;
-pub(crate) mod gate;
-pub(crate) mod versions;
+pub mod fix;
+pub mod gate;
+pub mod versions;

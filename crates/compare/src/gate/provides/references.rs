@@ -8,7 +8,7 @@
 //! defines.
 
 use super::view::{DeploymentPair, DeploymentView};
-use crate::compare::gate::loss::PredictedLoss;
+use crate::gate::loss::PredictedLoss;
 use redis_conformance_base::products::mentions_redis;
 use redis_conformance_manifest::{
     Object, ObjectKey, SecretGenerator, TlsFile, Workload, WorkloadReference, is_built_in, json,

@@ -30,7 +30,7 @@ use redis_conformance_scenario::{
     selection::{Selection, manifest_problem},
 };
 use redis_conformance_verdicts::Exit;
-pub(crate) use request::FixRequest;
+pub use request::FixRequest;
 use search::{FixSearch, FixTarget};
 use std::{
     env,
@@ -40,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 use tree::FileTree;
 
 /// Searches for fixes, and writes them if the user asked for that.
-pub(crate) async fn run(
+pub async fn run(
     request: &FixRequest<'_>,
     cancel: &CancellationToken,
 ) -> Result<FixReport, CommandError> {

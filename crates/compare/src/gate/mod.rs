@@ -51,7 +51,7 @@ mod values;
 mod verdict_cache;
 mod version;
 
-use crate::compare::versions::{Repository, VersionError};
+use crate::versions::{Repository, VersionError};
 use anyhow::Context as _;
 use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::normalize_path;
@@ -59,7 +59,7 @@ use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_report::Compared;
 use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
-pub(crate) use request::GateRequest;
+pub use request::GateRequest;
 use set::ComparedSet;
 use std::{
     collections::BTreeSet,
@@ -80,7 +80,7 @@ struct ComparedCommits {
 }
 
 /// Compares the base with the change, and writes the result into `report`.
-pub(crate) fn compare(
+pub fn compare(
     mut request: GateRequest<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,

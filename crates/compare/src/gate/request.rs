@@ -16,33 +16,33 @@ use redis_conformance_verdicts::Exit;
 use std::path::{Path, PathBuf};
 
 /// The command line of `gate`, and the callbacks that the command provides.
-pub(crate) struct GateRequest<'a> {
+pub struct GateRequest<'a> {
     /// The paths, systems and guarantees to test.
-    pub(crate) selection: Selection,
+    pub selection: Selection,
     /// The config file, if it is not the default one.
-    pub(crate) config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// The systems whose guarantees come with this program.
-    pub(crate) built_ins: BuiltIns,
+    pub built_ins: BuiltIns,
     /// The values of `--event`: the disruptions to run. An empty list selects the default ones.
-    pub(crate) events: &'a [EventChoice],
+    pub events: &'a [EventChoice],
     /// The user's current folder.
-    pub(crate) current_folder: &'a Path,
+    pub current_folder: &'a Path,
     /// The git revision to compare with.
-    pub(crate) base: &'a str,
+    pub base: &'a str,
     /// Tests the staged files instead of `HEAD`.
-    pub(crate) staged: bool,
+    pub staged: bool,
     /// Ends at the first regression that is not accepted.
-    pub(crate) fail_fast: bool,
+    pub fail_fast: bool,
     /// The value of `--jobs`, or its default.
-    pub(crate) jobs: usize,
+    pub jobs: usize,
     /// Lets the change run its own programs on this machine.
-    pub(crate) trust_change: bool,
+    pub trust_change: bool,
     /// The environment variables that `--env` passes on to Compose files and shell steps.
-    pub(crate) variables: &'a [String],
+    pub variables: &'a [String],
     /// Prints a progress message.
-    pub(crate) progress: fn(&str),
+    pub progress: fn(&str),
     /// Fails if `verify` would refuse a config file although it can be read.
-    pub(crate) check_config: fn(&Config) -> Result<(), CommandError>,
+    pub check_config: fn(&Config) -> Result<(), CommandError>,
 }
 
 impl GateRequest<'_> {
@@ -57,7 +57,7 @@ impl GateRequest<'_> {
     }
 
     /// Reads and checks the config file of the version at `root`.
-    pub(super) fn config(&self, root: &BaseFolder) -> Result<Config, CommandError> {
+    pub fn config(&self, root: &BaseFolder) -> Result<Config, CommandError> {
         let config = Config::find(self.config.as_deref(), root)
             .map_err(|error| CommandError { exit: Exit::Usage, error: error.into() })?;
         (self.check_config)(&config)?;

@@ -60,7 +60,7 @@ mod tests {
         #[case] to: &str,
         #[case] events: &[Event],
     ) {
-        let old = include_str!("../../../fixtures/survival/control-single/redis.yaml");
+        let old = include_str!("../../../../fixtures/survival/control-single/redis.yaml");
         let [old, new] = [old, &old.replace(from, to)]
             .map(|text| ManifestSet::parse(text, "redis.yaml").expect("a set"));
         assert_eq!(events_with_changed_settings(&old, &new), events);
