@@ -61,7 +61,7 @@ logged() {
 # The rows of a table, without its comments.
 rows() { grep -v '^#' "$1"; }
 
-# Cargo's option for a test program: `lib`, or a name in tests/.
+# Cargo's option for a test program: `lib` for the unit tests of all crates, or a name in tests/.
 option_for() { if [[ $1 == lib ]]; then echo --lib; else echo "--test=$1"; fi; }
 
 # listed PROGRAM ARGUMENT… prints the tests that these arguments select.
@@ -71,7 +71,7 @@ listed() { "${tests[@]}" --quiet "$(option_for "$1")" -- --list "${@:2}" </dev/n
 declare -A names
 require_matches() {
   local program=$1 filter
-  [[ -n ${names[$program]:-} ]] || names[$program]=$(listed "$program" | sed 's/^[^ ]* //; s/$/$/')
+  [[ -n ${names[$program]:-} ]] || names[$program]=$(listed "$program" | sed 's/^[^ ]* /^/; s/$/$/')
   for filter in "${@:2}"; do
     filter=${filter#--skip=}
     [[ $filter == --* || ${names[$program]} == *"$filter"* ]] || { echo "the filter $filter matches no test of $program" >&2; return 101; }

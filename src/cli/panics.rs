@@ -33,9 +33,19 @@ pub(super) fn claim_thread() {
     IS_CLAIMED.set(true);
 }
 
-/// Whether the file of a location is of this crate.
+/// Whether the file of a location is of one of our crates.
 fn is_our_source(file: &str) -> bool {
-    file!().strip_suffix("cli/panics.rs").is_some_and(|source| file.starts_with(source))
+    file!().strip_suffix("src/cli/panics.rs").is_some_and(|package| is_in_package(file, package))
+}
+
+/// Whether the file is of the root package in this folder, or of its crates. Those are below it in
+/// a checkout, and beside it if they come from a registry.
+fn is_in_package(file: &str, package: &str) -> bool {
+    let is_below = |folder| file.starts_with(&format!("{package}{folder}"));
+    let registry = package.trim_end_matches('/').rsplit_once('/').map(|(parent, _)| parent);
+    let is_beside = registry
+        .is_some_and(|registry| file.starts_with(&format!("{registry}/redis-conformance-")));
+    is_below("src/") || is_below("crates/") || is_beside
 }
 
 /// Whether a panic on this thread and in this file is our bug, even in a test program that also has
@@ -138,6 +148,24 @@ mod tests {
             (before, ask())
         });
         assert_eq!(thread.join().expect("no panic"), ([true, false, false], [true; 3]));
+    }
+
+    #[rstest::rstest]
+    #[case::checkout("", "crates/rules/src/lib.rs", true)]
+    #[case::git("/git/abc/", "/git/abc/crates/rules/src/lib.rs", true)]
+    #[case::registry(
+        "/r/redis-conformance-1.0.0/",
+        "/r/redis-conformance-rules-1.0.0/src/lib.rs",
+        true
+    )]
+    #[case::library("/r/redis-conformance-1.0.0/", "/r/redis-1.0.0/src/lib.rs", false)]
+    #[case::own_crate_of_a_team("/git/abc/", "crates/shop/src/lib.rs", false)]
+    fn each_of_our_crates_is_our_source(
+        #[case] package: &str,
+        #[case] file: &str,
+        #[case] expected: bool,
+    ) {
+        assert_eq!(is_in_package(file, package), expected);
     }
 
     #[test]

@@ -7,7 +7,6 @@ pub use redis_conformance_target::{
 };
 
 #[cfg(feature = "docker")]
-
 pub mod docker {
     pub use redis_conformance_docker::{
         ContainerCommand, DockerError, Errand, container, run, sweep,
@@ -26,7 +25,6 @@ pub mod image {
 }
 
 #[cfg(feature = "kube")]
-
 pub mod kube {
     pub use redis_conformance_kube::{
         Access, Cluster, ClusterInfo, Given, Healing, Journal, Mended, RepairAction, Repaired,
@@ -61,7 +59,6 @@ pub mod local {
     }
 
     #[cfg(target_os = "linux")]
-
     pub mod runtime {
         pub use redis_conformance_local::runtime::{
             Allowed, Block, CgroupVersion, ContainerSpec, Direction, ExecError, Exit, Facts,

@@ -1,7 +1,7 @@
 //! Utilities for every stage: waiting, time, secrets, trust, globs, product names and the checks of
 //! the host. It reads no manifest.
 //!
-//! Every other layer may use it, and it imports none. Its files are mostly independent, so start
+//! Every other crate may use it, and it uses none. Its files are mostly independent, so start
 //! with the one for your topic.
 //!
 //! Several files are the only place for a decision. Only `wait/` sleeps, and its timeouts report

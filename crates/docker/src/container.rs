@@ -80,8 +80,7 @@ pub struct Conversation {
 /// Talks to a command until its output ends. The first argument is attached to the command. The
 /// second is attached to a traffic agent: another process of this program in the container, which
 /// can reach the command's ports.
-pub type Converse =
-    Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
+type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
 /// A running container that ends with this process.
 pub(super) struct DockerContainer {

@@ -10,7 +10,7 @@
 //! knowing Redis. `redis/` finds the role of each container, `applications/` how clients use each
 //! Redis, and `inventory/` the deployments below a path. Nothing here starts a pod.
 //!
-//! Inside the crate, pass chart options and trust as `LoadOptions`. A reader that follows a
+//! Within the workspace, pass chart options and trust as `LoadOptions`. A reader that follows a
 //! reference must ask `object/guard/`, which finds cycles and keeps the size budget.
 
 pub mod applications;
@@ -53,7 +53,6 @@ pub use redis::{
     tags::FileCompatibility,
     untested::{Untested, describe_partly_unknown, unanalyzable_servers},
 };
-pub(crate) use redis_conformance_base::products::mentions_redis;
 pub use render::{
     build_repair::BuildRepair,
     compose, inputs,

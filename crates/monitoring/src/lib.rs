@@ -1,5 +1,9 @@
 //! Parses alert rules, dashboards and exporter metrics, and tests the rules with promtool; it
 //! needs no cluster.
+//!
+//! Start at `Rule` in `rules.rs`. An `AlertSimulation` makes the series of a deployment, healthy or
+//! failing, and `Promtool` says which alerts fire for them. `promql.rs` reads a query only far enough
+//! to find its metrics. The steps that give the verdict are in the crate `scenario`.
 
 mod dashboard;
 mod diagnosis;

@@ -1,4 +1,4 @@
-//! Describes the tests: features with their guarantees, mutants, and built-in systems. This module
+//! Describes the tests: features with their guarantees, mutants, and built-in systems. This crate
 //! runs no scenario.
 //!
 //! Start in `spec/`, which reads Gherkin. A `System` has manifests and features. Each feature is a
@@ -10,9 +10,9 @@
 //! must fail. It shows that the scenarios notice the mistake.
 //!
 //! A built-in system is one that ships with this tool. `BuiltIn` in `built_in.rs` declares all that
-//! other code may ask of one. The command line passes their list as `BuiltIns`, so this module
+//! other code may ask of one. The command line passes their list as `BuiltIns`, so this crate
 //! names no particular system. `example_server.rs` runs this program in the place of an
-//! application.
+//! application. `config_file/` reads the file in which users declare their own systems.
 
 pub mod built_in;
 pub mod config_file;

@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The mode, uid and gid of directories, by their paths in the image.
-pub type Directories = BTreeMap<PathBuf, (u32, u32, u32)>;
+pub(super) type Directories = BTreeMap<PathBuf, (u32, u32, u32)>;
 
 /// The mode bits that let the owner list, enter and change a directory.
 const OWNER_RWX: u32 = 0o700;

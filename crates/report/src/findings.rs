@@ -496,6 +496,16 @@ mod tests {
         }
     }
 
+    /// The annotations of [`run`], as if the test ran at the top of the repository.
+    fn annotations() -> Vec<CiAnnotation> {
+        let mut annotations = annotate_run(&run());
+        for CiAnnotation { place, .. } in &mut annotations {
+            let file = place.file.strip_prefix("crates/report").unwrap_or(&place.file);
+            place.file = file.to_owned().into();
+        }
+        annotations
+    }
+
     #[test]
     fn each_finding_is_one_command_whatever_its_text_says() {
         let expected = "::error file=redis.yaml,line=23,title=[2] The data directory is an \
@@ -504,17 +514,17 @@ mod tests {
 ::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A x (HA-4)::HA-4: lost \
                         9%25,%0A::error::no
 ";
-        assert_eq!(github(&annotate_run(&run())), expected);
+        assert_eq!(github(&annotations()), expected);
     }
 
     #[test]
     fn programs_find_the_line_and_know_a_finding_again() {
-        let quality: Value = serde_json::from_str(&gitlab(&annotate_run(&run()))).expect("is JSON");
+        let quality: Value = serde_json::from_str(&gitlab(&annotations())).expect("is JSON");
         assert_eq!(
             (&quality[0]["location"]["path"], &quality[0]["location"]["lines"]["begin"]),
             (&json!("redis.yaml"), &json!(23))
         );
-        let sarif: Value = serde_json::from_str(&sarif(&annotate_run(&run()))).expect("is JSON");
+        let sarif: Value = serde_json::from_str(&sarif(&annotations())).expect("is JSON");
         let results = &sarif["runs"][0]["results"];
         assert_eq!(
             results[1]["locations"][0]["physicalLocation"]["artifactLocation"]["uri"],

@@ -91,7 +91,7 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
         for finding in findings {
             assert_eq!(serde_json::json!(finding.severity), severity, "{case}");
             let place = finding.place.expect("a line");
-            let source = fs::read_to_string(&*place.file).expect("the manifests");
+            let source = redis_conformance_testing::read(&*place.file);
             assert!(
                 source
                     .lines()

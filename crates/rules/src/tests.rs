@@ -30,7 +30,7 @@ fn the_page_of_rules_is_current() {
     let ids = manual::ids();
     assert!(ids.windows(2).all(|pair| pair[0] != pair[1]));
     let mut page =
-        "<!-- Generated from crates/rules/src; run UPDATE=1 cargo test --lib rules to update \
+        "<!-- Generated from crates/rules/src; run UPDATE=1 cargo test -p redis-conformance-rules to update \
                     it. -->\n# Rules\n\nEach finding has one of these ids. It is `observed` if \
                     the run proves it, and `predicted` if it is a risk. `redis-conformance \
                     explain ID` prints one section of this page.\n\nAn example shows what differs \

@@ -7,7 +7,7 @@
 //! Each of these tools is a link to this program. It forwards its arguments over a Unix socket to
 //! the harness, the process that runs the scenario, and the harness runs the command on the target.
 //!
-//! This module gives no verdict. It returns a block's output and exit status to the calling step.
+//! This crate gives no verdict. It returns a block's output and exit status to the calling step.
 
 mod blocks;
 mod calls;

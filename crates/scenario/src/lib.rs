@@ -10,8 +10,8 @@
 //! the scenario. A step renders nothing. It never asks which target (the kind of environment) it
 //! runs on, only whether the target has a capability.
 //!
-//! `runbook/` and `monitoring/` serve the steps about runbooks and alerts. `protocol/` connects a
-//! run in a child process to its caller, such as the `gate` command or a fixture in a user's test.
+//! `protocol/` connects a run in a child process to its caller, such as the `gate` command or a
+//! fixture in a user's test.
 
 // The code that Cucumber's macros generate refers to `::cucumber::codegen`. This crate takes the
 // name `cucumber`, so that the macros find our own `codegen` module. The other items that they

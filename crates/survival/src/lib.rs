@@ -18,11 +18,6 @@ mod deadline;
 pub mod replies;
 
 use fault::FaultError;
-pub(crate) use redis_conformance_observation::{
-    capacity::{Capacity, Probe, WhenFull},
-    events::Event,
-    result::{Failover, Fate, InFlight, Rollback, Severity},
-};
 use redis_conformance_target::TargetError;
 use redis_conformance_traffic::TrafficError;
 

@@ -2,16 +2,16 @@
 //! one; the engine imports none.
 //!
 //! A built-in system is an example deployment that ships with this tool, together with the
-//! guarantees that its design document makes. The engine is the rest of the crate, which runs
-//! scenarios.
+//! guarantees that its design document makes. The engine is the crates below this one, which
+//! run scenarios.
 //!
 //! In the code, a system is a `BuiltIn`, the constant `SYSTEM` in the `mod.rs` of its folder. Its
 //! guarantees are in `features/` and its manifests in `k8s/`, each in a folder of the same name. An
 //! example server is this program, started in the place of the system's application. A mutant is a
 //! deliberate mistake in the manifests, which a guarantee must detect.
 //!
-//! The command line passes `BUILT_INS` to the engine, which uses only what `plan/built_in.rs`
-//! declares. Only `cli` and `compat` may import this layer, and no system may import another.
+//! The command line passes `BUILT_INS` to the engine, which uses only what `BuiltIn` declares.
+//! Only the root crate depends on this one, and no system may import another.
 //!
 //! Start with `agentsmith/mod.rs`, the smallest system. A new one needs its three folders and an
 //! entry in `BUILT_INS`.

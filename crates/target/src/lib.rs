@@ -5,12 +5,8 @@
 //! target they use. They ask for a `Capability`, which the target detects by trying it out. A
 //! capability that it lacks is a `TargetError::Unsupported`.
 //!
-//! `local/` makes this machine a cluster whose pods are processes in Linux namespaces. `kube/` uses
-//! a real Kubernetes cluster. `docker/` runs the same command again inside one Linux container, and
-//! `fake.rs` serves unit tests.
-//!
-//! `image/` decides whether the real image runs for a container, or a *stand-in*: a program of this
-//! machine that takes its place. `image_store/` pulls and unpacks images without a daemon.
+//! The crates `local` and `kube` implement the trait, and `fake.rs` does so for unit tests. The crate
+//! `docker` runs the same command again inside one Linux container.
 //!
 //! A *client pod* is a pod that a run adds, so that it can reach Redis from inside the cluster.
 

@@ -3,8 +3,8 @@
 //!
 //! The *agent* runs inside a client pod and talks to Redis through the pod's own DNS resolver and
 //! network. The *client* drives the agent from this program. The *ledger* holds every write with
-//! its outcome, and is later compared with the data in Redis. Faults are injected elsewhere, in
-//! `fault`.
+//! its outcome, and is later compared with the data in Redis. The crate `survival` injects the
+//! faults.
 
 pub mod agent;
 mod client;

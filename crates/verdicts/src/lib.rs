@@ -1,6 +1,6 @@
 //! The results of scenarios, guarantees and runs, and the exit code that follows from them.
 //!
-//! This module holds the data and the decisions. It runs nothing and does not render reports.
+//! This crate holds the data and the decisions. It runs nothing and does not render reports.
 //!
 //! A `ScenarioResult` has an `Outcome`. A broken outcome means that the test could not tell, and it
 //! never counts as passed. A `Guarantee` is a promise about the deployment: it groups the results

@@ -1,35 +1,31 @@
-//! Which module imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a
-//! circle.
+//! Within a crate, modules never import each other in a circle. The compiler keeps the order of
+//! the crates.
 
-use super::{read, sources};
+use super::{product_sources, read};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
     sync::LazyLock,
 };
 
-const BEGIN: &str =
-    "<!-- imports: made from the code; UPDATE=1 cargo test --test suite architecture -->";
-const END: &str = "<!-- end of imports -->";
-
-/// The names of a path below `crate`.
+/// The name of a crate, and those of a path below it.
 type Module = Vec<String>;
-type Graph = BTreeMap<String, BTreeSet<String>>;
+pub(super) type Graph = BTreeMap<String, BTreeSet<String>>;
 
-/// Each module of `src`, and the paths that it names outside its tests.
+/// Each module, and the paths that it names outside its tests.
 static PATHS: LazyLock<Vec<(Module, Vec<Module>)>> = LazyLock::new(|| {
-    let files = sources("src").into_iter().map(|file| (module_of(&file), read(&file)));
+    let files = product_sources().into_iter().map(|file| (module_of(&file), read(&file)));
     let files =
         files.filter(|(module, _)| !module.iter().any(|name| name == "tests" || name == "main"));
     files.map(|(module, text)| (module.clone(), paths(&module, &text))).collect()
 });
 
 fn module_of(path: &Path) -> Module {
-    let path = path.with_extension("");
-    path.iter()
-        .skip(1)
+    let path = path.strip_prefix("crates").map_or(Path::new("root").join(path), Path::to_owned);
+    path.with_extension("")
+        .iter()
         .map(|name| name.to_string_lossy().into_owned())
-        .filter(|name| name != "mod" && name != "lib")
+        .filter(|name| !["src", "mod", "lib"].contains(&name.as_str()))
         .collect()
 }
 
@@ -63,7 +59,7 @@ fn read_tree<'t>(text: &'t str, mut path: Module, found: &mut Vec<Module>) -> &'
         text.find(|letter: char| !letter.is_alphanumeric() && letter != '_').unwrap_or(text.len()),
     );
     match name {
-        "crate" => path.clear(),
+        "crate" => path.truncate(1),
         "super" => drop(path.pop()),
         "self" | "" => {}
         _ => path.push(name.to_owned()),
@@ -76,7 +72,7 @@ fn read_tree<'t>(text: &'t str, mut path: Module, found: &mut Vec<Module>) -> &'
 }
 
 /// Which names of a folder each of its files and subfolders imports.
-pub(super) fn imports(folder: &str) -> Graph {
+fn imports(folder: &str) -> Graph {
     let folder = module_of(Path::new(folder));
     let child = |path: &Module| path.strip_prefix(folder.as_slice())?.first().cloned();
     let mut graph = Graph::new();
@@ -90,7 +86,7 @@ pub(super) fn imports(folder: &str) -> Graph {
 }
 
 /// Everything that a module imports, straight or through others.
-fn reached<'g>(from: &str, graph: &'g Graph) -> BTreeSet<&'g str> {
+pub(super) fn reached<'g>(from: &str, graph: &'g Graph) -> BTreeSet<&'g str> {
     let mut reached = BTreeSet::new();
     let mut next: Vec<&str> = graph.get(from).into_iter().flatten().map(String::as_str).collect();
     while let Some(module) = next.pop() {
@@ -103,7 +99,7 @@ fn reached<'g>(from: &str, graph: &'g Graph) -> BTreeSet<&'g str> {
 
 #[test]
 fn no_module_imports_itself_through_others() {
-    let folders: BTreeSet<String> = sources("src")
+    let folders: BTreeSet<String> = product_sources()
         .iter()
         .filter_map(|file| Some(file.parent()?.to_string_lossy().into_owned()))
         .collect();
@@ -125,6 +121,7 @@ fn no_module_imports_itself_through_others() {
 #[test]
 fn no_module_uses_a_released_path() {
     let graph = imports("src");
+    assert!(graph.contains_key("cli"), "the imports were not read: {graph:?}");
     for (module, imported) in &graph {
         let released: Vec<&String> = imported
             .iter()
@@ -145,51 +142,11 @@ fn the_stage_imports_no_steps() {
 }
 
 #[test]
-fn observations_and_checks_do_not_import_what_runs_an_event() {
-    let graph = imports("crates/survival/src");
-    assert!(reached("injectors", &graph).contains("check"), "the imports were not read: {graph:?}");
-    for pure in ["check", "events", "observation"] {
-        for live in ["deployment", "injectors", "login", "run"] {
-            assert!(
-                !reached(pure, &graph).contains(live),
-                "survival::{pure} imports survival::{live}"
-            );
-        }
-    }
-}
-
-#[test]
-fn the_picture_of_the_imports_is_drawn_from_the_code() {
-    let page = read("ARCHITECTURE.md");
-    let (before, rest) =
-        page.split_once(BEGIN).expect("ARCHITECTURE.md has the picture's beginning");
-    let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the picture's end");
-    let graph = imports("src");
-    let mut picture = String::from("\n```mermaid\nflowchart LR\n");
-    for (module, imported) in &graph {
-        // An arrow that others already make is left out.
-        let around = |other: &&String| {
-            !imported.iter().any(|between| {
-                between != *other && reached(between, &graph).contains(other.as_str())
-            })
-        };
-        let straight: Vec<&str> = imported.iter().filter(around).map(String::as_str).collect();
-        if !straight.is_empty() {
-            picture.push_str(&format!("  {module} --> {}\n", straight.join(" & ")));
-        }
-    }
-    redis_conformance_testing::same_as_file(
-        "ARCHITECTURE.md",
-        &format!("{before}{BEGIN}{picture}```\n{END}{after}"),
-    );
-}
-
-#[test]
 fn paths_are_found_in_groups_and_alone() {
     let text = "use super::{super::a::{self, b as c}, d::*, };\n// crate::no\nfn e() { crate::wait::Until::within(1) }";
     let found: Vec<String> = paths(&["x".into(), "y".into(), "z".into()], text)
         .iter()
         .map(|path| path.join("::"))
         .collect();
-    assert_eq!(found, ["x::a", "x::a::b", "x::y::d", "wait::Until::within"]);
+    assert_eq!(found, ["x::a", "x::a::b", "x::y::d", "x::wait::Until::within"]);
 }

@@ -1,11 +1,11 @@
 //! The main path stays easy to follow, and does not depend on the wording of steps.
 
-use super::{code_spans, read, sources};
+use super::{code_spans, product_sources, read};
 
 /// The text of each source file without its unit tests, with its path.
 fn code() -> Vec<(String, String)> {
     let mut all = Vec::new();
-    for path in sources("src") {
+    for path in product_sources() {
         let text = read(&path);
         all.push((
             path.display().to_string(),

@@ -1,29 +1,24 @@
-//! Keeps `ARCHITECTURE.md` and `docs/contributing/` true: the map, the owners of dependencies, and
-//! the rules that no lint knows.
+//! Keeps `ARCHITECTURE.md` and `docs/contributing/` true: the map, the crates, and the rules that
+//! no lint knows.
 
+mod crates;
 mod imports;
 mod main_path;
 mod names;
 mod systems;
 mod wording;
 
+use redis_conformance_testing::{checkout as root, read, same_as_file};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
 };
 
+/// The map lists folders such as `crates/base/src/wait/`, and no deeper ones.
+const MAP_DEPTH: usize = 4;
 /// The maximum number of lines in one file, not counting blank ones.
 const LONGEST: usize = 800;
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
-fn read(path: impl AsRef<Path>) -> String {
-    let path = root().join(path);
-    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
 
 /// Rust files below a folder, relative to the root, sorted.
 fn sources(folder: &str) -> Vec<PathBuf> {
@@ -43,17 +38,28 @@ fn sources(folder: &str) -> Vec<PathBuf> {
     found
 }
 
-/// The summary of each folder's `mod.rs`.
+/// The Rust files of all crates, without build scripts and test programs.
+fn product_sources() -> Vec<PathBuf> {
+    let mut all = sources("crates");
+    all.retain(|path| path.iter().any(|part| part == "src"));
+    all.extend(sources("src"));
+    all
+}
+
+/// The summary of each crate in `crates/`, and of each folder's `mod.rs`.
 fn modules() -> BTreeMap<String, String> {
     let mut modules = BTreeMap::new();
-    for path in sources("src") {
-        if !path.ends_with("mod.rs") || path.ends_with("tests/mod.rs") {
+    for path in product_sources() {
+        let is_crate = path.starts_with("crates") && path.ends_with("lib.rs");
+        let is_folder = path.ends_with("mod.rs") && !path.ends_with("tests/mod.rs");
+        if !is_crate && !is_folder {
             continue;
         }
         let name = path.to_string_lossy();
         let summary = summary(&read(&path));
         assert!(!summary.is_empty(), "{name} must begin with its responsibility: //! …");
-        modules.insert(name.trim_end_matches("mod.rs").to_owned(), summary);
+        modules
+            .insert(name.trim_end_matches("mod.rs").trim_end_matches("lib.rs").to_owned(), summary);
     }
     modules
 }
@@ -70,9 +76,14 @@ fn summary(source: &str) -> String {
     lines.join(" ")
 }
 
+/// Whether the file only keeps released paths or methods working.
+fn is_released(path: &Path) -> bool {
+    path.starts_with("src/compat") || path.with_extension("").iter().any(|part| part == "released")
+}
+
 #[test]
 fn a_folder_s_module_is_its_mod_rs() {
-    for path in sources("src") {
+    for path in product_sources() {
         assert!(
             !root().join(path.with_extension("")).is_dir(),
             "move {} into its folder, as mod.rs",
@@ -88,11 +99,11 @@ fn the_map_is_made_from_the_modules_own_first_sentences() {
          # Modules\n\n| module | responsibility |\n|---|---|\n",
     );
     for (module, sentence) in
-        modules().into_iter().filter(|(folder, _)| folder.matches('/').count() <= 3)
+        modules().into_iter().filter(|(folder, _)| folder.matches('/').count() <= MAP_DEPTH)
     {
         map.push_str(&format!("| `{module}` | {sentence} |\n"));
     }
-    redis_conformance_testing::same_as_file("docs/contributing/modules.md", &map);
+    same_as_file("docs/contributing/modules.md", &map);
 }
 
 #[test]
@@ -112,7 +123,9 @@ fn code_spans(text: &str) -> impl Iterator<Item = &str> {
 fn every_path_that_the_pages_name_exists() {
     for entry in fs::read_dir(root().join("docs/decisions")).expect("the decisions") {
         let page = entry.expect("an entry").path();
-        for span in code_spans(&read(&page)).filter(|span| span.starts_with("src/")) {
+        for span in code_spans(&read(&page))
+            .filter(|span| span.starts_with("src/") || span.starts_with("crates/"))
+        {
             assert!(
                 root().join(span).exists(),
                 "{} names `{span}`, which does not exist",
@@ -143,106 +156,9 @@ fn every_path_that_the_pages_name_exists() {
     }
 }
 
-/// Dependencies that the package names, and the modules that own each.
-fn owners() -> BTreeMap<String, Vec<String>> {
-    let page = read("ARCHITECTURE.md");
-    let (_, section) =
-        page.split_once("## Dependencies").expect("ARCHITECTURE.md has a section on dependencies");
-    let section = section.split("\n## ").next().unwrap_or_default();
-    let rows = section.lines().filter(|line| line.starts_with("| `"));
-    rows.flat_map(|row| {
-        let mut cells = row.trim_matches('|').split('|');
-        let (names, owners) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
-        let owners: Vec<String> = code_spans(owners).map(ToOwned::to_owned).collect();
-        code_spans(names).map(|name| (name.to_owned(), owners.clone())).collect::<Vec<_>>()
-    })
-    .collect()
-}
-
-/// Those for every system, and those for some.
-fn dependencies() -> BTreeSet<String> {
-    let manifest = read("Cargo.toml");
-    let sections = manifest.split("\n[").filter_map(|section| section.split_once("]\n"));
-    let ours = sections.filter(|(name, _)| {
-        *name == "dependencies" || (name.starts_with("target.") && name.ends_with(".dependencies"))
-    });
-    ours.flat_map(|(_, lines)| lines.lines())
-        .filter_map(|line| line.split_once('='))
-        .map(|(name, _)| name.trim().to_owned())
-        .collect()
-}
-
-#[test]
-fn every_dependency_has_its_row() {
-    let named: BTreeSet<String> = owners().into_keys().collect();
-    assert_eq!(
-        named,
-        dependencies(),
-        "ARCHITECTURE.md, section Dependencies (left), and Cargo.toml (right) name different dependencies"
-    );
-}
-
-/// Whether a line of code names something of this crate: `nix::…`, not `super::nix::…` or
-/// `my_nix::…`.
-fn names(line: &str, dependency: &str) -> bool {
-    let path = format!("{dependency}::");
-    line.match_indices(&path).any(|(at, _)| {
-        !line[..at]
-            .ends_with(|letter: char| letter.is_alphanumeric() || letter == '_' || letter == ':')
-    })
-}
-
-/// Whether a module of ours goes by the dependency's name in this file: `mod base64;`,
-/// `use super::{base64, …}`.
-fn is_our_own(text: &str, dependency: &str) -> bool {
-    let code: String = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-    code.split(';').any(|statement| {
-        let ours = ["use crate::", "use super::", "use self::"]
-            .iter()
-            .find_map(|start| statement.split_once(start));
-        let mut names = ours.into_iter().flat_map(|(_, names)| {
-            names.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
-        });
-        statement.ends_with(&format!("mod {dependency}")) || names.any(|name| name == dependency)
-    })
-}
-
-#[test]
-fn only_its_owners_import_a_dependency() {
-    let owners = owners();
-    let mut strays = Vec::new();
-    for path in sources("src") {
-        let name = path.to_string_lossy().into_owned();
-        let text = read(&path);
-        for (dependency, owners) in owners.iter().filter(|(_, owners)| !owners.is_empty()) {
-            let krate = dependency.replace('-', "_");
-            let allowed = owners.iter().any(|owner| {
-                name == *owner || name.starts_with(&format!("{}/", owner.trim_end_matches('/')))
-            });
-            if allowed || !text.contains(&krate) || is_our_own(&text, &krate) {
-                continue;
-            }
-            let code =
-                text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
-            strays.extend(code.filter(|(_, line)| names(line, &krate)).map(|(number, _)| {
-                let number = number + 1;
-                format!(
-                    "{name}:{number}: {dependency} may be imported by {} only",
-                    owners.join(", ")
-                )
-            }));
-        }
-    }
-    assert!(
-        strays.is_empty(),
-        "call its owner, or add an owner to ARCHITECTURE.md:\n{}",
-        strays.join("\n")
-    );
-}
-
 #[test]
 fn only_wait_sleeps() {
-    for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
+    for path in product_sources().into_iter().chain(sources("tests")).chain(sources("fixtures")) {
         if path == Path::new("crates/base/src/wait/mod.rs")
             || path == Path::new("tests/suite/architecture/mod.rs")
         {
@@ -268,7 +184,7 @@ fn only_one_module_lists_the_words_for_secrets() {
         ["auth", "credential", "pass", "passwd", "password", "pw", "pwd", "secret", "token"];
     let is_test =
         |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
-    for path in sources("src")
+    for path in product_sources()
         .into_iter()
         .filter(|path| !is_test(path) && !path.ends_with("redact/names.rs"))
     {
@@ -293,7 +209,7 @@ fn only_one_module_lists_the_words_for_secrets() {
 
 #[test]
 fn no_file_is_too_long_to_read() {
-    for path in sources("src").into_iter().chain(sources("fixtures")) {
+    for path in product_sources().into_iter().chain(sources("fixtures")) {
         let lines = read(&path).lines().filter(|line| !line.is_empty()).count();
         assert!(
             lines <= LONGEST,
@@ -305,7 +221,7 @@ fn no_file_is_too_long_to_read() {
 
 #[test]
 fn what_is_left_to_do_stands_in_an_issue() {
-    for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
+    for path in product_sources().into_iter().chain(sources("tests")).chain(sources("fixtures")) {
         if path == Path::new("tests/suite/architecture/mod.rs") {
             continue;
         }
@@ -345,9 +261,7 @@ fn only_commands_and_released_functions_choose_their_own_trust() {
     ];
     let is_test =
         |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
-    for path in
-        sources("src").into_iter().filter(|path| !is_test(path) && !path.starts_with("src/compat"))
-    {
+    for path in product_sources().into_iter().filter(|path| !is_test(path) && !is_released(path)) {
         let text = read(&path);
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for (call, callers) in DEFAULTS {

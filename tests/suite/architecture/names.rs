@@ -1,14 +1,14 @@
 //! The id of a rule and the names of products are each written in one place.
 
-use super::{read, sources, systems::code};
+use super::{product_sources, read, systems::code};
 
 /// Also the name of a setting of Redis.
 const SETTING: &str = "protected-mode";
 
-/// Each line of `src` with its location, except those of tests and mutants.
+/// Each line of the product with its location, except those of tests and mutants.
 fn lines() -> Vec<(String, String)> {
     let mut lines = Vec::new();
-    for path in sources("src") {
+    for path in product_sources() {
         let is_test = path
             .with_extension("")
             .iter()

@@ -1,6 +1,6 @@
-//! The engine imports and names no built-in system, and no system another.
+//! The engine names no built-in system, and no system another.
 
-use super::{imports::imports, read, root, sources};
+use super::{is_released, product_sources, read, root};
 use std::{collections::BTreeSet, fs};
 
 /// In these files `mcp` is the protocol or the released key of the config file.
@@ -44,24 +44,21 @@ fn has_word(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| !line[..at].ends_with(char::is_alphanumeric))
 }
 
+fn systems() -> BTreeSet<String> {
+    let mut systems = folders("crates/systems/src");
+    systems.remove("tests");
+    systems
+}
+
 #[test]
 fn each_folder_is_in_the_register_and_has_features_and_manifests() {
     let registered: BTreeSet<String> =
         redis_conformance::spec::BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
-    assert_eq!(folders("crates/systems/src"), registered);
+    assert_eq!(systems(), registered);
     assert!(
         registered.is_subset(&folders("features")) && registered.is_subset(&folders("k8s")),
         "{registered:?}"
     );
-}
-
-#[test]
-fn only_the_command_line_and_the_released_paths_import_a_system() {
-    let graph = imports("src");
-    let importers = |module: &str| {
-        graph.keys().filter(|other| graph[*other].contains(module)).collect::<Vec<_>>()
-    };
-    assert_eq!(importers("systems"), ["cli", "compat"], "take the list as a `BuiltIns` instead");
 }
 
 /// The type of an `impl` line without a trait.
@@ -72,53 +69,27 @@ fn inherent_type(line: &str) -> Option<&str> {
     rest.split(['<', ' ']).next()?.rsplit("::").next()
 }
 
-/// The engine could use such an item without importing `systems`. A system may add methods that
-/// only it can see, as to `World`.
-#[test]
-fn no_system_offers_an_item_on_a_type_of_the_engine() {
-    let mut strays = Vec::new();
-    let texts: Vec<_> =
-        sources("crates/systems/src").into_iter().map(|path| (read(&path), path)).collect();
-    let declared = texts.iter().flat_map(|(text, _)| code(text)).filter_map(|(_, line)| {
-        let (_, rest) = line.split_once("struct ").or_else(|| line.split_once("enum "))?;
-        rest.split(|letter: char| !letter.is_alphanumeric()).next()
-    });
-    let own: BTreeSet<&str> = declared.collect();
-    for (text, path) in &texts {
-        let mut is_foreign = false;
-        for (number, line) in code(text) {
-            is_foreign =
-                inherent_type(line).map_or(is_foreign && line != "}", |name| !own.contains(name));
-            let Some(visibility) = line.strip_prefix("    pub").filter(|_| is_foreign) else {
-                continue;
-            };
-            let is_for_parent =
-                visibility.starts_with("(super)") && !path.ends_with("systems/mod.rs");
-            if !is_for_parent && !visibility.starts_with("(in crate::systems") {
-                strays.push(format!("{}:{number}", path.display()));
-            }
-        }
-    }
-    assert!(strays.is_empty(), "make it visible only within the system:\n{}", strays.join("\n"));
-}
-
-/// They are called without an import of `compat`.
+/// Such a method would see no system in the unit tests of a lower crate.
 #[test]
 fn the_engine_calls_no_released_method_that_knows_the_systems() {
-    let (text, mut owner, mut calls) = (read("src/compat/built_in.rs"), "", Vec::new());
-    for line in text.lines() {
-        owner = inherent_type(line).unwrap_or(owner);
-        let method = line.strip_prefix("    pub fn ").and_then(|rest| rest.split('(').next());
-        calls.extend(method.map(|method| format!("{owner}::{method}(")));
+    let (released, engine): (Vec<_>, Vec<_>) =
+        product_sources().into_iter().partition(|path| is_released(path));
+    let mut calls = vec!["BuiltIns::of_program(".to_owned()];
+    for text in released.iter().map(read).filter(|text| text.contains("BuiltIns::of_program(")) {
+        let mut owner = "";
+        for line in text.lines() {
+            owner = inherent_type(line).unwrap_or(owner);
+            let method = line.strip_prefix("    pub fn ").and_then(|rest| rest.split('(').next());
+            calls.extend(method.map(|method| format!("{owner}::{method}(")));
+        }
     }
     assert!(calls.contains(&"System::find(".to_owned()), "the methods were not read: {calls:?}");
-    for path in sources("src")
-        .iter()
-        .filter(|path| !path.starts_with("src/compat") && !path.ends_with("tests.rs"))
-    {
+
+    for path in engine.iter().filter(|path| !path.ends_with("tests.rs")) {
         for (number, line) in code(&read(path)) {
+            let is_sample = path.ends_with("case/sharing.rs") && line.contains("Subject::new(");
             assert!(
-                !calls.iter().any(|call| has_word(line, call)),
+                is_sample || !calls.iter().any(|call| has_word(line, call)),
                 "{}:{number}: call the method that takes a `BuiltIns`",
                 path.display()
             );
@@ -129,10 +100,11 @@ fn the_engine_calls_no_released_method_that_knows_the_systems() {
 #[test]
 fn a_system_is_named_only_in_its_folder() {
     let mut strays = Vec::new();
-    for system in folders("crates/systems/src") {
+    for system in systems() {
         let (prefix, own) = (id_prefix(&system), format!("crates/systems/src/{system}"));
-        let allowed = [own.as_str(), "crates/systems/src/lib.rs", "src/compat"];
-        for path in sources("src") {
+        let allowed =
+            [own.as_str(), "crates/systems/src/lib.rs", "crates/systems/src/tests", "src/compat"];
+        for path in product_sources() {
             let is_protocol =
                 system == "mcp" && OF_THE_PROTOCOL.iter().any(|file| path.ends_with(file));
             if is_protocol

@@ -21,7 +21,8 @@ fn no_code_that_decides_about_steps_searches_for_their_words() {
     for file in [
         "crates/scenario/src",
         "crates/compare/src",
-        "crates/plan/src/config_file",
+        "crates/monitoring/src",
+        "crates/runbook/src",
         "crates/plan/src",
     ]
     .into_iter()

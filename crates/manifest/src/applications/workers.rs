@@ -16,7 +16,7 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-pub type ObjectKeys = BTreeSet<ObjectKey>;
+type ObjectKeys = BTreeSet<ObjectKey>;
 
 /// Words in the name of a workload that waits for work.
 const WORKER_NAMES: [&str; 4] = ["worker", "consumer", "subscriber", "listener"];

@@ -8,7 +8,7 @@ use crate::{ImageFamily, ImageRef};
 use std::path::Path;
 
 /// A version without its patch number: `(7, 2)` is 7.2.
-pub type MajorMinor = (u32, u32);
+type MajorMinor = (u32, u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Product {

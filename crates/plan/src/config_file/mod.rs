@@ -585,10 +585,10 @@ mod tests {
     #[test]
     fn the_failover_time_of_an_operator_applies_below_its_path() {
         let config: Config =
-            parse("limits: {fixtures/operator: {operator-failover: 150s}}", Path::new("c.yaml"))
+            parse("limits: {src/spec: {operator-failover: 150s}}", Path::new("c.yaml"))
                 .expect("valid");
-        let timeouts = ["./fixtures/operator", "fixtures"]
-            .map(|path| config.operator_failover(&[Path::new(path)]));
+        let timeouts =
+            ["./src/spec", "src"].map(|path| config.operator_failover(&[Path::new(path)]));
         assert_eq!(timeouts, [Some(Duration::from_secs(150)), None]);
     }
 

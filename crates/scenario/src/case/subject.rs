@@ -35,7 +35,7 @@ pub type Rendered = Result<Arc<ManifestSet>, Arc<ManifestError>>;
 /// unrelated, if there are any.
 pub(super) type NeededManifests = Result<(Arc<ManifestSet>, Option<String>), Arc<ManifestError>>;
 
-pub type LoadResult = Result<(ManifestSet, Releases), ManifestError>;
+type LoadResult = Result<(ManifestSet, Releases), ManifestError>;
 
 /// A variant that a feature names, such as `emptydir`.
 #[derive(Clone, Debug)]

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod fixes;
+mod properties;
 mod steps;
 
 use super::BUILT_INS;

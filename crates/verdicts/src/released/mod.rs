@@ -1,8 +1,8 @@
 //! Keeps the released shapes of a scenario's result and of the types that hold one.
 //!
 //! A new field in a public struct would break the code of users who build or destructure it. So the
-//! structs here never change. The program itself uses the types of the same names in `verdicts`,
-//! which this file imports as `engine`. Each method here converts to the engine's type and lets
+//! structs here never change. The program itself uses the types of the same names in the
+//! crate's root, which this file imports as `engine`. Each method here converts to the engine's type and lets
 //! that do the work.
 
 pub mod change;

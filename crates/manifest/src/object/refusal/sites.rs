@@ -6,7 +6,7 @@ use super::Refusal;
 use std::{cell::RefCell, panic::Location};
 
 /// The messages of refusals, each with the source line that produced it.
-pub type Sites = Vec<(&'static Location<'static>, String)>;
+type Sites = Vec<(&'static Location<'static>, String)>;
 
 thread_local! {
     /// `None` unless a test records.

@@ -35,7 +35,6 @@ pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     fault::FaultError,
     run::{RedisFaultKind, SurvivalRun, Victim},
