@@ -154,6 +154,19 @@ fn a_failure_for_want_of_files_is_no_verdict(
     assert_eq!(output.contains(&format!("limit of {limit} open files")), exit == 3, "{output}");
 }
 
+/// The evidence is written last, so at some low limit it is the first to lack a file.
+#[test]
+fn evidence_that_lacks_a_file_names_the_limit() {
+    let at_that_limit = r#"for limit in $(seq 8 24); do
+        output=$(ulimit -n $limit; "$@" 2>&1); code=$?
+        case $output in *result.json*) echo "$output"; exit $code ;; esac
+    done"#;
+    let files = [CONFIG, ("shop.feature", &feature(PING)), ("redis.yaml", &redis("", ""))];
+    let output = run(at_that_limit, &files, "verify shop", 3);
+    assert!(output.contains("evidence was lost"), "{output}");
+    assert!(output.contains("open files may be the cause"), "{output}");
+}
+
 #[rstest]
 #[case::beside_others(8, true)]
 #[case::alone(1, false)]

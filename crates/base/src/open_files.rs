@@ -1,7 +1,10 @@
 //! Manages this process's limit of open files. It raises the limit, computes how many scenarios can
 //! run at once within it, and tells whether it may have caused a failure.
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::{
+    errno::Errno,
+    sys::resource::{Resource, getrlimit, setrlimit},
+};
 use std::fs;
 
 /// The limit to ask for, which is enough for the highest `--jobs`. Some programs in pods close
@@ -47,21 +50,28 @@ pub fn max_parallel_jobs() -> usize {
         .max(1)
 }
 
-/// Returns a hint for the user if the limit may have caused the failure with this message.
-pub fn hint_for_failure(message: &str) -> Option<String> {
+/// Returns the message with the limit and its remedy before it, if the limit may have caused the
+/// failure.
+pub fn explain_failure(message: &str) -> Option<String> {
     let limit = limit();
-    // A failed `open` can surface as any error. But the table of descriptors never shrinks, so no
-    // `open` has hit the limit while the table is smaller than that.
-    let may_have_run_out = table_size().is_some_and(|size| size >= limit);
-    if !may_have_run_out && !has_limited_a_pod(message, limit) {
+    if !may_have_run_out(limit) && !has_limited_a_pod(message, limit) {
         return None;
     }
-    Some(format!("this machine's limit of {limit} open files may be the cause; {REMEDY}"))
+    Some(format!(
+        "this machine's limit of {limit} open files may be the cause; {REMEDY}. Seen: {message}"
+    ))
 }
 
-/// Returns the size of this process's table of file descriptors.
-fn table_size() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
+/// A failed `open` can surface as any error. But the table of descriptors never shrinks, so no
+/// `open` has hit the limit while the table is smaller than that.
+fn may_have_run_out(limit: u64) -> bool {
+    match fs::read_to_string("/proc/self/status") {
+        Ok(status) => table_size(&status).is_some_and(|size| size >= limit),
+        Err(error) => error.raw_os_error() == Some(Errno::EMFILE as i32),
+    }
+}
+
+fn table_size(status: &str) -> Option<u64> {
     status.lines().find_map(|line| line.strip_prefix("FDSize:"))?.trim().parse().ok()
 }
 

@@ -21,6 +21,7 @@ use crate::{
 use futures::FutureExt as _;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
+    open_files,
     wait::{pause, watched},
 };
 use redis_conformance_plan::spec::Guarantee;
@@ -312,7 +313,9 @@ fn awaits_repair(case: &Case) -> bool {
 
 /// Returns the outcome of a scenario whose evidence (its logs and other files) cannot be stored.
 fn evidence_error_outcome(step: &str, error: EvidenceError) -> Outcome {
-    Outcome::Broken { step: step.to_owned(), message: format!("{:#}", anyhow::Error::from(error)) }
+    let message = format!("{:#}", anyhow::Error::from(error));
+    let message = open_files::explain_failure(&message).unwrap_or(message);
+    Outcome::Broken { step: step.to_owned(), message }
 }
 
 /// Discards the verdict if the case has a mutant that changed nothing, because it then says nothing

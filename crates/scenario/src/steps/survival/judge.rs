@@ -435,8 +435,7 @@ fn open_files_failure(outcome: &Outcome) -> Option<Failure> {
     let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else {
         return None;
     };
-    open_files::hint_for_failure(message)
-        .map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
+    open_files::explain_failure(message).map(Failure::broken)
 }
 
 /// Adds the findings that follow from the image tags alone, for a scenario whose images did not

@@ -24,6 +24,7 @@ use crate::{
         survival::SurvivalState,
     },
 };
+use redis_conformance_base::open_files;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_report::evidence::Evidence;
 use redis_conformance_target::{ContainerRef, Target};
@@ -189,7 +190,8 @@ impl World {
 
         match outcome {
             Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. } => {
-                failure.at("taking the scenario down".into())
+                let explained = open_files::explain_failure(&failure.to_string());
+                explained.map_or(failure, Failure::broken).at("taking the scenario down".into())
             }
             Outcome::Failed { .. } | Outcome::Broken { .. } => {
                 let details = serde_json::json!({ "error": failure.to_string() });
