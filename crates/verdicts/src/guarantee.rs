@@ -207,7 +207,7 @@ impl ScenarioResult {
     pub fn sample(guarantee: &str, outcome: Outcome) -> Self {
         use std::time::Duration;
         Self {
-            system: "mcp".into(),
+            system: "shop".into(),
             feature: "Persistence".into(),
             guarantee: guarantee.into(),
             promise: "A promise".into(),

@@ -5,8 +5,10 @@ use super::{code_spans, product_sources, read};
 /// The text of each source file without its unit tests, with its path.
 fn code() -> Vec<(String, String)> {
     let mut all = Vec::new();
-    for path in product_sources() {
-        let text = read(&path);
+    for path in
+        product_sources().iter().filter(|path| !path.starts_with("crates/systems/src/tests"))
+    {
+        let text = read(path);
         all.push((
             path.display().to_string(),
             text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned(),

@@ -10,6 +10,9 @@ const OF_THE_PROTOCOL: [&str; 3] = [
     "crates/traffic/src/lib.rs",
 ];
 
+/// It lists the files that hold the rendered examples.
+const RENDERED_EXAMPLES: &str = "crates/manifest/src/render/prerendered.rs";
+
 fn folders(parent: &str) -> BTreeSet<String> {
     let entries =
         fs::read_dir(root().join(parent)).expect("a folder").map(|entry| entry.expect("an entry"));
@@ -102,8 +105,13 @@ fn a_system_is_named_only_in_its_folder() {
     let mut strays = Vec::new();
     for system in systems() {
         let (prefix, own) = (id_prefix(&system), format!("crates/systems/src/{system}"));
-        let allowed =
-            [own.as_str(), "crates/systems/src/lib.rs", "crates/systems/src/tests", "src/compat"];
+        let allowed = [
+            own.as_str(),
+            "crates/systems/src/lib.rs",
+            "crates/systems/src/tests",
+            "src/compat",
+            RENDERED_EXAMPLES,
+        ];
         for path in product_sources() {
             let is_protocol =
                 system == "mcp" && OF_THE_PROTOCOL.iter().any(|file| path.ends_with(file));

@@ -13,10 +13,10 @@ use super::{
     TenantServer, TenantsState,
     answer::{contains, interpret_answer, is_outage_warning},
     backend::{PlaceholderValues, marker},
-    registered::registered_tenant,
+    redis_keys::stored_tenant,
+    registered_tenant,
     restarted::needs_tenant_variables_failure,
     server::{await_server_container, ensure_servers_run},
-    stored::stored_tenant,
     tools::{ToolInvocation, ToolPurpose},
 };
 use cucumber::{gherkin, then, when};

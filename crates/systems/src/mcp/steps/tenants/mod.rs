@@ -10,13 +10,16 @@ mod answer;
 mod backend;
 mod calls;
 mod environment;
+mod redis_keys;
 mod registered;
 mod restarted;
 mod server;
+mod service_link;
 mod stored;
 mod tools;
 
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_scenario::steps::{Failure, StepResult, World};
 use redis_conformance_target::ContainerRef;
 use redis_conformance_traffic::ToolCallResult;
 use serde_json::Value;
@@ -82,4 +85,15 @@ struct RegistrationAttempt {
     server: TenantServer,
     tenant: String,
     answer: ToolCallResult,
+}
+
+/// Returns the record of a tenant that an earlier step registered.
+fn registered_tenant(
+    world: &World,
+    server: &TenantServer,
+    tenant: &str,
+) -> StepResult<RegisteredTenant> {
+    let record = world.state.get::<TenantsState>().tenants.get(&server.tenant_key(tenant)).cloned();
+    record
+        .ok_or_else(|| Failure::broken(format!("{tenant:?} was not registered by an earlier step")))
 }

@@ -14,8 +14,8 @@ use super::{
     answer::{ExpectedAnswer, contains, has_more_warnings, interpret_answer},
     backend::{PlaceholderValues, prepare_tenant},
     calls::{call_for_tenant, invoke, the_server_knows_no_tenant},
+    redis_keys::stored_tenant,
     server::ensure_servers_run,
-    stored::stored_tenant,
     tools::{ToolInvocation, ToolPurpose},
 };
 use cucumber::{gherkin, given, then, when};
@@ -32,17 +32,6 @@ const LARGE_TEXT_BYTES: usize = 64 * 1024;
 const UNKNOWN_TENANT: &str = "unregistered";
 /// How many characters of a long tenant name are shown in a message.
 const SHOWN_NAME_LENGTH: usize = 20;
-
-/// Returns the record of a tenant that an earlier step registered.
-pub(super) fn registered_tenant(
-    world: &World,
-    server: &TenantServer,
-    tenant: &str,
-) -> StepResult<RegisteredTenant> {
-    let record = world.state.get::<TenantsState>().tenants.get(&server.tenant_key(tenant)).cloned();
-    record
-        .ok_or_else(|| Failure::broken(format!("{tenant:?} was not registered by an earlier step")))
-}
 
 /// Returns the registrations of the latest step that registered tenants.
 fn last_attempts(world: &World) -> StepResult<Vec<RegistrationAttempt>> {

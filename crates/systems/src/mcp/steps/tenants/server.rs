@@ -13,7 +13,7 @@
 use super::{
     TenantKey, TenantsState,
     backend::{PASSWORD, PlaceholderValues},
-    environment::injected_port,
+    service_link::injected_port,
     tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover_invocation},
 };
 use crate::mcp::workloads::{

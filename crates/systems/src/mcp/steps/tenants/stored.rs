@@ -10,10 +10,12 @@
 
 use super::{
     RegisteredTenant, TenantServer, TenantsState,
-    answer::{ExpectedAnswer, as_text, contains, first_difference},
+    answer::{ExpectedAnswer, contains, first_difference},
     backend::{DEFAULT_TEXT, PlaceholderValues, prepare_tenant},
     calls::{call_for_tenant, check_works_as_before},
-    registered::{register_tenant, registered_tenant},
+    redis_keys::{stored_tenant, stored_text},
+    registered::register_tenant,
+    registered_tenant,
     server::ensure_servers_run,
     tools::{ToolInvocation, ToolPurpose},
 };
@@ -70,31 +72,6 @@ impl TenantSample {
             *answer = serde_json::from_str(&answer.to_string().replace(&self.id, copy_id))?;
         }
         Ok(copy)
-    }
-}
-
-/// Returns the string under the tenant's key in Redis, or `None` if the key does not exist.
-pub(super) async fn stored_tenant(
-    world: &mut World,
-    server: &TenantServer,
-    tenant: &str,
-) -> StepResult<Option<String>> {
-    stored_text(world, server.database, &server.redis_key(tenant)).await
-}
-
-/// Returns the string under the key, or `None` if the key does not exist. A key of another type is
-/// a violation.
-async fn stored_text(world: &mut World, database: u64, key: &str) -> StepResult<Option<String>> {
-    let key_type = world.command_in_database(database, &["TYPE", key]).await?;
-    match as_text(&key_type).as_str() {
-        "none" => Ok(None),
-        "string" => {
-            let value = world.command_in_database(database, &["GET", key]).await?;
-            Ok(Some(as_text(&value)))
-        }
-        other => Err(Failure::violated(format!(
-            "{key} in database {database} is a {other}, not a JSON string"
-        ))),
     }
 }
 
