@@ -33,6 +33,9 @@ step() {
   "$@"
 }
 
+# Runs ShellCheck on every script of ci/. SC2317 takes a function for unreachable if only `step` or a trap calls it.
+lint_scripts() { grep -rlZE '^#!.*\b(ba)?sh\b' ci | xargs -0 shellcheck --external-sources --exclude=SC2317; }
+
 # Prints why the tests on kind cannot run here, or nothing.
 without_kind() {
   command -v kind >/dev/null || { echo "kind is not installed; run: ci/bootstrap --all"; return; }

@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - run: |
           rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 check --locked --all-features --all-targets
+          cargo +1.95 check --locked --workspace --all-features --all-targets
   # Three machines share the guarantees, each with a cluster of its own.
   kind:
     strategy:

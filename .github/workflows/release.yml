@@ -12,8 +12,8 @@ jobs:
     strategy:
       matrix:
         include:
-          - { arch: amd64, target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04 }
-          - { arch: arm64, target: aarch64-unknown-linux-gnu, runner: ubuntu-24.04-arm }
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     # The runner's own glibc is too new for Debian 12 and Ubuntu 22.04.
     container: rust:1.95-bookworm
@@ -25,18 +25,12 @@ jobs:
         with:
           persist-credentials: false
       - run: ci/notes "$TAG"
-      - run: cargo build --locked --profile dist --features docker,kind,k3d
+      # The job `image` runs the program.
+      - run: ci/package . archive --no-tour
       - name: Check that the program runs with glibc 2.35
         shell: bash
         run: |
           { objdump -T target/dist/redis-conformance | grep -o 'GLIBC_[0-9.]*'; echo GLIBC_2.35; } | sort -V | tail -n 1 | grep -x GLIBC_2.35
-      - env:
-          NAME: redis-conformance-${{ matrix.target }}
-        run: |
-          mkdir "$NAME"
-          cp target/dist/redis-conformance README.md CHANGELOG.md LICENSE-MIT LICENSE-APACHE "$NAME"
-          "$NAME/redis-conformance" --version
-          tar --owner 0 --group 0 -czf "$NAME.tar.gz" "$NAME"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: ${{ matrix.arch }}
