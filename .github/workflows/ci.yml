@@ -78,7 +78,7 @@ jobs:
           rustup toolchain install 1.95 --profile minimal
           rustup default 1.95
       - run: ci/bootstrap --all
-      - run: cargo build --locked --profile quick
+      - run: cargo build --package redis-conformance --locked --profile quick
       - run: ci/official-images target/quick/redis-conformance
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         if: failure()

@@ -17,7 +17,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The runner's own glibc is too new for Debian 12 and Ubuntu 22.04.
     container: rust:1.95-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 90
     permissions:
       contents: read
     steps:
@@ -25,8 +25,8 @@ jobs:
         with:
           persist-credentials: false
       - run: ci/notes "$TAG"
-      # The job `image` runs the program.
-      - run: ci/package . archive --no-tour
+      # The job `image` gives the program a Redis.
+      - run: ci/package . --no-tour
       - name: Check that the program runs with glibc 2.35
         shell: bash
         run: |
@@ -115,5 +115,6 @@ jobs:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
         run: |
           rustup toolchain install 1.95 --profile minimal
-          sed -i "s|^documentation = .*|&\nrepository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\"|" Cargo.toml
-          cargo +1.95 publish --locked --allow-dirty
+          sed -i "s|^description = .*|&\nrepository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\"|" Cargo.toml crates/*/Cargo.toml
+          # The job `build` has installed the packages.
+          cargo +1.95 publish --locked --allow-dirty --no-verify

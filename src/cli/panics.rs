@@ -1,4 +1,4 @@
-//! Handles panics. A panic in this crate is a bug: it is written to a file with its backtrace, and
+//! Handles panics. A panic in our crates is a bug: it is written to a file with its backtrace, and
 //! the program exits with 70.
 
 use super::output::print_error;

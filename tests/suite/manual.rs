@@ -287,7 +287,7 @@ fn sources(folder: &Path) -> String {
 /// Blocks of the language `text` are messages of the program; others come from other programs.
 #[test]
 fn every_message_in_troubleshooting_is_one_of_the_program_s() {
-    let said = sources(&Path::new(ROOT).join("src"));
+    let said = ["src", "crates"].map(|folder| sources(&Path::new(ROOT).join(folder))).concat();
     let page = read("docs/targets/troubleshooting.md");
     let messages: Vec<Block> =
         blocks(&page).into_iter().filter(|block| block.info == "text").collect();

@@ -76,7 +76,7 @@ pub mod node {
 
     /// Always returns `None`. On Linux, this function tries out whether the namespaces for pods can
     /// be created.
-    pub(crate) fn trial() -> Option<redis_conformance_base::host::pods::NamespaceTrial> {
+    pub fn trial() -> Option<redis_conformance_base::host::pods::NamespaceTrial> {
         None
     }
 
@@ -100,7 +100,7 @@ pub mod node {
     }
 
     /// Returns the system's folder for temporary files.
-    pub(crate) fn folder_of_runs() -> Result<PathBuf, String> {
+    pub fn folder_of_runs() -> Result<PathBuf, String> {
         Ok(std::env::temp_dir())
     }
 

@@ -113,6 +113,7 @@ pub const STANDARD_INPUT: &str = "/dev/stdin";
 
 /// A location in a source file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[warn(missing_docs)]
 pub struct Place {
     /// The file, as the user would name it.
     pub file: Arc<PathBuf>,
@@ -145,6 +146,7 @@ impl fmt::Display for Place {
 
 /// The kind, namespace and name that identify an object in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[warn(missing_docs)]
 pub struct ObjectKey {
     /// The kind, such as `Deployment`.
     pub kind: String,
@@ -165,6 +167,7 @@ impl fmt::Display for ObjectKey {
 
 /// One object of a manifest set.
 #[derive(Clone, Debug)]
+#[warn(missing_docs)]
 pub struct Object {
     /// The whole object as JSON; namespaced objects always have `metadata.namespace`.
     pub json: Value,
@@ -177,6 +180,7 @@ pub struct Object {
 
 /// Objects as `kubectl apply` would send them.
 #[derive(Clone, Debug, Default)]
+#[warn(missing_docs)]
 pub struct ManifestSet {
     /// The objects, in the order of the source files.
     pub objects: Vec<Object>,

@@ -5,7 +5,7 @@
 //! times out. A log gets a line for each finished scenario, and a periodic reminder of what is
 //! still running.
 //!
-//! `Event` is a message from the runner. A `survival::Event` is something else: a built-in
+//! `Event` is a message from the runner. A `observation::Event` is something else: a built-in
 //! disruption, such as a deleted pod, whose results the final report shows in a table.
 
 use super::{

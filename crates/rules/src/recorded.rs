@@ -1,7 +1,7 @@
 //! Tests the checker and the rules on the observations that `ci/record-survival` recorded.
 //!
 //! An observation is the record of one event, such as a deleted pod, on one set of manifests. The
-//! checker (`survival::check`) finds its symptoms and its fate, which is the outcome for the
+//! checker (`observation::check`) finds its symptoms and its fate, which is the outcome for the
 //! writes. The rules (`diagnose`) turn the symptoms into findings. `super::check` is another
 //! function: it predicts findings from the manifests alone, as the command `check` does.
 //!

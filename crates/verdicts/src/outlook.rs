@@ -1,5 +1,5 @@
 //! The *outlook* of a Redis: a prediction, from the manifests alone, of which writes it keeps and
-//! which clients reach it. `rules/checks/outlook.rs` computes it, and the command `check` prints
+//! which clients reach it. `crates/rules/src/checks/outlook.rs` computes it, and the command `check` prints
 //! it.
 
 use serde::Serialize;

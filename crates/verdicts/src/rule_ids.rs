@@ -1,7 +1,7 @@
 //! The ids of the rules that this module must recognise. A *rule* finds one cause of problems, and
 //! each finding that it makes carries its id.
 //!
-//! The rules in `rules/` take these ids from here. This module goes by the id because it also reads
+//! The rules in `crates/rules/src/` take these ids from here. This module goes by the id because it also reads
 //! stored reports, in which only the id says which rule made a finding.
 
 pub const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";

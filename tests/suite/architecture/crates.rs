@@ -33,7 +33,7 @@ fn keys(folder: &str, is_wanted: fn(&str) -> bool) -> BTreeSet<String> {
         .collect()
 }
 
-/// Those for every operating system, and those for some.
+/// The dependencies of a package on any operating system.
 fn dependencies(folder: &str) -> BTreeSet<String> {
     keys(folder, |name| name == "dependencies" || name.ends_with("'.dependencies"))
 }
@@ -132,12 +132,12 @@ fn the_tests_of_each_crate_depend_on_every_library() {
 
 #[test]
 fn each_crate_is_optimised_in_a_published_package() {
-    let optimised = keys(".", |name| name == "profile.release.package");
+    let in_release = keys(".", |name| name == "profile.release.package");
+    let in_dist = keys(".", |name| name == "profile.dist.package");
     for name in crates() {
-        assert!(
-            optimised.contains(&format!("{PREFIX}{name}")),
-            "add {name} to [profile.release.package]"
-        );
+        let package = format!("{PREFIX}{name}");
+        assert!(in_release.contains(&package), "add {package} to [profile.release.package]");
+        assert!(in_dist.contains(&package), "add {package} to [profile.dist.package]");
     }
 }
 

@@ -18,6 +18,7 @@ const ELOOP: i32 = 40;
 /// The reason why a path cannot be loaded as a manifest set.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[warn(missing_docs)]
 pub enum ManifestError {
     /// The path does not exist.
     #[error(

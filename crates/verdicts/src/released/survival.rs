@@ -1,7 +1,7 @@
 //! Keeps the released list of events (disruptions such as a deleted pod).
 //!
 //! Users of the library match this enum exhaustively, so it must not gain variants. The program
-//! itself uses `survival::Event`, here called `Engine`, which may.
+//! itself uses `observation::Event`, here called `Engine`, which may.
 
 use redis_conformance_observation::events::Event as Engine;
 use serde::{Deserialize, Serialize};

@@ -175,8 +175,8 @@ pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> To
         return position;
     }
 
-    // The step functions of an example deployment are below `systems`, so the paths in its topics
-    // may start there. A file that is not below a folder gets an empty path, which matches no part.
+    // The step functions of an example deployment are in the crate `systems`, so the paths in its topics
+    // start at its `src`. A file that is not below a folder gets an empty path, which matches no part.
     let file = file.to_string_lossy();
     let path_in_steps = path_below(&file, "/steps/");
     let path_in_systems = path_below(&file, "/src/");

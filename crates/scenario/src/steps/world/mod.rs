@@ -190,8 +190,11 @@ impl World {
 
         match outcome {
             Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. } => {
-                let explained = open_files::explain_failure(&failure.to_string());
-                explained.map_or(failure, Failure::broken).at("taking the scenario down".into())
+                let failure = match open_files::explain_failure(&failure.to_string()) {
+                    Some(message) => Failure::broken(message),
+                    None => failure,
+                };
+                failure.at("taking the scenario down".into())
             }
             Outcome::Failed { .. } | Outcome::Broken { .. } => {
                 let details = serde_json::json!({ "error": failure.to_string() });
