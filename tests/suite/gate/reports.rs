@@ -22,7 +22,11 @@ fn an_error_replaces_an_older_comment() {
 #[test]
 fn a_red_gate_leaves_its_whole_report_in_the_evidence() {
     let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &forgetful())]);
-    let output = gate(shop.path(), &quick(&["--format", "json", "--evidence", "kept"]));
+    // With both verdicts in the shared cache, the gate would start nothing and leave no evidence.
+    let cache = tempfile::tempdir().expect("a folder");
+    let mut command =
+        super::command(shop.path(), &quick(&["--format", "json", "--evidence", "kept"]));
+    let output = super::answer(command.env("XDG_CACHE_HOME", cache.path()));
     for name in ["report.txt", "report.html"] {
         let mut printed = output.1.lines().filter_map(|line| line.strip_prefix("report: "));
         let path = printed
