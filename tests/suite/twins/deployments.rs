@@ -114,7 +114,8 @@ fn a_check_after_a_fault_holds_only_where_its_english_is_true(
         "failovers",
         "volumes",
         "applications",
-        "sentinels"
+        "sentinels",
+        "restarts"
     )]
     group: &str,
 ) {

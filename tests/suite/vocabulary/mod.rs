@@ -1,6 +1,7 @@
 //! A user's feature in the steps of the vocabulary passes and fails rightly, whatever the login and
 //! the topology are.
 
+mod five;
 mod promises;
 mod topologies;
 

@@ -451,8 +451,9 @@ fn last_fault_missed_new_master(run: &SurvivalRun) -> bool {
 }
 
 declare!(another_is_master: IgnoresData);
-/// Most Sentinels must name a new master in time, by their settings. A master that is back before
-/// they miss it tests nothing: use `stopped`. Fix with `replica-priority 0`: Give a replica a
+/// The Sentinels must reach their quorum and name a new master in time, by their settings. A master
+/// that is back before they miss it tests nothing: use `stopped`.
+/// Fix with `replica-priority 0`: Give a replica a
 /// `replica-priority` above 0.
 #[given("another Redis is master within the time that the Sentinel settings allow")]
 #[then("another Redis is master within the time that the Sentinel settings allow")]
@@ -473,8 +474,10 @@ async fn there_is_a_master_again(world: &mut World) -> StepResult {
 }
 
 declare!(the_master_stays: Lasts, IgnoresData);
-/// Watches for this long. Fails if the master has changed since the last fault, or since an earlier
-/// step saw the new one. Fix with a running master, without a majority quorum: Set the quorum to a
+/// Checks that there is no failover, as without a quorum. Fails if the master has changed since the
+/// last fault, or since an earlier step saw the new one. A master that is down must be watched for
+/// longer than `down-after-milliseconds`.
+/// Fix with a running master, without a majority quorum: Set the quorum to a
 /// majority of the Sentinels. Fix with an interrupted master, with Sentinels: Raise
 /// `down-after-milliseconds` above the length of the fault. Fix with an interrupted master, with a
 /// cluster: Raise `cluster-node-timeout` above the length of the fault.
@@ -484,8 +487,9 @@ async fn the_master_stays(world: &mut World, time: words::Duration) -> StepResul
 }
 
 declare!(the_same_stays_master: IgnoresData);
-/// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4
-/// seconds. Fix with a running master, without a majority quorum: Set the quorum to a majority of
+/// Checks that there is no failover, as without a quorum. Watches for twice
+/// `down-after-milliseconds` plus 4 seconds.
+/// Fix with a running master, without a majority quorum: Set the quorum to a majority of
 /// the Sentinels. Fix with an interrupted master: Raise `down-after-milliseconds` above the length
 /// of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]

@@ -34,9 +34,11 @@ pub use record::{record_fault_start, record_healing_step, record_item, restart_r
 pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_manifest::Place;
+use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{
     fault::FaultError,
+    injectors::injector_for,
     run::{RedisFaultKind, SurvivalRun, Victim},
 };
 use redis_conformance_verdicts::history::{Limit, Span};
@@ -63,7 +65,7 @@ impl World {
     /// which data loss the manifests allow.
     pub async fn inject_with<T>(
         &mut self,
-        similar_event: Option<redis_conformance_observation::events::Event>,
+        similar_event: Option<Event>,
         inject: impl AsyncFnOnce(&SurvivalRun) -> StepResult<T>,
     ) -> StepResult<T> {
         let run = self.await_steady_run().await?;
@@ -252,15 +254,23 @@ async fn a_victim_is_hit(
     inject_fault(world, victim.0, kind).await
 }
 
+declare!(all_pods_are_deleted: InjectsFault);
+/// Deletes the pods of this Redis, its replicas and its Sentinels at once. No replica is left to
+/// bring the data back, so only a volume can keep it.
+#[when("all Redis pods are deleted")]
+async fn all_pods_are_deleted(world: &mut World) -> StepResult {
+    let delete_all = injector_for(Event::AllPodsDeleted);
+    world.inject_with(Some(Event::AllPodsDeleted), async |run| Ok(delete_all(run).await?)).await
+}
+
 declare!(redis_refuses_connections: InjectsFault, Lasts);
 /// Stops all Redis and Sentinel pods, keeps them away for this long, and starts new ones.
 #[when(expr = "Redis refuses connections for {duration}")]
 async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> StepResult {
     world
-        .inject_with(
-            Some(redis_conformance_observation::events::Event::AllPodsDeleted),
-            async |run| Ok(Box::pin(run.stop_for(time.0)).await?),
-        )
+        .inject_with(Some(Event::AllPodsDeleted), async |run| {
+            Ok(Box::pin(run.stop_for(time.0)).await?)
+        })
         .await
 }
 

@@ -65,7 +65,8 @@ async fn cut_links(
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);
-/// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
+/// Blocks the network between the pods of the Sentinels. They have no quorum then, and no failover
+/// should follow.
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> StepResult {
     // This fails if no Sentinel monitors a master.
