@@ -447,6 +447,10 @@ mod tests {
 
     #[rstest]
     #[case::its_role("exec redis-server --port 7000 --replicaof r0 6379 --masterauth a", true)]
+    #[case::its_role_in_valkey(
+        "exec redis-server --replicaof r0 6379 --primaryauth a --primaryuser b",
+        true
+    )]
     #[case::persistence("exec redis-server --appendonly yes", false)]
     #[case::a_command("rm -f dump.rdb; exec redis-server", false)]
     #[case::a_shell_in_front("redis-server; echo ended", false)]

@@ -17,10 +17,24 @@ use crate::{
     object::guard::{Guard, GuardError},
 };
 use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
-use std::{collections::BTreeMap, iter::Peekable, str::Chars};
+use std::{borrow::Cow, collections::BTreeMap, iter::Peekable, str::Chars};
 
 /// Redis's default `save` points, as (seconds, changes).
 const DEFAULT_SAVE_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000)];
+
+/// The other names that a server accepts for a setting, as (part of a name, its usual form).
+/// `slave` is the old word of Redis, and `primary` the word of Valkey.
+const ALIASES: [(&str, &str); 3] =
+    [("slave", "replica"), ("primaryauth", "masterauth"), ("primaryuser", "masteruser")];
+
+/// Returns the one name under which a setting is known here: `replicaof` for `slaveof`.
+#[must_use]
+pub fn usual_setting_name(name: &str) -> Cow<'_, str> {
+    match ALIASES.iter().find(|(alias, _)| name.contains(alias)) {
+        Some((alias, usual)) => name.replace(alias, usual).into(),
+        None => name.into(),
+    }
+}
 
 /// One line of configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,14 +101,14 @@ impl Config {
     /// Returns the line of a setting that is in force, which is the last one.
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Setting> {
-        self.settings.get(name).and_then(|settings| settings.last())
+        self.settings(name).last()
     }
 
     /// Returns all lines of a setting that may be repeated (`save`, `rename-command`, `sentinel`),
     /// in order.
     #[must_use]
     pub fn settings(&self, name: &str) -> &[Setting] {
-        self.settings.get(name).map(Vec::as_slice).unwrap_or_default()
+        self.settings.get(usual_setting_name(name).as_ref()).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns the first value of the line in force: `yes` for `appendonly yes`.
@@ -211,11 +225,7 @@ impl Config {
         let values = values.iter().map(|value| without_marks(value)).collect();
         let setting = Setting { values, place, open: is_unresolved, order: self.line_count };
 
-        // Redis accepts the old names with `slave` too. Each setting is stored under its new name.
-        let name = match name.to_lowercase().as_str() {
-            "slaveof" => "replicaof".to_owned(),
-            other => other.replace("slave", "replica"),
-        };
+        let name = usual_setting_name(&name.to_lowercase()).into_owned();
         self.settings.entry(name).or_default().push(setting);
     }
 
@@ -343,9 +353,7 @@ impl Config {
 
     /// Returns the line of a setting, or else the config file to add it to.
     pub fn place_of(&self, name: &str) -> Option<Place> {
-        let setting =
-            self.setting(&name.replace("slave", "replica")).or_else(|| self.sentinel_option(name));
-        match setting {
+        match self.setting(name).or_else(|| self.sentinel_option(name)) {
             Some(setting) => Some(setting.place.clone()),
             None => self.main_file().cloned(),
         }
@@ -539,6 +547,14 @@ mod tests {
         #[case] points: Vec<(u64, u64)>,
     ) {
         assert_eq!(config(text).saves(), points);
+    }
+
+    #[test]
+    fn the_names_of_valkey_are_those_of_redis() {
+        let config = config("masterauth old\nprimaryauth new\nPrimaryUser copier\n");
+        assert_eq!(config.names().collect::<Vec<_>>(), ["masterauth", "masteruser"]);
+        assert_eq!(config.value("masterauth"), Some("new"));
+        assert_eq!(config.value("primaryuser"), Some("copier"));
     }
 
     #[test]

@@ -30,7 +30,7 @@ use crate::{
 };
 pub use clients::{Address, calls::HostCall};
 pub use commands::Script;
-pub use conf::{Config, Setting, Unknown, bytes};
+pub use conf::{Config, Setting, Unknown, bytes, usual_setting_name};
 pub use data::{Data, Volume};
 use disk::{ContainerDisk, WrittenFiles};
 pub use environment::Variable;

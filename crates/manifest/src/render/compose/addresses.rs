@@ -511,9 +511,8 @@ fn sentinel_option<'s>(server: &'s Server, name: &str) -> Option<&'s str> {
 /// a Cluster node.
 fn announced_sockets(server: &Server) -> Vec<SocketAddrV4> {
     let config = &server.config;
-    let replica_ip = config.value("replica-announce-ip").or(config.value("slave-announce-ip"));
-    let replica_port = parse_port(config.value("replica-announce-port"))
-        .or(parse_port(config.value("slave-announce-port")));
+    let replica_ip = config.value("replica-announce-ip");
+    let replica_port = parse_port(config.value("replica-announce-port"));
 
     let sentinel_ip = sentinel_option(server, "announce-ip");
     let sentinel_port = parse_port(sentinel_option(server, "announce-port"));

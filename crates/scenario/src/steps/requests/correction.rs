@@ -10,7 +10,7 @@ use crate::steps::words::{
     ValueMeaning,
 };
 use redis_conformance_base::redact::names::{CREDENTIALS, mentions};
-use redis_conformance_manifest::Object;
+use redis_conformance_manifest::{Object, roles::usual_setting_name};
 use redis_conformance_verdicts::finding::Correction;
 use serde_json::Value as Json;
 use std::{cmp::Ordering, num::NonZeroU32};
@@ -70,7 +70,7 @@ fn correct_setting(
     }
 
     // Suggest the current name of the setting: `replica-read-only` for `slave-read-only`.
-    let name = name.replace("slave", "replica");
+    let name = usual_setting_name(name).into_owned();
     let expected = expected_value(comparison, Some(actual))?;
     let value = setting_value(&name, &actual.value.text, expected)?;
     Some(Correction::Setting { name, value })
