@@ -18,6 +18,7 @@ mod exporter;
 mod grep;
 mod haproxy;
 mod multicall;
+pub mod netcat;
 mod node;
 mod official;
 mod postgres;

@@ -4,7 +4,7 @@
 //! Stand-ins contain this binary under names such as `redis-server` or `grep`. Our helper pods
 //! start it with a hidden first argument such as `__pause`.
 
-use super::{canary, entrypoint, grep};
+use super::{canary, entrypoint, grep, netcat};
 use nix::{
     sys::signal::{SigSet, Signal},
     unistd::getuid,
@@ -52,6 +52,7 @@ pub fn multicall() -> Option<ExitCode> {
             Some(entrypoint::exec_valkey_cli(&arguments))
         }
         grep::NAME => Some(grep::grep(&arguments)),
+        netcat::NAME => Some(netcat::netcat(&arguments)),
         _ => run_hidden_command(&arguments),
     }
 }

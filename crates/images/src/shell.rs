@@ -92,12 +92,17 @@ fn incomplete_tools(commands: &[ScriptCommand]) -> Vec<&'static str> {
         tools.extend(["egrep", "grep"]);
     }
 
-    for (tool, option) in MISSING_OPTIONS {
-        if script.split(['\n', ';', '|', '&']).any(|command| has_option(command, tool, option)) {
+    for (tool, _) in MISSING_OPTIONS {
+        if script.split(['\n', ';', '|', '&']).any(|command| busybox_lacks_option(command, tool)) {
             tools.push(tool);
         }
     }
     tools
+}
+
+/// Whether the command gives the tool an option that Debian's build of BusyBox lacks.
+pub(super) fn busybox_lacks_option(command: &str, tool: &str) -> bool {
+    MISSING_OPTIONS.iter().any(|(name, option)| *name == tool && has_option(command, tool, option))
 }
 
 /// Whether the option appears after the tool's name in the command.

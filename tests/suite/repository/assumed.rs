@@ -197,6 +197,26 @@ fn an_option_that_debians_busybox_lacks_still_has_its_effect() {
 }
 
 #[test]
+fn a_script_can_wait_for_a_port_with_nc() {
+    let manifests = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec:
+  containers:
+  - {name: redis, image: 'redis:7.0-alpine'}
+  - name: sidecar
+    image: busybox:1.36
+    command: [sh, -c, 'until nc -z localhost 6379; do sleep 0.1; done; touch /tmp/open; sleep 600']
+    readinessProbe:
+      periodSeconds: 1
+      exec:
+        command:
+        - sh
+        - -c
+        - test -f /tmp/open && ! nc -zw 1 localhost 6380 && echo QUIT | nc localhost 6379 | grep OK
+";
+    let run = verify(manifests, &format!("Given Redis runs\n{PING}"), "");
+    run.is(0, &["✓ OWN-1"]);
+}
+
+#[test]
 fn a_volume_that_the_image_may_lack_is_named() {
     let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\n\
         spec: {containers: [{name: redis, image: 'redis:8.2.1', securityContext: {readOnlyRootFilesystem: true}}]}";

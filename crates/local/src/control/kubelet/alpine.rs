@@ -10,7 +10,7 @@ use super::super::{
     store::ClusterStore,
 };
 use redis_conformance_base::products;
-use redis_conformance_images::shell;
+use redis_conformance_images::{netcat, shell};
 use redis_conformance_manifest::{ImageRef, ManifestSet, Object, ObjectIndex, Place, Workload};
 use serde_json::Value;
 use std::{io, path::Path};
@@ -31,12 +31,17 @@ pub(super) fn adapt_to_busybox(
         return Ok(());
     }
 
+    let tools_of_machine = replaced_tools(store, pod, container).unwrap_or_default();
+    if tools_of_machine.contains(&netcat::NAME) {
+        // Under the name `nc`, this program tests a port, which needs no `nc` on this machine.
+        spec.root.programs.insert(netcat::NAME.to_owned(), std::env::current_exe()?);
+    }
+
     // `applets` maps each tool of this machine's BusyBox to the path of that BusyBox.
     let Some(installed_busybox) = shell::applets().get("sh") else {
         exec_last_command(&mut spec.command);
         return Ok(());
     };
-    let tools_of_machine = replaced_tools(store, pod, container).unwrap_or_default();
     let busybox = if tools_of_machine.is_empty() {
         installed_busybox.clone()
     } else {

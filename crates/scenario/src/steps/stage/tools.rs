@@ -9,7 +9,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products::mentions_redis,
 };
-use redis_conformance_images::{shell, shell::is_installed_on_host};
+use redis_conformance_images::{netcat, shell, shell::is_installed_on_host};
 use redis_conformance_manifest::{
     Container, ManifestSet, ObjectIndex,
     json::text,
@@ -162,6 +162,7 @@ fn differs_from_alpine(command: &ScriptCommand, is_applet: impl Fn(&str) -> bool
     match command.program() {
         // The stand-in has a `grep` of its own, which calls that of this machine.
         "grep" => !is_portable(command),
+        netcat::NAME if netcat::is_port_test(command.arguments()) => false,
         tool if is_applet(tool) || mentions_redis(tool) => false,
         // `[[` or `source` works as on Alpine only if the stand-in's shell is that of BusyBox.
         tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
@@ -245,6 +246,7 @@ mod tests {
         false,
         false
     )]
+    #[case("until nc -zv -w 2 redis $PORT; do sleep 1; done", false, false)]
     #[case("cp --preserve=mode a b", true, false)]
     #[case("echo 'a\\nb' >redis.conf", true, false)]
     #[case("if [[ -f a ]]; then exit; fi", true, false)]
