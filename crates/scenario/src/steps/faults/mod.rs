@@ -12,6 +12,7 @@ mod early_snapshot;
 mod eviction;
 mod failover;
 pub(crate) mod fault_caveats;
+mod no_failover;
 mod node;
 mod partition;
 mod placement;
