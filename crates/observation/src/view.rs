@@ -46,6 +46,9 @@ pub struct Member {
     /// names counts as a Service: its name, its `container_name` and its aliases.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
+    /// The Services that lead to this pod and to no other.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub own_services: Vec<OwnService>,
     /// Whether the pod is ready. It also counts as ready if only a sidecar, such as a metrics
     /// exporter, keeps it from being ready.
     pub ready: bool,
@@ -71,6 +74,30 @@ pub struct Member {
     /// The id of the server process, which changes at each restart. `None` if it is not known.
     pub run_id: Option<String>,
     pub state: MemberState,
+}
+
+/// A Service by which peers can know one pod, whatever address the pod has.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwnService {
+    pub name: String,
+    pub namespace: String,
+    /// Empty for a headless Service.
+    pub cluster_ips: Vec<String>,
+}
+
+impl OwnService {
+    fn has_address(&self, host: &str) -> bool {
+        let lower_case = host.to_ascii_lowercase();
+        let labels: Vec<&str> = lower_case.split('.').collect();
+        match labels[..] {
+            [name] if name == self.name => true,
+            [name, namespace] | [name, namespace, "svc", ..] => {
+                name == self.name && namespace == self.namespace
+            }
+            _ => self.cluster_ips.iter().any(|ip| ip == host),
+        }
+    }
 }
 
 /// A container that has restarted at least once.
@@ -313,9 +340,14 @@ impl Member {
         self.uid == old.uid && self.container == old.container && self.restarts > old.restarts
     }
 
-    /// Whether the host is this pod's address or DNS name.
+    /// Whether the host means this member and no other: it is the pod's address or DNS name, or the
+    /// name or address of a Service of its own. The member need not answer, or still exist.
     pub fn has_own_address(&self, host: &str) -> bool {
-        !host.is_empty() && (host == self.ip || host.split('.').next() == Some(&self.pod))
+        if host.is_empty() {
+            return false;
+        }
+        let is_of_pod = host == self.ip || host.split('.').next() == Some(&self.pod);
+        is_of_pod || self.own_services.iter().any(|service| service.has_address(host))
     }
 
     /// Whether the host is any of this member's names: its address, its DNS name, or one of its
@@ -405,5 +437,41 @@ impl fmt::Display for HealthView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
         f.write_str(&members.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Member, OwnService};
+
+    #[rstest::rstest]
+    #[case("10.1.0.7", true)]
+    #[case("redis-0.peers.shop.svc.cluster.local", true)]
+    #[case("10.96.0.20", true)]
+    #[case("announce-0", true)]
+    #[case("Announce-0.shop", true)]
+    #[case("announce-0.shop.svc.cluster.local", true)]
+    #[case::a_service_of_all_pods("peers", false)]
+    #[case::another_namespace("announce-0.staging.svc.cluster.local", false)]
+    #[case::outside_the_cluster("announce-0.shop.example.org", false)]
+    #[case("10.96.0.21", false)]
+    #[case("", false)]
+    fn a_silent_member_is_known_by_its_pod_and_by_a_service_of_its_own(
+        #[case] host: &str,
+        #[case] expected: bool,
+    ) {
+        let own = OwnService {
+            name: "announce-0".into(),
+            namespace: "shop".into(),
+            cluster_ips: vec!["10.96.0.20".into()],
+        };
+        let member = Member {
+            pod: "redis-0".into(),
+            ip: "10.1.0.7".into(),
+            services: vec!["peers".into()],
+            own_services: vec![own],
+            ..Member::default()
+        };
+        assert_eq!(member.has_own_address(host), expected);
     }
 }

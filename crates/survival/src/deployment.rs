@@ -9,6 +9,7 @@ use super::{
     Result, SurvivalError,
     fault::is_placeholder,
     login::{LoginOutcome, ServerAccess},
+    own_services::OwnServices,
     replies,
 };
 use futures::future::try_join_all;
@@ -45,6 +46,7 @@ pub struct DeployedServer {
     pub(crate) is_sentinel: bool,
     /// Finds and remembers the login for this server's pods.
     pub(crate) access: ServerAccess,
+    pub(crate) own_services: OwnServices,
     /// Containers of its pod whose image is not available.
     pub containers_without_image: Vec<String>,
     /// Containers of its pod that run a Redis or a Sentinel.
@@ -262,6 +264,7 @@ impl LiveDeployment {
 
     async fn poll_member(&self, server: &DeployedServer, pod: Rc<LivePod>) -> Result<Member> {
         let mut member = member_from_status(server, &pod);
+        member.own_services = server.own_services.of_pod(&member.pod, self.target.as_ref()).await?;
         if self.was_ended_by_fault(&member) {
             member.ready = false;
         }

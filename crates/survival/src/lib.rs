@@ -15,6 +15,7 @@ pub mod login;
 pub mod run;
 
 mod deadline;
+mod own_services;
 pub mod replies;
 
 use fault::FaultError;

@@ -12,6 +12,7 @@
 use super::{SurvivalPlan, SurvivalRun, probes::field_or};
 use crate::{
     Result, SurvivalError, deadline::Timeouts, deployment::DeployedServer, login::ServerAccess,
+    own_services::OwnServices,
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use redis_conformance_manifest::{Object, Roles, Workload, roles};
@@ -118,6 +119,7 @@ fn new_server(plan: &SurvivalPlan, role: &roles::Server, is_sentinel: bool) -> D
         role: role.clone(),
         is_sentinel,
         access,
+        own_services: OwnServices::of(role, &plan.set, &plan.roles),
         serves_when_unhealthy,
         containers_without_image: without_image.map(|missing| missing.container.clone()).collect(),
         server_containers: servers_in_pod.map(|server| server.id.name.clone()).collect(),
