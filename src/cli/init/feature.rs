@@ -1,15 +1,16 @@
 //! Writes the text of the Gherkin feature file that `init` creates.
 //!
-//! The Rules come from the user's documents. Without documents, they come from the use of the
-//! Redis: cache, queue or store.
+//! The Rules come from the user's documents. Without documents, they come from the
+//! manifests.
 
 use super::{
     draft::{DraftedRule, RuleBody, rules},
+    guarantees::{FirstGuarantees, FirstRule, FirstScenario},
     recognize::{ExampleTopology, RecognizedRule},
 };
 use redis_conformance_base::redact::Redactor;
-use redis_conformance_manifest::applications::RedisUsage;
-use redis_conformance_plan::{config_file::Use, spec::Markdown};
+use redis_conformance_plan::spec::Markdown;
+use redis_conformance_report::plural;
 use std::fmt::Write as _;
 
 const FEATURE_HEADER: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \
@@ -22,60 +23,28 @@ const DRAFT_INSTRUCTIONS: &str =
 /// The maximum length of a quoted statement, in characters.
 const MAX_QUOTE_LENGTH: usize = 120;
 
-/// Returns a feature that fits the use of a Redis. `start_step` is the step that starts Redis.
-pub(super) fn for_use(start_step: &str, usage: &RedisUsage) -> String {
-    let start_step = format!("      {start_step}\n");
-    let recovery_scenario = format!(
-        "    Scenario: Redis is killed\n{start_step}      When Redis is killed\n      Then Redis \
-         recovers within 2 minutes\n"
-    );
-
-    let mut rules = vec![("Redis comes back by itself", recovery_scenario.clone())];
-    match usage.kind() {
-        Some(Use::Queue) => {
-            rules.push((
-                "Jobs survive a kill and a restart",
-                survival_scenarios(&start_step, "streams"),
-            ));
-        }
-        Some(Use::Store) => {
-            rules.push((
-                "Data survives a kill and a restart",
-                survival_scenarios(&start_step, "keys"),
-            ));
-        }
-        _ => {}
-    }
-
-    // A connection has a `dial` if a test can try it, and an `unknown` if the manifests do not show
-    // whether it works.
-    let has_testable_connection =
-        usage.connections.iter().any(|connection| connection.dial.is_some());
-    let are_all_connections_understood =
-        usage.connections.iter().all(|connection| connection.unknown.is_none());
-    if has_testable_connection && are_all_connections_understood {
-        rules.push((
-            "The applications reach Redis after a restart",
-            recovery_scenario + "      And every application reaches Redis\n",
-        ));
-    }
-
+/// Returns the feature for the guarantees that fit the manifests, and a summary for the user.
+/// `start_step` is the step that starts Redis.
+pub(super) fn for_manifests(guarantees: &FirstGuarantees, start_step: &str) -> (String, String) {
     let mut text = FEATURE_HEADER.to_owned();
-    for (number, (rule, scenarios)) in (1..).zip(rules) {
-        let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {rule}\n\n{scenarios}");
+    let mut summary = format!("{} will run:\n", plural(guarantees.rules.len(), "guarantee"));
+    for (number, FirstRule { name, scenarios }) in (1..).zip(&guarantees.rules) {
+        let _ = writeln!(summary, "  REDIS-{number}  {name}");
+        let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {name}\n");
+        for FirstScenario { name, steps } in scenarios {
+            let steps = steps.replace('\n', "\n      ");
+            let _ = write!(text, "\n    Scenario: {name}\n      {start_step}\n      {steps}\n");
+        }
     }
-    text
-}
 
-/// Returns two scenarios: `data` survives when Redis is killed, and when it is deleted.
-fn survival_scenarios(start_step: &str, data: &str) -> String {
-    let scenarios = ["killed", "deleted"].map(|fault| {
-        format!(
-            "    Scenario: Redis is {fault}\n{start_step}      And clients have written \
-             {data}\n      When Redis is {fault}\n      Then no acknowledged writes are lost\n"
-        )
-    });
-    scenarios.join("\n")
+    if !guarantees.omissions.is_empty() {
+        text.push('\n');
+    }
+    for omission in &guarantees.omissions {
+        let _ = writeln!(summary, "{omission}");
+        let _ = writeln!(text, "  # {omission}");
+    }
+    (text, summary)
 }
 
 /// Returns the feature for the documents, and a summary for the user. The feature is `None` if the

@@ -47,6 +47,22 @@ impl SystemManifests {
         };
         if are_all_chosen { vec![whole, file_list] } else { vec![file_list, whole] }
     }
+
+    /// Adds the objects in the files of `with` to `set`, which was loaded from `paths`.
+    pub(super) fn add_supporting_objects(
+        &self,
+        redis: &DiscoveredRedis<'_>,
+        set: &mut ManifestSet,
+    ) {
+        let Ok((whole_set, _)) = &redis.deployment.loaded else { return };
+        let files: BTreeSet<PathBuf> = self.with.iter().map(|file| canonical_path(file)).collect();
+        for object in &whole_set.objects {
+            let is_supporting = files.contains(&canonical_path(&object.place.file));
+            if is_supporting && set.get(&object.key()).is_none() {
+                set.objects.push(object.clone());
+            }
+        }
+    }
 }
 
 /// Returns the files that define the objects of the deployment. `None` unless all are plain

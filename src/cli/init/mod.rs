@@ -8,9 +8,11 @@
 mod built_in;
 mod draft;
 mod feature;
+mod guarantees;
 mod job;
 mod links;
 mod manifests;
+mod members;
 #[cfg(test)]
 mod origin;
 mod recognize;
@@ -28,8 +30,10 @@ use super::{
 use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
+use guarantees::FirstGuarantees;
 use links::ManifestLinks;
 use manifests::SystemManifests;
+use members::Members;
 use recognize::ExampleTopology;
 use redis_conformance_base::{redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
@@ -45,7 +49,6 @@ use redis_conformance_plan::{
     spec::Markdown,
 };
 use redis_conformance_report::{command_line, escape_ci_commands};
-use redis_conformance_survival::run::peers;
 use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::Exit;
 use serde_json::Value;
@@ -111,6 +114,8 @@ struct ExampleRedis<'f> {
     /// The shortest name that no other Redis of its system has.
     name: String,
     topology: ExampleTopology,
+    /// The Rules that fit its manifests.
+    guarantees: FirstGuarantees,
     /// The YAML lines of the key `start` of its system, which lists the workloads that start beside
     /// Redis.
     start_yaml: String,
@@ -323,10 +328,9 @@ impl Init {
                 let deployment = runtime.block_on(Box::pin(
                     DeploymentCandidate::from_paths(&manifests.paths, &options).load(&options),
                 ));
-                let Ok((manifest_set, _)) = &deployment.loaded else { continue };
-                if let Some(example) =
-                    ExampleRedis::new(redis, manifests, manifest_set, &deployment.roles)
-                {
+                let Ok((mut manifest_set, _)) = deployment.loaded else { continue };
+                manifests.add_supporting_objects(redis, &mut manifest_set);
+                if let Some(example) = ExampleRedis::new(redis, manifests, &manifest_set, config) {
                     return Ok(Some(example));
                 }
             }
@@ -502,8 +506,9 @@ impl<'f> ExampleRedis<'f> {
         discovered: &'f DiscoveredRedis<'f>,
         manifests: SystemManifests,
         set: &ManifestSet,
-        roles: &Roles,
+        config: &Config,
     ) -> Option<Self> {
+        let roles = &Roles::of(set);
         let key = &discovered.workload;
         let redis = roles.redis.iter().find(|redis| redis.server.id.workload == *key)?;
 
@@ -522,19 +527,14 @@ impl<'f> ExampleRedis<'f> {
         let name =
             names.into_iter().find(|name| !others.iter().any(|other| other.is_called(name)))?;
 
-        let peers = peers(roles, redis);
-        let redis_workloads = peers.iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-        let topology = ExampleTopology {
-            has_replicas: redis.server.replicas != Some(1) || redis_workloads > 1,
-            has_sentinels: peers.iter().any(|(_, is_sentinel)| *is_sentinel),
-            is_cluster: redis.is_cluster(),
-            is_compose: set.get(key)?.is_of_compose(),
-        };
+        let members = Members::of(set, roles, redis);
+        let usage = config.usage(&ApplicationAnalysis::from_set(set), redis);
         Some(Self {
             redis: discovered,
             manifests,
             name,
-            topology,
+            topology: members.topology(),
+            guarantees: FirstGuarantees::new(&members, &usage),
             start_yaml: start::yaml_lines(set, roles),
         })
     }
@@ -550,12 +550,16 @@ impl<'f> ExampleRedis<'f> {
     ) -> Result<(), CommandError> {
         // As a JSON value, the name is printed in quotes.
         let start_step = format!("Given Redis {} runs", Value::from(self.name.as_str()));
-        let (drafted, summary) =
+        let (drafted, mut summary) =
             feature::for_documents(documents, &start_step, self.topology, redactor);
-        let text = drafted.unwrap_or_else(|| feature::for_use(&start_step, &self.redis.usage));
+        let text = drafted.unwrap_or_else(|| {
+            let (text, rules) = feature::for_manifests(&self.guarantees, &start_step);
+            summary += &rules;
+            text
+        });
 
         let was_written = write_if_absent(file, &text, out)?;
-        if was_written && !documents.is_empty() {
+        if was_written {
             let hint =
                 if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
             let workload = self.redis.workload.to_string();

@@ -17,7 +17,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::Poll,
 };
-use redis_conformance_manifest::{Object, ObjectKey, roles::ScriptCommand};
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, roles::ScriptCommand};
 use redis_conformance_observation::{
     observation::{ContainerLog, EarlyStart, SettledState},
     topology::SLOTS,
@@ -33,6 +33,11 @@ const FORMING_TIMEOUT_MS: u64 = 90_000;
 const MIN_MASTERS: usize = 3;
 /// From this many nodes on, every master gets a replica, as with `--cluster-replicas 1`.
 const MIN_NODES_WITH_REPLICAS: usize = 6;
+
+/// Whether the masters of a Cluster with this many nodes get replicas.
+pub fn cluster_has_replicas(set: &ManifestSet, node_count: usize) -> bool {
+    node_count >= MIN_NODES_WITH_REPLICAS && !setup::asks_for_masters_only(set)
+}
 
 /// How a cluster was formed.
 #[derive(Clone, Debug)]
@@ -425,8 +430,7 @@ impl SurvivalRun {
 
     /// Forms a cluster from these nodes, as `redis-cli --cluster create` does.
     async fn create_cluster(&self, nodes: &[Member]) -> Result {
-        let has_replicas =
-            nodes.len() >= MIN_NODES_WITH_REPLICAS && !setup::asks_for_masters_only(&self.plan.set);
+        let has_replicas = cluster_has_replicas(&self.plan.set, nodes.len());
         let master_count = if has_replicas { nodes.len() / 2 } else { nodes.len() };
         let (masters, replicas) = nodes.split_at(master_count);
 

@@ -52,6 +52,7 @@ use super::{
     deployment::{DeployedServer, LiveDeployment},
 };
 pub use command_stats::CommandStats;
+pub use cluster::cluster_has_replicas;
 pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
 pub use group::{peers, why_event_cannot_happen};

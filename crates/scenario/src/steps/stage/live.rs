@@ -241,7 +241,7 @@ pub fn container_in(pod: &Value, container: &str) -> ContainerRef {
 }
 
 /// Returns how long the manifests allow a workload to take until its pods are ready.
-pub(in crate::steps) fn allowed_start_duration(workload: &Workload<'_>) -> Duration {
+pub fn allowed_start_duration(workload: &Workload<'_>) -> Duration {
     let spec = &workload.object.json["spec"];
     let slowest_container =
         workload.containers().map(|container| seconds_until_ready(container.json)).max();
