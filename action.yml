@@ -7,7 +7,7 @@ inputs:
     default: ""
   base:
     description: Revision to compare with.
-    default: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.before }}
+    default: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.merge_group.base_sha || github.event.before }}
   arguments:
     description: Further arguments of `redis-conformance gate`, such as --fail-fast or --strict, separated by spaces.
     default: ""

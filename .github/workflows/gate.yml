@@ -3,6 +3,7 @@
 name: gate
 on:
   pull_request:
+  merge_group:
   push:
     branches: [main]
 permissions:
@@ -49,7 +50,7 @@ jobs:
           restore-keys: verdicts-${{ steps.program.outputs.cache-primary-key }}-
       - if: ${{ !github.event.created && !github.event.forced }} # such a push has no base
         env:
-          BASE: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.before }}
+          BASE: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.merge_group.base_sha || github.event.before }}
         run: |
           ~/redis-conformance-program/bin/redis-conformance gate --fail-fast --base "$BASE" --config ci/gate.yaml mcp agentsmith aikernel k8s \
             --report "markdown=$GITHUB_STEP_SUMMARY" --report github=/dev/stdout

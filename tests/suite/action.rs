@@ -287,6 +287,10 @@ fn on_github_the_default_branch_builds_the_program_and_saves_it_before_gate_can_
         [Some("steps.program.outputs.cache-hit != 'true'"); 2]
     );
     assert_eq!(gate["if"], "${{ !github.event.created && !github.event.forced }}");
+
+    // A required check that does not run for a merge queue stalls it.
+    assert!(triggers.get("merge_group").is_some());
+    assert!(gate["env"]["BASE"].to_string().contains("github.event.merge_group.base_sha"));
 }
 
 #[rstest::rstest]

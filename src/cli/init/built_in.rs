@@ -4,7 +4,7 @@
 //! guarantees cite sections of Markdown documents. This file finds such documents by their titles,
 //! and then the manifests that they describe.
 
-use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
+use super::{CommandError, DiscoveredRedis, links::ManifestLinks, manifests::SystemManifests};
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{
@@ -14,8 +14,9 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::{
     built_in::{BuiltIn, BuiltIns},
-    spec::{Document, Markdown},
+    spec::{Document, Markdown, System},
 };
+use redis_conformance_report::plural;
 use redis_conformance_scenario::selection::home::locate_built_ins;
 use std::{
     cmp::Reverse,
@@ -30,24 +31,33 @@ type CitedHeadings = BTreeMap<String, BTreeSet<String>>;
 pub(super) struct DocumentedSystem<'f> {
     pub(super) name: &'static str,
     pub(super) documents: Vec<PathBuf>,
-    pub(super) manifests: Vec<PathBuf>,
+    /// The paths that those documents name.
+    pub(super) links: ManifestLinks,
+    pub(super) manifests: SystemManifests,
     pub(super) redis: &'f DiscoveredRedis<'f>,
+    /// Whether the Redis is in Kubernetes manifests that bear the system's name.
+    pub(super) is_certain: bool,
+    /// How many of its guarantees have a scenario for these manifests.
+    guarantee_count: usize,
 }
 
 impl DocumentedSystem<'_> {
     pub(super) fn summary(&self) -> String {
         let documents = join_paths(&self.documents);
         format!(
-            "The built-in system {} tests the guarantees of {documents} (manifests: {}).",
+            "The built-in system {} tests the guarantees of {documents} (manifests: {}). {} will \
+             run.",
             self.name,
-            join_paths(&self.manifests)
+            join_paths(&self.manifests.paths),
+            plural(self.guarantee_count, "guarantee")
         )
     }
 
     /// Whether `redis` is this system's Redis: it has the same name and lies within the system's
     /// manifests.
     pub(super) fn covers(&self, redis: &DiscoveredRedis<'_>) -> bool {
-        let is_in_its_tree = redis.paths().iter().all(|path| is_below_any(path, &self.manifests));
+        let paths = SystemManifests::of_deployment(redis).paths;
+        let is_in_its_tree = paths.iter().all(|path| is_below_any(path, &self.manifests.paths));
         is_in_its_tree && redis.workload.name == self.redis.workload.name
     }
 }
@@ -83,12 +93,12 @@ impl<'f> SystemSearch<'f> {
 
         // The built-in features may have to be unpacked before they can be read.
         let temporary = tempfile::tempdir().context("there is no temporary folder")?;
-        let features = locate_built_ins(temporary.path(), BaseFolder::CURRENT)?.join("features");
+        let home = locate_built_ins(temporary.path(), BaseFolder::CURRENT)?;
 
         let mut systems = Vec::new();
         let mut hints = Vec::new();
         for system in self.built_ins.systems() {
-            let cited_headings = read_cited_headings(&features.join(system.name))?;
+            let cited_headings = read_cited_headings(&home.join("features").join(system.name))?;
             let has_a_title = |document: &&Markdown| {
                 cited_headings.keys().any(|title| document.is_known_as(title))
             };
@@ -99,12 +109,7 @@ impl<'f> SystemSearch<'f> {
             let documents = self.best_documents(system, &documents_with_title, &cited_headings);
             let user_named_documents = !named_documents.is_empty();
             match self.best_redis(system, &documents, user_named_documents) {
-                Some(redis) => systems.push(DocumentedSystem {
-                    name: system.name,
-                    documents: documents.iter().map(|document| document.path.clone()).collect(),
-                    manifests: self.manifest_paths(system, redis),
-                    redis,
-                }),
+                Some(redis) => systems.push(self.describe(system, &documents, redis, &home)?),
                 None => hints.push(format!(
                     "{} may describe the built-in system {name}. If so, add `{name}: {{manifests: \
                      PATH}}` to `systems` in the config file.",
@@ -114,6 +119,32 @@ impl<'f> SystemSearch<'f> {
             }
         }
         Ok((systems, hints))
+    }
+
+    /// `home` is the folder with the built-in features.
+    fn describe(
+        &self,
+        system: &'static BuiltIn,
+        documents: &[&Markdown],
+        redis: &'f DiscoveredRedis<'f>,
+        home: &Path,
+    ) -> anyhow::Result<DocumentedSystem<'f>> {
+        let manifests = self.manifests(system, redis);
+        let tree = manifests.paths.first().map(PathBuf::as_path);
+        let resolved =
+            System::resolve(self.built_ins, system.name, home, tree, BaseFolder::CURRENT)?;
+        let guarantees = resolved.documents.iter().flat_map(|feature| &feature.guarantees);
+
+        let is_compose = redis.deployment.candidate.kind == CandidateKind::Compose;
+        Ok(DocumentedSystem {
+            name: system.name,
+            documents: documents.iter().map(|document| document.path.clone()).collect(),
+            links: ManifestLinks::in_documents(documents.iter().copied()),
+            manifests,
+            redis,
+            is_certain: is_named_after(redis, system) && !is_compose,
+            guarantee_count: guarantees.filter(|guarantee| !guarantee.scenarios.is_empty()).count(),
+        })
     }
 
     /// Returns the best document for each title that the system's guarantees cite. A second one
@@ -181,7 +212,7 @@ impl<'f> SystemSearch<'f> {
                 continue;
             }
 
-            let manifests_path = canonical_path(&self.manifest_paths(system, redis)[0]);
+            let manifests_path = canonical_path(&self.manifests(system, redis).paths[0]);
             let shared_folders = manifests_path
                 .iter()
                 .zip(&document_path)
@@ -200,28 +231,28 @@ impl<'f> SystemSearch<'f> {
         ranked.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, redis)| redis)
     }
 
-    /// Returns the paths to use as the system's manifests. Normally they are the paths of the
-    /// Redis.
+    /// Returns the system's manifests. Normally they are those of the deployment.
     ///
     /// For a Kustomize overlay such as `k8s/overlays/prod`, it is the folder that also holds its
     /// base, here `k8s`. That folder must be within the user's paths, and must have the
     /// kustomization that the system applies.
-    fn manifest_paths(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> Vec<PathBuf> {
-        let candidate = &redis.deployment.candidate;
-        if candidate.kind != CandidateKind::Kustomization {
-            return redis.paths();
+    fn manifests(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> SystemManifests {
+        let own = SystemManifests::of_deployment(redis);
+        if redis.deployment.candidate.kind != CandidateKind::Kustomization {
+            return own;
         }
 
-        let common_folder = kustomize_root_under(candidate.path(), BaseFolder::CURRENT);
+        let common_folder = kustomize_root_under(&own.paths[0], BaseFolder::CURRENT);
         let applied_folder = common_folder.join(system.entry_kustomization);
         let is_usable = is_below_any(&common_folder, self.paths)
             && kustomization_in(&applied_folder, BaseFolder::CURRENT).is_some();
         if !is_usable {
-            return redis.paths();
+            return own;
         }
 
         let current_folder = canonical_path(Path::new("."));
-        vec![relative(&current_folder, &canonical_path(&common_folder))]
+        let paths = vec![relative(&current_folder, &canonical_path(&common_folder))];
+        SystemManifests { paths, ..own }
     }
 }
 

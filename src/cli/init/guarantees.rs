@@ -118,8 +118,9 @@ impl FirstGuarantees {
                 "No Rule says that data survives a restart: Redis saves none on a lasting volume.",
             );
         } else if !survived.contains(&Restart::Kill) {
-            self.omissions
-                .push("No Rule says that data survives a kill: that needs `appendonly yes`.");
+            self.omissions.push(
+                "No Rule says that data survives a kill: the files do not show `appendonly yes`.",
+            );
         }
         if survived.is_empty() {
             return;
@@ -268,11 +269,12 @@ fn pod_with_claims(members: &Members<'_>) -> Option<PodSpec> {
     let workload = members.workload()?;
     let mut pod = PodSpec::deserialize(workload.object.at(&workload.pod_spec())?).ok()?;
 
-    let claims = workload.object.items_at("/spec/volumeClaimTemplates").map(|(_, template)| Volume {
-        name: template["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
-        persistent_volume_claim: Some(Default::default()),
-        ..Volume::default()
-    });
+    let claims =
+        workload.object.items_at("/spec/volumeClaimTemplates").map(|(_, template)| Volume {
+            name: template["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+            persistent_volume_claim: Some(Default::default()),
+            ..Volume::default()
+        });
     // A claim template replaces a volume of the same name.
     pod.volumes = Some(claims.chain(pod.volumes.unwrap_or_default()).collect());
     Some(pod)
@@ -299,6 +301,7 @@ mod tests {
 {{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: one}}, spec: {{replicas: {pods},
   template: {{metadata: {{labels: {{app: one}}}}, spec: {{volumes: [{{name: data, emptyDir: {{}}}}],
     containers: [{{name: redis, image: 'redis:7', args: [{arguments}],
+      env: [{{name: AOF, valueFrom: {{configMapKeyRef: {{name: elsewhere, key: aof}}}}}}],
       volumeMounts: [{{name: data, mountPath: /data}}]}}, {container}]}}}}, {spec}}}}}
 "
         )

@@ -15,6 +15,8 @@ pub(super) struct ManifestLinks {
     pub(super) named: BTreeSet<PathBuf>,
     /// The manifests that the `kubectl` commands in the text apply, in the order of those commands.
     pub(super) applied: Vec<PathBuf>,
+    /// The folders in which the documents lie.
+    document_folders: BTreeSet<PathBuf>,
 }
 
 impl ManifestLinks {
@@ -22,7 +24,9 @@ impl ManifestLinks {
     pub(super) fn in_documents<'m>(documents: impl IntoIterator<Item = &'m Markdown>) -> Self {
         let mut named = BTreeSet::new();
         let mut applied = Vec::new();
+        let mut document_folders = BTreeSet::new();
         for document in documents {
+            document_folders.extend(canonical_path(&document.path).parent().map(Path::to_owned));
             let bodies = document.sections.iter().map(|section| &section.body);
             for text in bodies.chain([&document.preamble]) {
                 for path in applied_paths(text) {
@@ -33,19 +37,28 @@ impl ManifestLinks {
                 }
             }
         }
-        Self { named, applied }
+        Self { named, applied, document_folders }
     }
 
-    /// Counts the named paths that are equal to, below or above one of `paths`. Being below the
-    /// current folder does not count, because everything is.
+    /// Counts the named paths that overlap one of `paths`.
     pub(super) fn count(&self, paths: &[PathBuf]) -> usize {
-        let current_folder = canonical_path(Path::new("."));
-        let paths: Vec<PathBuf> = paths.iter().map(|path| canonical_path(path)).collect();
-        let overlaps = |link: &Path, path: &Path| {
-            (link.starts_with(path) && path != current_folder) || path.starts_with(link)
-        };
-        self.named.iter().filter(|link| paths.iter().any(|path| overlaps(link, path))).count()
+        self.named.iter().filter(|link| overlaps(link, paths)).count()
     }
+
+    /// Whether the folder of a document overlaps one of `paths`. The current folder does not count.
+    pub(super) fn is_beside_document(&self, paths: &[PathBuf]) -> bool {
+        let current_folder = canonical_path(Path::new("."));
+        let mut folders = self.document_folders.iter().filter(|folder| **folder != current_folder);
+        folders.any(|folder| overlaps(folder, paths))
+    }
+}
+
+/// Whether `link` is equal to, below or above one of `paths`. Being below the current folder does
+/// not count, because everything is.
+fn overlaps(link: &Path, paths: &[PathBuf]) -> bool {
+    let current_folder = canonical_path(Path::new("."));
+    let mut paths = paths.iter().map(|path| canonical_path(path));
+    paths.any(|path| (link.starts_with(&path) && path != current_folder) || path.starts_with(link))
 }
 
 /// Whether the character cannot be part of a path in a text.

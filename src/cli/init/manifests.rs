@@ -3,14 +3,14 @@
 //!
 //! A folder of plain manifests may hold alternative setups of Redis. The choice keeps the files
 //! that the user's documents apply and those of their applications, and leaves out the
-//! alternatives.
+//! alternatives and scaffolds.
 
-use super::{DiscoveredRedis, links::ManifestLinks};
+use super::{DiscoveredRedis, choice::is_scaffold, links::ManifestLinks};
 use redis_conformance_manifest::{
-    ManifestSet, Object, Roles,
+    ManifestSet, Object, ObjectIndex, Roles,
     guard::canonical_path,
     inventory::{CandidateKind, is_example},
-    is_kustomization_file, relative,
+    is_kustomization_file, normalize_path, relative,
 };
 use std::{
     collections::BTreeSet,
@@ -26,16 +26,45 @@ pub(super) struct SystemManifests {
 }
 
 impl SystemManifests {
+    /// Returns the manifests of the deployment of `redis`.
+    ///
+    /// If those are a kustomization or chart with plain manifests beside it, only the files that
+    /// Redis or its clients need are kept of the latter.
+    pub(super) fn of_deployment(redis: &DiscoveredRedis<'_>) -> Self {
+        let deployment = redis.deployment;
+        let candidate = &deployment.candidate;
+        let whole = Self { paths: redis.paths(), with: candidate.supporting_files.clone() };
+        let Some((folder, plain_files)) = candidate.rendered_folder_and_plain_files() else {
+            return whole;
+        };
+        // A plain file may declare a release of that folder, and hold its values.
+        let Ok((set, releases)) = &deployment.loaded else { return whole };
+        if !releases.declared.is_empty() {
+            return whole;
+        }
+
+        let file_of = |object: &Object| canonical_path(&object.place.file);
+        let scaffolds: BTreeSet<PathBuf> =
+            set.objects.iter().filter(|object| is_scaffold(object)).map(file_of).collect();
+        let needed: BTreeSet<PathBuf> =
+            ObjectIndex::new(set).relevant(&deployment.roles).map(file_of).collect();
+        let with = plain_files.iter().filter(|file| {
+            let file = canonical_path(file);
+            needed.contains(&file) && !scaffolds.contains(&file)
+        });
+        Self {
+            paths: vec![normalize_path(folder)],
+            with: with.map(|file| normalize_path(file)).collect(),
+        }
+    }
+
     /// Returns the ways to name the manifests of `redis`, the best first: as the whole deployment,
     /// or as a list of chosen files.
     ///
     /// The whole deployment comes first if all its files are chosen. The list is still offered
     /// then, because a folder with a file that is no manifest cannot be read as a whole.
     pub(super) fn choices(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Vec<Self> {
-        let whole = Self {
-            paths: redis.paths(),
-            with: redis.deployment.candidate.supporting_files.clone(),
-        };
+        let whole = Self::of_deployment(redis);
         let Some(deployment_files) = plain_files(redis) else { return vec![whole] };
 
         let chosen = choose(&redis.workload_file(), &deployment_files, links);
@@ -113,7 +142,8 @@ fn choose(
             deployment_files.contains(&file.path)
         };
         let is_alternative_setup = file.has_servers && !is_part_of_setup;
-        if is_alternative_setup {
+        let is_other_scaffold = file.path != redis_file && file.objects.iter().any(is_scaffold);
+        if is_alternative_setup || is_other_scaffold {
             continue;
         }
 

@@ -6,6 +6,7 @@
 //! come with this program. The new feature file is about one Redis, called the example here.
 
 mod built_in;
+mod choice;
 mod draft;
 mod feature;
 mod guarantees;
@@ -18,6 +19,7 @@ mod origin;
 mod recognize;
 mod start;
 mod statements;
+mod uses;
 mod words;
 
 use super::{
@@ -29,6 +31,7 @@ use super::{
 };
 use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
+use choice::{ExampleRank, Likelihood, UnusableDeployment};
 use clap::Args;
 use guarantees::FirstGuarantees;
 use links::ManifestLinks;
@@ -48,13 +51,11 @@ use redis_conformance_plan::{
     config_file::{Config, FILE},
     spec::Markdown,
 };
-use redis_conformance_report::{command_line, escape_ci_commands};
+use redis_conformance_report::{command_line, escape_ci_commands, plural};
 use redis_conformance_systems::BUILT_INS;
-use redis_conformance_verdicts::Exit;
+use redis_conformance_verdicts::{Exit, finding::Severity};
 use serde_json::Value;
 use std::{
-    cmp::Reverse,
-    collections::BTreeMap,
     fmt::Write as _,
     fs,
     io::Write as _,
@@ -69,11 +70,15 @@ const SECRET_OMITTED: &str =
 /// job.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It overwrites nothing. Exits with 4 if there is no Redis that can run.
+It overwrites nothing. Exits with 4 if there is no Redis that can run, or if the one that a document
+describes cannot.
 
 Examples:
   # In the root of a repository
   redis-conformance init
+
+  # For a chart and its values
+  redis-conformance init charts/redis --values production.yaml
 
   # Draft a Rule for each section of a document, for one of several deployments
   redis-conformance init deploy/production --document docs/redis.md")]
@@ -102,6 +107,7 @@ struct DiscoveredRedis<'d> {
     deployment: &'d DiscoveredDeployment,
     workload: ObjectKey,
     is_replica: bool,
+    is_scaffold: bool,
     /// What the Redis is used for, and which applications connect to it.
     usage: RedisUsage,
 }
@@ -148,14 +154,21 @@ impl Init {
         }
 
         let inventory =
-            inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?;
+            inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
         let redactor = Redactor::default();
         let discovered = discover_redis(&inventory.deployments, &config, &redactor);
+        let unusable: Vec<UnusableDeployment<'_>> =
+            inventory.deployments.iter().filter_map(UnusableDeployment::of).collect();
+        let mut output = String::new();
+        for UnusableDeployment { candidate, reason } in &unusable {
+            let line = format!("{} cannot run: {}\n", candidate.name(), redactor.text(reason));
+            output += &escape_ci_commands(&line);
+        }
         if discovered.is_empty() {
-            print(
-                "Nothing was written: there is no Redis that can run here. `redis-conformance \
-                 list` says why.\n",
-            )?;
+            print(&format!(
+                "{output}Nothing was written: there is no Redis that can run here. \
+                 `redis-conformance list` says why.\n"
+            ))?;
             return Ok(Exit::Undecided);
         }
 
@@ -167,8 +180,19 @@ impl Init {
             !built_in_systems.iter().any(|system| system.documents.contains(&document.path))
         });
         let candidates = self.example_candidates(&discovered, &built_in_systems, &documents);
-        let example =
-            self.choose_example(candidates, &ManifestLinks::in_documents(&documents), &config)?;
+        let links = ManifestLinks::in_documents(&documents);
+        let example = self.choose_example(candidates, &links, &config)?;
+
+        let uncertain_systems = built_in_systems.iter().filter(|system| !system.is_certain);
+        let mut choices: Vec<_> =
+            uncertain_systems.map(|system| (system.redis, &system.links)).collect();
+        if let Some(example) = example.as_ref().filter(|_| !documents.is_empty()) {
+            choices.push((example.redis, &links));
+        }
+        if let Some(refusal) = refusal_of_substitute(&choices, &unusable) {
+            print(&(output + &escape_ci_commands(&refusal)))?;
+            return Ok(Exit::Undecided);
+        }
 
         let mut system_entries = self.built_in_entries(&built_in_systems, &config);
         // An existing config file is never edited. The user must add the entries by hand if they
@@ -178,10 +202,9 @@ impl Init {
         if let Some(example) = &example {
             system_entries += &self.example_entry(example, &names, &documents, &config);
         }
-        let mut output = String::new();
         let wrote_config = write_config(
             config_file,
-            &uses_yaml(&discovered, &redactor),
+            &uses::yaml(&discovered, &redactor),
             &system_entries,
             are_entries_needed,
             &mut output,
@@ -207,6 +230,11 @@ impl Init {
             );
         }
 
+        let chosen = built_in_systems.iter().map(|system| system.redis);
+        for redis in chosen.chain(example.as_ref().map(|example| example.redis)) {
+            output += &escape_ci_commands(&self.cautions(redis.deployment, &config, &redactor));
+        }
+
         let mut systems: Vec<&str> = built_in_systems.iter().map(|system| system.name).collect();
         // Suggest `verify my-redis` only if the config file has that system, or the user was asked
         // to add it.
@@ -228,11 +256,7 @@ impl Init {
             if config.systems.sources.contains_key(system.name) {
                 continue;
             }
-            let manifests = SystemManifests {
-                paths: system.manifests.clone(),
-                with: system.redis.deployment.candidate.supporting_files.clone(),
-            };
-            let keys = self.source_keys(&manifests, &system.documents, config);
+            let keys = self.source_keys(&system.manifests, &system.documents, config);
             let _ = write!(entries, "  {}:\n{}", system.name, keys);
         }
         entries
@@ -255,6 +279,46 @@ impl Init {
 
         // If built-in systems cover all named documents, no feature is needed.
         if documents_to_draft.is_empty() { Vec::new() } else { discovered.iter().collect() }
+    }
+
+    /// Returns a line for each reason why the guarantees may not test what the user deploys.
+    fn cautions(
+        &self,
+        deployment: &DiscoveredDeployment,
+        config: &Config,
+        redactor: &Redactor,
+    ) -> String {
+        let mut text = String::new();
+        let Ok((set, releases)) = &deployment.loaded else { return text };
+        let name = deployment.candidate.name();
+
+        let has_values = !self.values.is_empty() || !self.charts.charts().set.is_empty();
+        if choice::is_chart_folder(&deployment.candidate) && !has_values {
+            let _ = writeln!(
+                text,
+                "The chart has its default values. For yours, remove the new files and add \
+                 `--values FILE`."
+            );
+        }
+        for repair in &releases.repaired {
+            let error = redactor.text(&repair.error);
+            let _ = writeln!(text, "No guarantee runs until you fix this: {error}");
+        }
+
+        let index = ObjectIndex::new(set);
+        let applications = ApplicationAnalysis::analyze(&index, &deployment.roles);
+        let findings = redis_conformance_rules::check(&index, &deployment.roles, |redis| {
+            config.usage(&applications, redis)
+        });
+        let errors = findings.iter().filter(|finding| finding.severity == Severity::Error).count();
+        if errors > 0 {
+            let _ = writeln!(
+                text,
+                "`check` finds {} in {name}. An error can block guarantees, so fix it first.",
+                plural(errors, "error")
+            );
+        }
+        text
     }
 
     /// Returns the text that tells the user which `verify` commands to run next.
@@ -307,8 +371,7 @@ impl Init {
         Ok(documents)
     }
 
-    /// Chooses the Redis for the new feature: the one that the documents link, or else the one with
-    /// the most connections.
+    /// Chooses the Redis for the new feature: the first by [`ExampleRank`].
     ///
     /// Each candidate is loaded again from just the paths that the config file would get. It counts
     /// only if its Redis is still found then.
@@ -325,9 +388,11 @@ impl Init {
 
         for redis in candidates {
             for manifests in SystemManifests::choices(redis, links) {
-                let deployment = runtime.block_on(Box::pin(
-                    DeploymentCandidate::from_paths(&manifests.paths, &options).load(&options),
-                ));
+                let candidate = DeploymentCandidate::from_paths(&manifests.paths, &options);
+                let deployment = runtime.block_on(Box::pin(async {
+                    let loaded = candidate.load(&options).await;
+                    loaded.reload_from_repaired_copy(OnBuildError::RepairCopy, &options).await
+                }));
                 let Ok((mut manifest_set, _)) = deployment.loaded else { continue };
                 manifests.add_supporting_objects(redis, &mut manifest_set);
                 if let Some(example) = ExampleRedis::new(redis, manifests, &manifest_set, config) {
@@ -397,8 +462,27 @@ impl Init {
     }
 }
 
-/// Returns each Redis of the deployments. A Redis whose file, folder or profile is named for
-/// development counts only if there is no other.
+/// Returns why nothing is written, if documents rather describe a deployment that cannot run than
+/// the Redis that was chosen for them. `choices` has each such Redis, and the links of its documents.
+fn refusal_of_substitute(
+    choices: &[(&DiscoveredRedis<'_>, &ManifestLinks)],
+    unusable: &[UnusableDeployment<'_>],
+) -> Option<String> {
+    for (redis, links) in choices {
+        let chosen = Likelihood::of_redis(redis, links);
+        if let Some(described) = unusable.iter().find(|other| other.likelihood(links) > chosen) {
+            return Some(format!(
+                "Nothing was written: the document seems to describe {}. Fix that first, or name \
+                 another deployment: `init PATH`.\n",
+                described.candidate.name()
+            ));
+        }
+    }
+    None
+}
+
+/// Returns each Redis of the deployments. A scaffold counts only if there is no other, and so does
+/// a Redis whose file, folder or profile is named for development.
 fn discover_redis<'d>(
     deployments: &'d [DiscoveredDeployment],
     config: &Config,
@@ -409,44 +493,15 @@ fn discover_redis<'d>(
         discovered.extend(DiscoveredRedis::in_deployment(deployment, config, redactor));
     }
 
+    if discovered.iter().any(|redis| !redis.is_scaffold) {
+        discovered.retain(|redis| !redis.is_scaffold);
+    }
     let is_for_production =
         |redis: &DiscoveredRedis<'_>| redis.usage.development != Some(Development::Named);
     if discovered.iter().any(is_for_production) {
         discovered.retain(is_for_production);
     }
     discovered
-}
-
-/// Orders the candidates for the example. The least is the best, and earlier fields weigh more. So
-/// a plain field is better if it is false or small, and a `Reverse` field if it is true or large.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ExampleRank {
-    /// The position of its file among the files that the `kubectl` commands of the documents apply.
-    /// It is `usize::MAX`, and so last, if they do not apply it.
-    apply_order: usize,
-    /// Whether the documents name the file of its workload.
-    is_named: Reverse<bool>,
-    /// How many of the paths in the documents lead to its files.
-    links: Reverse<usize>,
-    needs_several_paths: bool,
-    connections: Reverse<usize>,
-    is_replica: bool,
-}
-
-impl ExampleRank {
-    fn new(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Self {
-        let candidate = &redis.deployment.candidate;
-        let own_file = redis.workload_file();
-        let apply_order = links.applied.iter().position(|file| *file == own_file);
-        Self {
-            apply_order: apply_order.unwrap_or(usize::MAX),
-            is_named: Reverse(links.named.contains(&own_file)),
-            links: Reverse(links.count(&redis.files())),
-            needs_several_paths: !candidate.supporting_files.is_empty() || !candidate.is_one_path(),
-            connections: Reverse(redis.usage.connections.len()),
-            is_replica: redis.is_replica,
-        }
-    }
 }
 
 impl<'d> DiscoveredRedis<'d> {
@@ -484,6 +539,7 @@ impl<'d> DiscoveredRedis<'d> {
             deployment,
             workload: redis.server.id.workload.clone(),
             is_replica: redis.replicates,
+            is_scaffold: index.get(&redis.server.id.workload).is_some_and(choice::is_scaffold),
             usage: config.usage(&applications, redis),
         });
         discovered.collect()
@@ -633,33 +689,4 @@ fn write_if_absent(path: &Path, text: &str, out: &mut String) -> Result<bool, Co
     written.with_context(|| format!("{} cannot be written", path.display()))?;
     let _ = writeln!(out, "Wrote {}.", path.display());
     Ok(true)
-}
-
-/// Returns the key `uses` of the config file, with a line for each name of a Redis.
-fn uses_yaml(discovered: &[DiscoveredRedis<'_>], redactor: &Redactor) -> String {
-    let mut by_name: BTreeMap<&str, Vec<&RedisUsage>> = BTreeMap::new();
-    for redis in discovered {
-        by_name.entry(&redis.workload.name).or_default().push(&redis.usage);
-    }
-
-    let mut text = "# What each Redis is used for: cache, queue or store.\nuses:\n".to_owned();
-    for (name, usages) in by_name {
-        text += &use_line(name, &usages, redactor);
-    }
-    text
-}
-
-/// Returns the line for all Redis called `name`. It is commented out if their use is unclear.
-fn use_line(name: &str, usages: &[&RedisUsage], redactor: &Redactor) -> String {
-    let first = usages[0];
-    if let Some(purpose) = &first.purpose
-        && usages.iter().all(|usage| usage.kind() == first.kind())
-    {
-        let evidence = redactor.text(&purpose.evidence).replace(char::is_control, " ");
-        format!("  {name}: {} # {evidence}\n", purpose.kind)
-    } else if usages.iter().any(|usage| usage.purpose.is_some()) {
-        format!("  # {name}: store # several Redis have this name, and their uses differ\n")
-    } else {
-        format!("  # {name}: store # nothing shows its use\n")
-    }
 }

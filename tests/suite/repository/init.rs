@@ -115,3 +115,178 @@ fn the_job_is_pinned_and_names_the_config_file(#[case] file: &str, #[case] key: 
     answer
         .is(0, &[key, &pin, "bootstrap --gate", "gate --config 'shop/my config.yaml' --fail-fast"]);
 }
+
+const SENTINELS: &str = include_str!("../../../fixtures/survival/control-sentinel/redis.yaml");
+const CLUSTER: &str = include_str!("../../../fixtures/survival/cluster-six/redis.yaml");
+const COMPOSE: &str = "services:\n  redis: {image: 'redis:7'}\n";
+const KUSTOMIZATION: &str = "resources: [redis.yaml]\n";
+const RESTART: &str = "# Our Redis\n\nThe data survives a restart.\n";
+
+fn client(name: &str) -> String {
+    format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, namespace: shop}}, spec: \
+         {{containers: [{{name: a, image: a, env: [{{name: REDIS_HOST, value: redis}}]}}]}}}}"
+    )
+}
+
+#[rstest]
+#[case::single(REDIS, "2 guarantees will run", "in 3 scenarios")]
+#[case::sentinels(SENTINELS, "REDIS-4  Without a quorum", "in 5 scenarios")]
+#[case::cluster(CLUSTER, "REDIS-3  A replica takes over", "in 4 scenarios")]
+fn the_first_feature_has_no_mistakes(
+    #[case] manifests: &str,
+    #[case] summary: &str,
+    #[case] scenarios: &str,
+) {
+    let repository = Repository::of(&[("redis.yaml", manifests)]);
+    repository.run("init").is(0, &[summary]);
+    repository.run("verify --dry-run").is(0, &["no mistakes", scenarios]);
+}
+
+#[rstest]
+#[case::sentinels(SENTINELS, "all 4 guarantees hold")]
+#[case::cluster(CLUSTER, "REDIS-3")]
+#[ignore = "slow: deploys a set for each scenario"]
+fn the_first_feature_of_a_set_holds(#[case] manifests: &str, #[case] verdict: &str) {
+    let repository = Repository::of(&[("redis.yaml", manifests)]);
+    repository.run("init").passes();
+    repository.run("verify").is(0, &[verdict]);
+}
+
+#[rstest]
+#[case::named("init chart --values a.yaml", "a.yaml", json!("chart"), json!(["a.yaml"]))]
+#[case::environment("init", "chart/values-eu.yaml", json!("chart/values-eu.yaml"), Value::Null)]
+fn the_guarantees_of_a_chart_follow_its_values(
+    #[case] command: &str,
+    #[case] file: &str,
+    #[case] manifests: Value,
+    #[case] values: Value,
+) {
+    let template =
+        format!("{{{{ if .Values.ha }}}}\n{SENTINELS}{{{{ else }}}}\n{REDIS}{{{{ end }}}}\n");
+    let repository = Repository::of(&[
+        ("chart/Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n"),
+        ("chart/templates/a.yaml", &template),
+    ]);
+    repository.run("init").is(0, &["2 guarantees", "The chart has its default values"]);
+    repository.shell("rm redis.feature redis-conformance.yaml").passes();
+
+    repository.write(&[(file, "ha: true\n")]);
+    repository.run(command).is(0, &["Without a quorum"]);
+    let system = &systems(&repository)["my-redis"];
+    assert_eq!((&system["manifests"], &system["values"]), (&manifests, &values));
+    repository.run("verify --dry-run").is(0, &["no mistakes"]);
+}
+
+#[rstest]
+#[case::blank("new/app.yaml", "__NAME__")]
+#[case::folder("skeleton/app.yaml", "my-service")]
+fn a_scaffold_is_no_part_of_the_system(
+    #[case] file: &str,
+    #[case] name: &str,
+    #[values(false, true)] is_kustomized: bool,
+) {
+    let repository = Repository::of(&[
+        ("deploy/redis.yaml", REDIS),
+        ("web.yaml", &client("web")),
+        (file, &client(name)),
+    ]);
+    if is_kustomized {
+        repository.write(&[("deploy/kustomization.yaml", KUSTOMIZATION)]);
+    }
+
+    repository.run("init").is(0, &["The applications reach Redis"]);
+    let system = &systems(&repository)["my-redis"];
+    let expected = if is_kustomized {
+        json!(["deploy", ["web.yaml"]])
+    } else {
+        json!([["deploy/redis.yaml", "web.yaml"], null])
+    };
+    assert_eq!(json!([system["manifests"], system["with"]]), expected);
+}
+
+#[rstest]
+#[case::scaffold("a/scaffold", "z", "z")]
+#[case::example("examples", "z", "z")]
+#[case::production("a/dev", "z/prod", "z/prod")]
+fn the_real_deployment_is_chosen(#[case] first: &str, #[case] second: &str, #[case] chosen: &str) {
+    let repository = Repository::of(&[("compose.yaml", COMPOSE)]);
+    for (index, folder) in [first, second].into_iter().enumerate() {
+        repository.write(&[
+            (&format!("{folder}/redis.yaml"), REDIS),
+            (
+                &format!("{folder}/kustomization.yaml"),
+                &format!("namespace: n{index}\n{KUSTOMIZATION}"),
+            ),
+        ]);
+    }
+
+    repository.run("init").passes();
+    let manifests = &systems(&repository)["my-redis"]["manifests"];
+    assert_eq!(manifests.as_str().map(|path| path.trim_start_matches("./")), Some(chosen));
+}
+
+#[rstest]
+fn a_document_gets_its_own_deployment_although_that_does_not_build(
+    #[values((RESTART, "my-redis"), (CACHE, "aikernel"))] (text, system): (&str, &str),
+) {
+    let twice =
+        "resources: [redis.yaml, login.yaml]\nsecretGenerator: [{name: a, literals: [b=c]}]\n";
+    let repository = Repository::of(&[
+        ("compose.yaml", COMPOSE),
+        ("k8s/live/README.md", text),
+        ("k8s/live/redis.yaml", REDIS),
+        ("k8s/live/login.yaml", "apiVersion: v1\nkind: Secret\nmetadata:\n  name: a\n"),
+        ("k8s/live/kustomization.yaml", twice),
+    ]);
+    let init = "init --document k8s/live/README.md";
+    repository.run(init).is(0, &["until you fix this", "does not build"]);
+    assert_eq!(systems(&repository)[system]["manifests"], "k8s/live");
+
+    // No repair is known for this error.
+    repository.shell("rm -f redis.feature redis-conformance.yaml").passes();
+    repository.write(&[("k8s/live/kustomization.yaml", "resources: [redis.yaml]\npatches: 1\n")]);
+    repository.run(init).is(4, &["k8s/live cannot run", "Nothing was written"]);
+    assert!(!repository.root().join("redis-conformance.yaml").exists());
+}
+
+#[rstest]
+#[case::other_namespace("shop", "shop/redis")]
+#[case::same_namespace("default", "redis")]
+fn a_namesake_for_developers_does_not_hide_the_use(#[case] namespace: &str, #[case] key: &str) {
+    let repository = Repository::of(&[
+        ("compose.yaml", COMPOSE),
+        ("k8s/redis.yaml", &REDIS.replace("namespace: shop", &format!("namespace: {namespace}"))),
+    ]);
+    repository.run("init && cat redis-conformance.yaml").is(0, &[&format!("\n  {key}: store #")]);
+}
+
+#[test]
+fn the_guarantees_of_a_built_in_system_are_counted_and_errors_named() {
+    let broken = REDIS.replace("--appendonly", "--dir, /tmp, --appendonly");
+    let repository = Repository::of(&[("redis.yaml", &broken), ("cache.md", CACHE)]);
+    repository.run("init").is(0, &["27 guarantees will run", "`check` finds 1 error"]);
+}
+
+#[rstest]
+#[case::no_stages("unit: {script: [make]}\n", "test", true)]
+#[case::own_stages(
+    "stages: [build, ship, .post]\nunit: {script: !reference [a, b]}\n",
+    "ship",
+    true
+)]
+#[case::own_workflow("stages: [test, ship]\nworkflow: {rules: [{when: always}]}\n", "test", false)]
+fn the_job_for_gitlab_fits_the_pipeline(
+    #[case] pipeline: &str,
+    #[case] stage: &str,
+    #[case] brings_workflow: bool,
+) {
+    let repository = Repository::of(&[("redis.yaml", REDIS), (".gitlab-ci.yml", pipeline)]);
+    let answer = repository.run("init");
+    let (notes, added) = answer.stdout.split_once("Add this to .gitlab-ci.yml:").expect("a job");
+
+    let added = redis_conformance::manifest::embedded(added).expect("YAML");
+    assert_eq!(added["redis"]["stage"], stage);
+    assert_eq!(added["workflow"]["rules"].is_array(), brings_workflow);
+    assert_eq!(notes.contains("Your `workflow` must admit"), !brings_workflow);
+}

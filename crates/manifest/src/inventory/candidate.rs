@@ -159,6 +159,16 @@ impl DeploymentCandidate {
         self.paths.len() == 1 || self.paths.first().is_some_and(|first| first == self.path())
     }
 
+    /// If the candidate is a folder with one kustomization or chart and plain manifests beside it,
+    /// returns the folder of that kustomization or chart, and those files.
+    pub fn rendered_folder_and_plain_files(&self) -> Option<(&Path, &[PathBuf])> {
+        let plan = self.plan.as_ref()?;
+        match (plan.kustomizations.as_slice(), plan.charts.as_slice()) {
+            ([folder], []) | ([], [folder]) => Some((folder, &plan.files)),
+            _ => None,
+        }
+    }
+
     /// Returns the name under which reports list this candidate.
     pub fn name(&self) -> String {
         path_argument(self.path())

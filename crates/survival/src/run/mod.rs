@@ -51,8 +51,8 @@ use super::{
     deadline::{Timeouts, WaitProgress},
     deployment::{DeployedServer, LiveDeployment},
 };
-pub use command_stats::CommandStats;
 pub use cluster::cluster_has_replicas;
+pub use command_stats::CommandStats;
 pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
 pub use group::{peers, why_event_cannot_happen};
