@@ -305,17 +305,13 @@ impl Checker<'_> {
 
         // For a Helm release, a finding points at the values that fix it.
         if !releases.has_no_rendered_chart() {
-            let runtime = runtime()?;
-            for finding in &mut findings {
-                let Some(redis) = rules::concerned_redis(&roles, finding).next() else {
-                    continue;
-                };
-                let usage = usage_of(&applications, redis);
-                let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
-                let place_in_values =
-                    runtime.block_on(rules::advise_values(&facts, &releases, finding, redactor));
-                finding.move_to_values_line(place_in_values);
-            }
+            runtime()?.block_on(rules::point_predictions_at_values(
+                &mut findings,
+                (&index, &roles),
+                |redis| usage_of(&applications, redis),
+                &releases,
+                redactor,
+            ));
         }
         // If the manifests could only be built after a repair in a copy, that finding comes first.
         findings.splice(..0, releases.repaired.iter().map(rules::repaired_build_finding));

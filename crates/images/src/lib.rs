@@ -137,6 +137,8 @@ pub struct Programs {
     puller: Option<Arc<ImagePuller>>,
     /// The replacements that were reported so far. All clones share them.
     pub replacements: Arc<Mutex<BTreeSet<Replacement>>>,
+    /// The names of the installed servers that have stood in for an image. All clones share them.
+    used_servers: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// A record that a program of this machine ran instead of an image.
@@ -173,6 +175,7 @@ impl Programs {
             needed_version: None,
             puller: None,
             replacements: Arc::default(),
+            used_servers: Arc::default(),
         };
 
         for (pattern, program) in images {
@@ -196,6 +199,7 @@ impl Programs {
             needed_version: None,
             puller: None,
             replacements: Arc::default(),
+            used_servers: Arc::default(),
         }
     }
 
@@ -342,6 +346,13 @@ impl Programs {
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
+    /// Returns the installed servers that have stood in for an image so far, such as
+    /// `Redis 7.0.15`. A program that the config file names is not among them.
+    #[doc(hidden)]
+    pub fn used_servers(&self) -> Vec<String> {
+        self.used_servers.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
     fn replacement_remark(&self, image: &str, pull_error: Option<&str>) -> Option<String> {
         let reference = ImageRef::parse(image);
         let is_configured = self.configured_for(&reference).is_some();
@@ -371,14 +382,19 @@ impl Programs {
         }
 
         let redis = self.redis_for(&reference)?.ok()?;
+        if !is_configured {
+            self.used_servers.lock().unwrap_or_else(PoisonError::into_inner).insert(redis.name());
+        }
+
         let tag = reference.tag.as_deref().unwrap_or_default();
         // Redis 8 is not the same as `valkey:8`, although the numbers match. So a Valkey tag is
         // compared only with a server that the user has configured for it.
-        let is_same_version = redis.matches_tag(tag) && (Self::is_redis(image) || is_configured);
+        let is_same_product = if Self::is_redis(image) { !redis.is_fork() } else { is_configured };
+        let is_same_version = is_same_product && redis.matches_tag(tag);
         if is_same_version && !pull_failed {
             return None;
         }
-        Some(format!("{image}: Redis {} runs in its place{reason_suffix}", redis.version))
+        Some(format!("{image}: {} runs in its place{reason_suffix}", redis.name()))
     }
 
     fn configured_for(&self, image: &ImageRef) -> Option<&ConfiguredProgram> {
@@ -617,6 +633,7 @@ mod tests {
     fn programs() -> Programs {
         let redis = RedisServer {
             server: "/usr/bin/redis-server".into(),
+            product: "Redis".into(),
             version: "7.0.15".into(),
             tools: BTreeMap::new(),
         };
@@ -628,6 +645,7 @@ mod tests {
             needed_version: None,
             puller: None,
             replacements: Arc::default(),
+            used_servers: Arc::default(),
         }
     }
 
@@ -724,6 +742,27 @@ mod tests {
     fn the_image_of_client_pods_is_this_program_by_whatever_tag(#[case] image: &str) {
         let image = programs().image(image).expect("stands");
         assert_eq!(image.programs["redis-conformance"], Path::new("/opt/x/redis-conformance"));
+    }
+
+    #[test]
+    fn valkey_is_called_valkey_and_only_servers_that_stood_in_are_named() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let server = folder.path().join("valkey-server");
+        redis_conformance_testing::write_script(
+            &server,
+            "#!/bin/sh\necho Valkey server v=9.1.0 sha=0\n",
+        );
+        let programs = programs().with("valkey/valkey:*", &server).with("redis:alpine", &server);
+
+        assert_eq!(programs.replacement("valkey/valkey:9"), None);
+        for image in ["valkey/valkey:8", "redis:alpine"] {
+            let expected = format!("{image}: Valkey 9.1.0 runs in its place");
+            assert_eq!(programs.replacement(image), Some(expected));
+        }
+        assert_eq!(programs.used_servers(), [""; 0]);
+
+        assert_eq!(programs.replacement("redis:7"), None);
+        assert_eq!(programs.used_servers(), ["Redis 7.0.15"]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! The chosen server runs in place of the Redis image when that image is not available.
 
+use redis_conformance_base::products;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -9,6 +10,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+const REDIS: &str = "Redis";
 /// The file name of a Redis server.
 pub(super) const SERVER_FILE_NAME: &str = "redis-server";
 /// The folder for versions other than the distribution's, as in `redis-8.8/bin/redis-server`.
@@ -24,6 +26,8 @@ const TOOLS: [&str; 3] = ["redis-cli", "redis-benchmark", "flock"];
 pub(crate) struct RedisServer {
     /// The path of the server's binary.
     pub(super) server: PathBuf,
+    /// The name that the server gives itself, such as `Redis` or `Valkey`.
+    pub(super) product: String,
     pub(crate) version: String,
     /// The programs that accompany the server, such as `redis-cli`: name → path.
     pub(super) tools: BTreeMap<String, PathBuf>,
@@ -73,7 +77,23 @@ impl RedisServer {
             ));
         };
 
-        Ok(Self { tools: find_tools(&server), server, version: version.to_owned() })
+        let first_word = text.split_whitespace().next();
+        let product = first_word.filter(|word| products::is_redis(&word.to_lowercase()));
+        Ok(Self {
+            tools: find_tools(&server),
+            server,
+            product: product.unwrap_or(REDIS).to_owned(),
+            version: version.to_owned(),
+        })
+    }
+
+    /// Returns the product with its version, such as `Valkey 9.1.0`.
+    pub(crate) fn name(&self) -> String {
+        format!("{} {}", self.product, self.version)
+    }
+
+    pub(crate) fn is_fork(&self) -> bool {
+        self.product != REDIS
     }
 
     /// Whether the server refuses to start with this setting. Blocks for a few milliseconds.
@@ -235,6 +255,7 @@ mod tests {
     fn redis(version: &str) -> RedisServer {
         RedisServer {
             server: format!("/opt/{version}/redis-server").into(),
+            product: REDIS.into(),
             version: version.into(),
             tools: BTreeMap::new(),
         }

@@ -27,7 +27,8 @@ use redis_conformance_base::{
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{Container, Object, Place, Workload, json};
 use redis_conformance_target::{
-    Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram,
+    Applied, Capability, Fixture, InactiveReason, Target as _, TargetError, Unsupported,
+    WithoutProgram,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -332,8 +333,7 @@ impl ClusterScenario {
             return Err(TargetError::Refused { key, place, reason });
         }
 
-        let reason = format!("this cluster does not know {version}, so that it is left out");
-        applied.add_reported_assumption(ignored_object_assumption(object, reason));
+        applied.add_inactive(object, InactiveReason::UnknownApi(version.to_owned()));
         Ok(())
     }
 
@@ -381,9 +381,10 @@ impl ClusterScenario {
         // A Namespace without a file is one that we added, so the user need not hear about it.
         let is_from_file = !namespace.place.file.as_os_str().is_empty();
         if is_from_file {
-            let reason =
-                format!("it is not made, nor its labels: the run has namespace {existing_name}");
-            applied.add_reported_assumption(ignored_object_assumption(namespace, reason));
+            applied.add_inactive(
+                namespace,
+                InactiveReason::ExistingNamespace(existing_name.to_owned()),
+            );
         }
     }
 

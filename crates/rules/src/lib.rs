@@ -63,8 +63,9 @@ use redis_conformance_observation::{
 };
 use redis_conformance_verdicts::{finding::Finding, rule_ids, survival::Cause};
 pub use repairs::{
-    LineShift, TrialDeployment, advise_corrections, advise_values, apply_repair_to_copy,
-    concerned_redis, guard, is_sentinel_option, new_findings, repair, try_advice,
+    LineShift, TrialDeployment, advise_corrections, apply_repair_to_copy, concerned_redis, guard,
+    is_sentinel_option, new_findings, point_at_values, point_predictions_at_values, repair,
+    try_advice,
 };
 pub use stand_ins::{ImageStandIn, StandInGap};
 pub use start::{mark_repaired_in_copy, refused_service_finding, repaired_build_finding};
@@ -112,7 +113,7 @@ struct CauseRule {
     /// cautions and its Helm values from them.
     repair: Option<RepairFn>,
     /// Returns edits that follow the advice, for a cause that the command `fix` cannot repair. They
-    /// are only tried in memory, so they may invent a value.
+    /// are never written, so they may invent a value. Advice for a chart prints their values.
     trial_repair: Option<RepairFn>,
 }
 

@@ -19,6 +19,7 @@ mod capability;
 pub mod capacity;
 mod exporters;
 pub mod fake;
+mod inactive;
 #[cfg_attr(
     not(target_os = "linux"),
     allow(dead_code, reason = "only targets on Linux need all of it")
@@ -38,6 +39,7 @@ pub use accepted::{RefusedObject, apply_accepted, strategy_patch};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
+pub use inactive::{InactiveObject, InactiveObjects, InactiveReason};
 pub use links::{Link, Loss};
 pub use manner::Manner;
 // The name under which this function was released.
@@ -244,6 +246,9 @@ pub struct Applied {
     pub remarks: Vec<String>,
     /// The differences between the running deployment and the manifests.
     pub assumed: Vec<Assumption>,
+    /// The objects that the target accepts although they have no effect there.
+    #[doc(hidden)]
+    pub inactive: Vec<InactiveObject>,
 }
 
 impl Applied {

@@ -118,23 +118,22 @@ impl Provider for LocalProvider {
         self.programs.replacements()
     }
 
-    /// Returns a note for the report that names the installed Redis versions that replace the
-    /// official images.
+    /// Returns a note for the report that names the installed servers that have run in the place
+    /// of official images.
     fn remarks(&self) -> Vec<String> {
         if self.programs.asks_registries() {
             // With registries, each replaced image gets a note of its own.
             return Vec::new();
         }
-        let servers = self.programs.redis_servers().unwrap_or_default();
-        let versions: Vec<&str> = servers.iter().map(|(version, _)| *version).collect();
-        let (verb, explanation) = if versions.len() == 1 {
-            ("runs", "")
-        } else {
-            ("run", ", each where its version is nearest")
+        let servers = self.programs.used_servers();
+        let (verb, explanation) = match servers.len() {
+            0 => return Vec::new(),
+            1 => ("runs", ""),
+            _ => ("run", ", each where its version is nearest"),
         };
         vec![format!(
-            "Redis {} of this machine {verb} in the place of official images{explanation}",
-            versions.join(" and ")
+            "{} of this machine {verb} in the place of official images{explanation}",
+            servers.join(" and ")
         )]
     }
 }

@@ -161,3 +161,58 @@ fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] other: &str, #[cas
     answer.expect(4, words);
     assert_eq!(answer.finding("not-tested")["file"], "apps/other.yaml");
 }
+
+#[rstest]
+#[case::a_loss(
+    "And clients have written keys\n      When Redis is deleted\n      Then no acknowledged writes are lost",
+    "persistence:\n  enabled: false\n",
+    r"persistence:\n  enabled: true"
+)]
+#[case::a_setting(
+    r#"Then the setting "appendonly" is "yes""#,
+    "appendonly: 'no'\n",
+    "appendonly: "
+)]
+fn advice_for_a_variant_goes_into_its_values(
+    #[case] steps: &str,
+    #[case] values: &str,
+    #[case] advice: &str,
+) {
+    let config = "systems:\n  shop:\n    features: data.feature\n    manifests: charts/store\n    variants: {small: {values: [small.yaml]}}\n";
+    let feature = format!(
+        "Feature: Data\n  @S-1\n  Rule: It is kept\n    Scenario: small\n      Given Redis runs from the variant \"small\"\n      {steps}\n"
+    );
+    let scene = Scene::with(&[
+        ("redis-conformance.yaml", config),
+        ("data.feature", &feature),
+        ("small.yaml", values),
+    ]);
+
+    let answer = scene.run("verify shop");
+    answer.expect(1, "# Merge into the values in small.yaml.");
+    answer.expect(1, advice);
+    assert!(!answer.output.contains("shares this file"), "{}", answer.output);
+}
+
+#[test]
+fn objects_without_effect_for_one_reason_get_one_remark() {
+    let role = |name: &str| {
+        format!(
+            "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {{name: redis-{name}}}\n"
+        )
+    };
+    let feature = "Feature: Start\n  @S-1\n  Rule: It starts\n    Scenario: start\n      Given Redis runs\n      Then the setting \"appendonly\" is \"yes\"\n";
+    let scene = Scene::with(&[
+        (
+            "redis-conformance.yaml",
+            "systems: {shop: {features: a.feature, manifests: charts/store}}\n",
+        ),
+        ("a.feature", feature),
+        ("charts/store/templates/roles.yaml", &["a", "b", "c"].map(role).concat()),
+    ]);
+
+    let answer = scene.run("verify shop");
+    answer.expect(0, " and 2 more: no API server");
+    let remarks = answer.report["remarks"].to_string();
+    assert_eq!(remarks.matches("rights are not enforced").count(), 1, "{remarks}");
+}

@@ -29,7 +29,7 @@ use redis_conformance_base::{
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{ImageRef, Object, compose::BuiltImage, is_built_in};
 use redis_conformance_target::{
-    Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram,
+    Applied, Capability, Fixture, InactiveReason, TargetError, Unsupported, WithoutProgram,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -159,9 +159,9 @@ fn check_support(
     let unsupported =
         |reason: String| fields::unsupported(&object.key().to_string(), reason, &object.place);
 
-    let remark = match kinds::handling_of(&object.json) {
+    let reason = match kinds::handling_of(&object.json) {
         Some(Handling::Served) => return check_workload(cluster, objects, object, applied),
-        Some(Handling::StoredOnly(remark)) => remark.to_owned(),
+        Some(Handling::StoredOnly(reason)) => reason,
         Some(Handling::Autoscaler) => {
             if let Some(redis) = autoscaler::scaled_redis(cluster, objects, object) {
                 return Err(unsupported(format!(
@@ -169,23 +169,16 @@ fn check_support(
                      it"
                 )));
             }
-            "nothing is scaled by load here; its workload keeps the written number of pods, \
-             within its limits"
-                .to_owned()
+            InactiveReason::NoAutoscaling
         }
         None if is_built_in(version) => {
             let reason = format!("objects of kind {kind} ({version}) are not supported here");
             return Err(unsupported(reason));
         }
-        None => format!("{version} is not known here, so that it is left out"),
+        None => InactiveReason::UnknownApi(version.to_owned()),
     };
 
-    let message = format!("{} at {}: {remark}", object.key(), object.place);
-    applied.add_reported_assumption(Assumption::harmless(
-        AssumptionKind::Ignored,
-        object.report_name(),
-        message,
-    ));
+    applied.add_inactive(object, reason);
     Ok(())
 }
 

@@ -2,26 +2,25 @@
 //! only stored. The local cluster is the one that this tool imitates on this machine.
 
 use super::json::text;
+use redis_conformance_target::InactiveReason;
 use serde_json::Value;
 
 /// How the local cluster treats the objects of a kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Handling {
     /// The object takes effect, as on a cluster.
     Served,
-    /// The object is only stored. It cannot affect the data or connections of Redis. The text tells
-    /// the user what does not happen.
-    StoredOnly(&'static str),
+    /// The object is only stored. It cannot affect the data or connections of Redis.
+    StoredOnly(InactiveReason),
     /// An autoscaler: it is refused if it targets Redis, and accepted otherwise.
     Autoscaler,
 }
 
 use Handling::{Autoscaler, Served, StoredOnly};
 
-const NO_RBAC: Handling =
-    StoredOnly("no API server can be reached from pods here, so rights are not enforced");
-const NO_MONITORING: Handling = StoredOnly("nothing scrapes or alerts here");
-const NO_INGRESS: Handling = StoredOnly("nothing comes in from outside the cluster here");
+const NO_RBAC: Handling = StoredOnly(InactiveReason::NoRbac);
+const NO_MONITORING: Handling = StoredOnly(InactiveReason::NoMonitoring);
+const NO_INGRESS: Handling = StoredOnly(InactiveReason::NoIngress);
 
 /// Rows of a kind, its `apiVersion` and its handling. An empty version matches every version.
 const KINDS: &[(&str, &str, Handling)] = &[
@@ -44,7 +43,7 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("ControllerRevision", "apps/v1", Served),
     ("Job", "batch/v1", Served),
     ("Event", "v1", Served),
-    ("CronJob", "batch/v1", StoredOnly("its schedule starts no jobs")),
+    ("CronJob", "batch/v1", StoredOnly(InactiveReason::NoSchedule)),
     ("PodDisruptionBudget", "policy/v1", Served),
     ("NetworkPolicy", "networking.k8s.io/v1", Served),
     ("LimitRange", "v1", Served),
@@ -54,28 +53,24 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("Gateway", "", NO_INGRESS),
     ("HTTPRoute", "", NO_INGRESS),
     ("IngressRoute", "", NO_INGRESS),
-    (
-        "Certificate",
-        "",
-        StoredOnly("no certificate is issued here; a Secret it should make is missing"),
-    ),
+    ("Certificate", "", StoredOnly(InactiveReason::NoIssuer)),
     ("Role", "rbac.authorization.k8s.io/v1", NO_RBAC),
     ("RoleBinding", "rbac.authorization.k8s.io/v1", NO_RBAC),
     ("ClusterRole", "rbac.authorization.k8s.io/v1", NO_RBAC),
     ("ClusterRoleBinding", "rbac.authorization.k8s.io/v1", NO_RBAC),
     // Each node takes any number of pods, so no pod is ever preempted.
     ("PriorityClass", "scheduling.k8s.io/v1", Served),
-    ("RuntimeClass", "node.k8s.io/v1", StoredOnly("there is one runtime here")),
+    ("RuntimeClass", "node.k8s.io/v1", StoredOnly(InactiveReason::OneRuntime)),
     ("ServiceMonitor", "", NO_MONITORING),
     ("PodMonitor", "", NO_MONITORING),
     ("PrometheusRule", "", NO_MONITORING),
     ("GrafanaDashboard", "", NO_MONITORING),
-    ("Application", "", StoredOnly("Argo CD does not run here")),
-    ("AppProject", "", StoredOnly("Argo CD does not run here")),
+    ("Application", "", StoredOnly(InactiveReason::NoArgoCd)),
+    ("AppProject", "", StoredOnly(InactiveReason::NoArgoCd)),
     (
         "CustomResourceDefinition",
         "apiextensions.k8s.io/v1",
-        StoredOnly("its objects are not known here"),
+        StoredOnly(InactiveReason::NoCustomResources),
     ),
     ("HorizontalPodAutoscaler", "", Autoscaler),
 ];
@@ -86,10 +81,10 @@ pub(super) fn handling_of(object: &Value) -> Option<Handling> {
     let object_kind = text(object, "/kind");
     let object_version = text(object, "/apiVersion");
 
-    for &(kind, version, handling) in KINDS {
-        let version_matches = version.is_empty() || version == object_version;
-        if kind == object_kind && version_matches {
-            return Some(handling);
+    for (kind, version, handling) in KINDS {
+        let version_matches = version.is_empty() || *version == object_version;
+        if *kind == object_kind && version_matches {
+            return Some(handling.clone());
         }
     }
     None

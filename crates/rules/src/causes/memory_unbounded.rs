@@ -1,7 +1,7 @@
 //! Rule: nothing limits the memory of Redis.
 
 use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
-use redis_conformance_manifest::{Edit, applications::Use};
+use redis_conformance_manifest::{Edit, Quantity, applications::Use};
 use redis_conformance_observation::{
     events::{Event, FilledResource},
     observation::EventObservation,
@@ -23,6 +23,7 @@ pub(crate) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
+const EXAMPLE_SIZE_MIB: u64 = 256;
 const NO_LIMIT_MESSAGE: &str =
     "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
@@ -49,14 +50,19 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     vec![explanation.fix("Set `maxmemory` and `maxmemory-policy allkeys-lru`.")]
 }
 
-/// Returns edits that follow the advice for a cache. They are only tried in memory, so the size is
-/// invented.
+/// Returns edits that follow the advice. The size is the memory request, or else an example.
 fn trial_repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    if facts.usage.kind() != Some(Use::Cache) {
-        return None;
+    let request = facts.field_value("resources/requests/memory");
+    let request_mib = request.and_then(|request| Some(Quantity::of(request).ok()?.units() >> 20));
+    let size_mib = request_mib.filter(|mib| *mib > 0).unwrap_or(EXAMPLE_SIZE_MIB);
+
+    let mut edits = facts.set_redis_setting("maxmemory", &format!("{size_mib}mb"))?;
+    if facts.usage.kind() == Some(Use::Cache) {
+        edits.extend(facts.set_redis_setting("maxmemory-policy", "allkeys-lru")?);
+    } else {
+        let limit = format!("{}Mi", size_mib.saturating_mul(2));
+        edits.push(facts.set_in_container("resources/limits/memory", limit)?);
     }
-    let mut edits = facts.set_redis_setting("maxmemory", "16mb")?;
-    edits.extend(facts.set_redis_setting("maxmemory-policy", "allkeys-lru")?);
     Some(edits)
 }
 

@@ -7,7 +7,7 @@ use redis_conformance_observation::{
     view::{Member, RedisTopology},
 };
 
-pub(super) const RULE: CauseRule = CauseRule {
+pub(crate) const RULE: CauseRule = CauseRule {
     id: "no-automatic-failover",
     title: "Nothing can take over from the master",
     explanation: "Replication alone promotes no replica. A Redis Cluster needs a replica of the \

@@ -2,7 +2,7 @@
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 
-pub(super) const RULE: CauseRule = CauseRule {
+pub(crate) const RULE: CauseRule = CauseRule {
     id: "no-disruption-budget",
     title: "No PodDisruptionBudget protects a replicated Redis",
     explanation: "A cluster upgrade drains several nodes at a time. Without a budget it may evict \

@@ -30,6 +30,7 @@ pub(super) const RULE: CauseRule = CauseRule {
         "container: {readinessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
     ]),
     repair: Some(repair),
+    trial_repair: Some(trial_repair),
     ..CauseRule::FALLBACK
 };
 
@@ -130,10 +131,27 @@ fn advice(facts: &ManifestFacts<'_>) -> String {
     )
 }
 
-/// Makes the readiness probe wait for `PONG`, if it needs neither a login nor TLS.
+/// Makes the readiness probe wait for `PONG`, if it needs no login.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    if facts.has_login() {
+        return None;
+    }
+    probe_for_pong(facts)
+}
+
+/// Like [`repair`], for a container whose environment logs `redis-cli` in.
+fn trial_repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let container = facts.container(&facts.redis.server)?;
+    if !container.items("env").any(|(_, variable)| variable["name"] == "REDISCLI_AUTH") {
+        return None;
+    }
+    probe_for_pong(facts)
+}
+
+/// `None` if the probe needs TLS, or runs no command.
+fn probe_for_pong(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    if server.port == 0 || facts.has_login() || facts.is_compose(server) {
+    if server.port == 0 || facts.is_compose(server) {
         return None;
     }
 

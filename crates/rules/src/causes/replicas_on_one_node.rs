@@ -6,7 +6,7 @@
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::selector;
 
-pub(super) const RULE: CauseRule = CauseRule {
+pub(crate) const RULE: CauseRule = CauseRule {
     id: "replicas-on-one-node",
     title: "Nothing keeps the pods of a replicated Redis apart",
     explanation: "The scheduler may put the master, its replicas and their Sentinels on one node.",

@@ -9,7 +9,10 @@
 //! is the content of that value before the change.
 
 use super::wanted::Want;
-use redis_conformance_base::redact::names::{CREDENTIALS, mentions};
+use redis_conformance_base::{
+    products,
+    redact::names::{CREDENTIALS, mentions},
+};
 use redis_conformance_manifest::{
     Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer,
 };
@@ -81,7 +84,7 @@ const UNREAD_PENALTY: u8 = 1;
 const OTHER_COMPONENT_PENALTY: u8 = 2;
 
 /// The values of a chart by their pointers.
-type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
+pub(super) type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
 
 /// Makes the guesses for one chart and one repair.
 pub(super) struct ValueGuesser<'a> {
@@ -120,6 +123,8 @@ struct GuessRank {
     lacks_extra_in_name: bool,
     /// The number of keys in the pointer of the value.
     depth: usize,
+    /// `redis.resources` comes before `init.resources`.
+    is_outside_redis_map: bool,
 }
 
 impl<'a> ValueGuesser<'a> {
@@ -198,6 +203,11 @@ impl<'a> ValueGuesser<'a> {
             Want::Claim { size, .. } => {
                 guesses.extend(guess_for_claim(pointer, old, size, current_values));
             }
+            Want::Addition(addition) => {
+                for changes in addition.guesses(pointer, old, current_values) {
+                    guesses.push(Guess { penalty: BEST, changes });
+                }
+            }
             Want::Setting { key, value } => {
                 guesses.extend(self.guesses_from_edits(pointer, old));
                 if let Some(value) = value {
@@ -231,6 +241,7 @@ impl<'a> ValueGuesser<'a> {
             is_chart_default: !is_set_by_user,
             lacks_extra_in_name: !contains_any(pointer, &["extra"]),
             depth: pointer.matches('/').count(),
+            is_outside_redis_map: !pointer.rsplit('/').nth(1).is_some_and(products::is_redis),
         }
     }
 
@@ -570,20 +581,20 @@ fn is_protected(pointer: &str) -> bool {
 }
 
 /// Whether the text, in lower case, contains one of the words.
-fn contains_any(text: &str, words: &[&str]) -> bool {
+pub(super) fn contains_any(text: &str, words: &[&str]) -> bool {
     let text = text.to_lowercase();
     words.iter().any(|word| text.contains(word))
 }
 
 /// Returns the last key of a pointer, with the `/` before it.
-fn last_key(pointer: &str) -> &str {
+pub(super) fn last_key(pointer: &str) -> &str {
     last_keys(pointer, 1)
 }
 
 /// Returns the last `count` keys of a pointer, each with the `/` before it. Guesses ignore the
 /// earlier keys: the first may be the name of a subchart, such as `authentik`, which says nothing
 /// about the value.
-fn last_keys(pointer: &str, count: usize) -> &str {
+pub(super) fn last_keys(pointer: &str, count: usize) -> &str {
     pointer.rmatch_indices('/').nth(count - 1).map_or(pointer, |(start, _)| &pointer[start..])
 }
 

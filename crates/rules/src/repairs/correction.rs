@@ -13,7 +13,7 @@ use super::{
     },
     guard,
     proposal::{Proposal, set_rollout_steps},
-    values::advise_values,
+    values::point_at_values,
 };
 use crate::{ManifestFacts, causes, check, push_new};
 use redis_conformance_base::redact::Redactor;
@@ -32,18 +32,17 @@ pub async fn advise_corrections(
 ) -> Option<(Fix, Option<Place>)> {
     let mut finding = finding_with_advice(facts, requested_fix, place)?;
 
-    // For a Helm chart, `advise_values` adds the values that make the change. It also replaces the
+    // For a Helm chart, `point_at_values` adds the values that make the change. It also replaces the
     // steps that the user must take before the rollout, so these are added again afterwards.
     let rollout_steps = finding.fix.as_ref()?.steps.clone();
-    let place_in_values = match releases {
-        Some(releases) => Box::pin(advise_values(facts, releases, &mut finding, redactor)).await,
-        None => None,
-    };
+    if let Some(releases) = releases {
+        Box::pin(point_at_values(facts, releases, &mut finding, &[], redactor)).await;
+    }
     let mut fix = finding.fix?;
     for step in rollout_steps {
         push_new(&mut fix.steps, step);
     }
-    Some((fix, place_in_values.or(finding.place)))
+    Some((fix, finding.place))
 }
 
 /// Returns a finding whose fix is the advice for the corrections in `requested_fix`. `None` if no

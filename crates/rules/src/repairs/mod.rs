@@ -7,6 +7,7 @@
 //! The shared edits are methods of [`ManifestFacts`], which describes the manifests from the view
 //! of one Redis. A *server* is a container that runs Redis or Sentinel.
 
+mod additions;
 mod candidates;
 mod copy;
 mod correction;
@@ -33,7 +34,7 @@ use redis_conformance_verdicts::finding::Finding;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 pub use trial::{TrialDeployment, new_findings, try_advice};
-pub use values::advise_values;
+pub use values::{point_at_values, point_predictions_at_values};
 
 /// The id of the group `redis` in the official images that are based on Alpine.
 const ALPINE_GROUP_ID: u64 = 1000;

@@ -39,20 +39,16 @@ impl Proposal {
         }
 
         let rule = CauseRule::with_id(&finding.id)?;
-        let repair = rule.repair.or(rule.trial_repair)?;
-        let edits = run_repair(
-            repair,
-            &ObjectIndex::with_root(&set, facts.objects.root),
-            facts.usage,
-            finding,
-        )?;
+        let index = ObjectIndex::with_root(&set, facts.objects.root);
+        let mut repairs = rule.repair.into_iter().chain(rule.trial_repair);
+        let edits = repairs.find_map(|repair| run_repair(repair, &index, facts.usage, finding))?;
         Some(Self { after: set.edited(&edits)?, edits })
     }
 }
 
 /// Returns the rule of the finding, if a report may show its advice. A predicted hint is left out.
 /// A hint that a run observed is kept, because the option `--require` can make the report show it.
-fn rule_if_shown(finding: &Finding) -> Option<&'static CauseRule> {
+pub(super) fn rule_if_shown(finding: &Finding) -> Option<&'static CauseRule> {
     let is_predicted_hint = finding.is_hint && finding.basis != Basis::Observed;
     if is_predicted_hint || finding.severity == Severity::Untested {
         return None;

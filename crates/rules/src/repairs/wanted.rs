@@ -9,6 +9,7 @@
 //! A *server* is a container that runs Redis or Sentinel. A *setting* is a line of its
 //! configuration, and a *field* is a part of a Kubernetes object.
 
+use super::additions::{Addition, AdditionKind};
 use redis_conformance_manifest::{
     Difference, ManifestSet, ObjectIndex, ObjectKey, Roles,
     json::every_text,
@@ -46,6 +47,8 @@ pub(super) struct SettingKey {
 pub(super) enum Want {
     /// A PersistentVolumeClaim holds the data of this workload. `size` is a quantity such as `1Gi`.
     Claim { workload: ObjectKey, size: String },
+    /// The workload has something that the chart may write in its own way.
+    Addition(Addition),
     /// A setting has this value. `None` means that the setting is absent.
     Setting { key: SettingKey, value: Option<String> },
     /// A field of an object has the value that the repair gives it, which is the `after` of this
@@ -102,6 +105,7 @@ impl Rendering {
                     || matches!(redis.data.volume, Volume::Template { .. });
                 defines_claim && has_claim_per_pod
             }
+            Want::Addition(addition) => addition.is_in(self),
             Want::Setting { key, value } => self.settings.get(key) == value.as_ref(),
             Want::Field(field) => {
                 let Some(object) = self.set.get(&field.key) else { return false };
@@ -199,7 +203,7 @@ pub(super) fn settings(server: &Server) -> BTreeMap<String, String> {
 }
 
 /// Whether the field, or a field above it, has one of these names.
-fn is_within(field: &Difference, names: &[&str]) -> bool {
+pub(super) fn is_within(field: &Difference, names: &[&str]) -> bool {
     field.pointer.split('/').any(|token| names.contains(&token))
 }
 
@@ -293,12 +297,17 @@ impl RepairGoal {
         let spared = &self.spared_workloads;
         self.wants.retain(|want| match want {
             Want::Setting { key, .. } => !spared.contains(&key.workload),
-            Want::Claim { .. } | Want::Field(_) => true,
+            Want::Claim { .. } | Want::Addition(_) | Want::Field(_) => true,
         });
     }
 
     pub(super) fn wants_claim(&self) -> bool {
         matches!(self.wants.first(), Some(Want::Claim { .. }))
+    }
+
+    /// Whether the goal is another architecture, which may change any object and setting.
+    pub(super) fn wants_sentinels(&self) -> bool {
+        matches!(&self.wants[..], [Want::Addition(addition)] if addition.kind == AdditionKind::Sentinels)
     }
 
     /// Whether every difference between the renderings is wanted, or serves a wanted result.
@@ -311,6 +320,10 @@ impl RepairGoal {
         after: &Rendering,
         enables_persistence: bool,
     ) -> bool {
+        if self.wants_sentinels() {
+            return true;
+        }
+
         let settings = before.changed_settings(after);
         if !settings.iter().all(|setting| self.allows_setting(setting, enables_persistence)) {
             return false;
@@ -355,10 +368,11 @@ impl RepairGoal {
     }
 
     fn allows_field(&self, field: &Difference, enables_persistence: bool) -> bool {
-        let is_wanted = self
-            .wants
-            .iter()
-            .any(|want| matches!(want, Want::Field(wanted) if is_wanted_change(field, wanted)));
+        let is_wanted = self.wants.iter().any(|want| match want {
+            Want::Field(wanted) => is_wanted_change(field, wanted),
+            Want::Addition(addition) => addition.includes(field),
+            Want::Claim { .. } | Want::Setting { .. } => false,
+        });
         let may_come_with_persistence =
             is_storage(field) || is_within(field, &STORAGE_RELATED_FIELDS);
         // A chart changes an annotation to make its pods restart.

@@ -19,7 +19,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::{config_file::Config, spec::System};
 use redis_conformance_rules as rules;
-use redis_conformance_target::WithoutProgram;
+use redis_conformance_target::{InactiveObject, InactiveObjects, WithoutProgram};
 use redis_conformance_verdicts::{Cause, finding::Finding, survival::Survival};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -115,12 +115,15 @@ pub struct Subject {
     /// Every path that was rendered so far.
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
     pub releases: OnceLock<Arc<Releases>>,
+    /// The releases of each other path that was rendered, such as an overlay.
+    other_releases: std::sync::Mutex<BTreeMap<PathBuf, Arc<Releases>>>,
     /// The Redis that still cannot be run after operators have created their objects. Until then it
     /// is `None`, and the list in `releases` applies.
     pub untested: Option<Vec<Untested>>,
 
     // Recorded while scenarios run.
     remarks: std::sync::Mutex<BTreeSet<String>>,
+    inactive: std::sync::Mutex<InactiveObjects>,
     crashes: std::sync::Mutex<Vec<ExporterCrash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
     pub(crate) start_history: StartHistory,
@@ -212,7 +215,9 @@ impl Subject {
             applied_manifests: OnceCell::new(),
             rendered: Mutex::default(),
             releases: OnceLock::new(),
+            other_releases: std::sync::Mutex::default(),
             remarks: std::sync::Mutex::default(),
+            inactive: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
             first_starts: std::sync::Mutex::default(),
             start_history: StartHistory::default(),
@@ -232,10 +237,17 @@ impl Subject {
         lock(&self.remarks).insert(remark.into());
     }
 
+    /// Records an object that has no effect on the target. All with one reason share a remark.
+    pub(crate) fn record_inactive(&self, object: InactiveObject) {
+        lock(&self.inactive).add(object);
+    }
+
     /// Returns the remarks that were added, sorted.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
-        lock(&self.remarks).iter().cloned().collect()
+        let mut remarks = lock(&self.remarks).clone();
+        remarks.extend(lock(&self.inactive).remarks());
+        remarks.into_iter().collect()
     }
 
     /// Remembers a crash, so that later scenarios can leave the exporter out.
@@ -558,7 +570,7 @@ impl Subject {
             return Variant::Overlay(variant.system.manifests.clone(), variant.manifests().await);
         }
 
-        let overlay = self.system.tree.join("overlays").join(name);
+        let overlay = self.overlay_path(name);
         if overlay.under(self.options.root()).is_dir() {
             let rendered = match self.render_overlay(&overlay).await {
                 Ok(set) => self.add_supplied_objects(set).await,
@@ -645,6 +657,18 @@ impl Subject {
         self.releases.get().map(Arc::as_ref)
     }
 
+    /// Returns the Helm releases of a variant that the user wrote. `None` until it is rendered.
+    pub(crate) fn releases_of_variant(&self, name: &str) -> Option<Arc<Releases>> {
+        match self.parts.variants.get(name) {
+            Some(variant) => variant.releases.get().cloned(),
+            None => lock(&self.other_releases).get(&self.overlay_path(name)).cloned(),
+        }
+    }
+
+    fn overlay_path(&self, name: &str) -> PathBuf {
+        self.system.tree.join("overlays").join(name)
+    }
+
     /// Returns the objects that may be a Redis but cannot be run.
     pub fn untested(&self) -> &[Untested] {
         if let Some(untested) = &self.untested {
@@ -684,8 +708,7 @@ impl Subject {
         cache.insert(path.to_owned(), self.store_releases_and_take_set(path, loaded));
     }
 
-    /// Returns the loaded manifests. Also stores their Helm releases if the path is the system's
-    /// own.
+    /// Returns the loaded manifests, and stores their Helm releases.
     fn store_releases_and_take_set(&self, path: &Path, loaded: LoadResult) -> Rendered {
         let has_variants = self.parts.is_variant || !self.parts.variants.is_empty();
         let is_chart =
@@ -701,6 +724,8 @@ impl Subject {
 
         if path == self.system.manifests {
             self.releases.get_or_init(|| Arc::new(releases));
+        } else {
+            lock(&self.other_releases).insert(path.to_owned(), Arc::new(releases));
         }
         Ok(Arc::new(set))
     }

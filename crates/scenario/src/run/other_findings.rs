@@ -106,18 +106,15 @@ async fn unreported_predictions(
     let mut findings =
         not_yet_reported(subject.predictions().await, reported, comes_from_guarantee);
 
-    for finding in &mut findings {
-        let redis = rules::concerned_redis(&roles, finding).next();
-        if let Some(redis) = redis
-            && let Some(releases) = subject.releases()
-            && !releases.has_no_rendered_chart()
-        {
-            let usage = subject.config.usage(&applications, redis);
-            let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
-            let values_place =
-                Box::pin(rules::advise_values(&facts, releases, finding, redactor)).await;
-            finding.move_to_values_line(values_place);
-        }
+    if let Some(releases) = subject.releases() {
+        Box::pin(rules::point_predictions_at_values(
+            &mut findings,
+            (&index, &roles),
+            |redis| subject.config.usage(&applications, redis),
+            releases,
+            redactor,
+        ))
+        .await;
     }
     findings
 }

@@ -191,11 +191,16 @@ async fn advise_corrections(
         return Some((fix, None));
     }
 
-    let releases = stage.case.subject.releases();
+    let releases = stage.releases();
     let redactor = stage.evidence().redactor();
     let (mut fix, place) =
-        rules::advise_corrections(&facts, requested, place.cloned(), releases, redactor).await?;
-    if edits_base_file && let Some(variant) = &stage.overlay {
+        rules::advise_corrections(&facts, requested, place.cloned(), releases.as_deref(), redactor)
+            .await?;
+    let edits_own_values = fix.values.is_some() && stage.variant_has_own_values();
+    if edits_base_file
+        && !edits_own_values
+        && let Some(variant) = &stage.overlay
+    {
         fix.text = format!(
             "{} The variant {variant} shares this file: if only the variant needs the change, make \
              it there.",

@@ -28,7 +28,7 @@ const LOGIN_SETTINGS: [&str; 7] =
     ["requirepass", "user", "aclfile", "tls-port", "tls-auth-clients", "protected-mode", "bind"];
 
 /// The kinds of objects that a repair may add.
-const ADDABLE_KINDS: [&str; 2] = ["PersistentVolumeClaim", "ConfigMap"];
+const ADDABLE_KINDS: [&str; 3] = ["PersistentVolumeClaim", "ConfigMap", "PodDisruptionBudget"];
 
 /// The fields of a workload that a [`Correction`] may change. Either the guard judges their
 /// effects, or they cannot affect data or access.

@@ -10,17 +10,26 @@
 //! that weaken Redis.
 
 #[cfg(test)]
+mod addition_tests;
+#[cfg(test)]
 mod tests;
 
 use super::{
+    additions::{Addition, AdditionKind},
     candidates::ValueGuesser,
+    concerned_redis,
     guard::{self, AcceptedRepair},
-    proposal::{Proposal, has_shown_repair, set_rollout_steps, with_references},
+    proposal::{
+        Proposal, has_shown_repair, has_shown_trial_repair, is_correction, rule_if_shown,
+        set_rollout_steps, with_references,
+    },
     wanted::{Rendering, RepairGoal, Want, settings},
 };
 use crate::{
-    Category, ManifestFacts, category,
-    causes::{empty_master_wipes_replicas, grace_period_too_short, out_of_memory},
+    Category, CauseRule, ManifestFacts, category,
+    causes::{
+        empty_master_wipes_replicas, grace_period_too_short, memory_unbounded, out_of_memory,
+    },
     check,
 };
 use redis_conformance_base::redact::{
@@ -28,8 +37,12 @@ use redis_conformance_base::redact::{
     names::{SecretKind, mentions},
 };
 use redis_conformance_manifest::{
-    Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, ValueChange,
-    ValueSearches, Workload, pointer, roles::Server,
+    Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, Roles, ValueChange,
+    ValueSearches, Workload,
+    applications::RedisUsage,
+    pointer,
+    roles::{Redis, Server},
+    with_field_addresses,
 };
 use redis_conformance_verdicts::finding::{Finding, Severity};
 use serde_json::Value;
@@ -41,44 +54,137 @@ const MAX_GUESSES: usize = 16;
 /// values or the time.
 const CONFIRMATION_RENDERINGS: usize = 8;
 
-/// Adds chart values to the advice of a finding. Returns the line in the user's files that they
-/// change, or `None` if there is no such line or no values were found.
-pub async fn advise_values(
+const NO_VALUE: &str = " The chart seems to have no value that changes only this: patch its \
+                        output, or change its template.";
+const NOT_SEARCHED: &str = " No value of the chart was tried for this: look for one, or patch the \
+                            chart's output.";
+const OUT_OF_TIME: &str = " The search for the chart's values ran out of time.";
+const OUT_OF_TIME_BEFORE_FIX: &str =
+    " The search for the chart's values ran out of time; `fix` searches longer.";
+
+/// The result of looking for the values for one finding.
+enum SearchResult {
+    Found(ProvenValues),
+    NoValue,
+    /// It is not known what the chart should render, or a patch overrides that.
+    NotSearched,
+    OutOfTime,
+}
+
+/// Calls [`point_at_values`] for findings that were predicted from these manifests.
+pub async fn point_predictions_at_values(
+    findings: &mut [Finding],
+    (objects, roles): (&ObjectIndex<'_>, &Roles),
+    usage_of: impl Fn(&Redis) -> RedisUsage,
+    releases: &Releases,
+    redactor: &Redactor,
+) {
+    if releases.has_no_rendered_chart() || findings.is_empty() {
+        return;
+    }
+    let addressed = with_field_addresses(objects.manifests);
+    let by_address =
+        check(&ObjectIndex::with_root(&addressed, objects.root), &Roles::of(&addressed), &usage_of);
+
+    for finding in findings {
+        let Some(redis) = concerned_redis(roles, finding).next() else { continue };
+        let usage = usage_of(redis);
+        let facts = ManifestFacts::new(objects, roles, redis, &usage);
+        Box::pin(point_at_values(&facts, releases, finding, &by_address, redactor)).await;
+    }
+}
+
+/// Gives a finding about a chart its values, and moves it from the template to the user's files.
+/// If there are no values and the finding stays in the template, its advice says why.
+///
+/// `by_address` has the same findings for a copy of the manifests in which each location is the
+/// address of a field. It shows which value the template has copied into the line of a finding.
+pub async fn point_at_values(
     facts: &ManifestFacts<'_>,
     releases: &Releases,
     finding: &mut Finding,
+    by_address: &[Finding],
     redactor: &Redactor,
-) -> Option<Place> {
-    if !has_shown_repair(finding) {
-        return None;
-    }
-    let values = releases.values_for(applied_workload_of(facts, finding)?)?;
+) {
+    let is_shown = is_correction(finding) || rule_if_shown(finding).is_some();
+    let workload = applied_workload_of(facts, finding).filter(|_| is_shown);
+    let Some(values) = workload.and_then(|workload| releases.values_for(workload)) else {
+        finding.move_to_values_line(source_value(facts, releases, finding, by_address));
+        return;
+    };
 
-    // The searches share a cache of results and a budget of time. A search that used up the budget
-    // may have missed values, so its result is not cached.
+    let why_no_values = match cached_search(facts, &values, finding).await {
+        SearchResult::Found(proven) => {
+            let place = add_to_advice(proven, &values, finding, redactor);
+            finding.move_to_values_line(place);
+            return;
+        }
+        SearchResult::NoValue => NO_VALUE,
+        SearchResult::NotSearched => NOT_SEARCHED,
+        SearchResult::OutOfTime if has_shown_repair(finding) => OUT_OF_TIME_BEFORE_FIX,
+        SearchResult::OutOfTime => OUT_OF_TIME,
+    };
+
+    finding.move_to_values_line(source_value(facts, releases, finding, by_address));
+    let is_in_template = finding.place.as_ref().is_none_or(|place| {
+        values.objects.objects.iter().any(|object| object.place.file == place.file)
+    });
+    if is_in_template && let Some(fix) = &mut finding.fix {
+        fix.text.push_str(why_no_values);
+    }
+}
+
+/// Returns the location of the value that the template has copied into the line of a finding.
+fn source_value(
+    facts: &ManifestFacts<'_>,
+    releases: &Releases,
+    finding: &Finding,
+    by_address: &[Finding],
+) -> Option<Place> {
+    let same_finding = by_address
+        .iter()
+        .find(|other| other.id == finding.id && other.subject == finding.subject)?;
+    let address = same_finding.place.as_ref()?;
+    let (object, line_text) = facts.objects.manifests.object_and_line_at(address)?;
+    releases.values_for(object)?.source_of(&line_text)
+}
+
+/// Searches within the release's budget of time, unless an earlier search has the answer.
+async fn cached_search(
+    facts: &ManifestFacts<'_>,
+    values: &EffectiveValues<'_>,
+    finding: &Finding,
+) -> SearchResult {
+    let has_goal = has_shown_repair(finding)
+        || has_shown_trial_repair(finding)
+        || AdditionKind::for_rule(&finding.id).is_some();
+    let Some(fix) = finding.fix.as_ref().filter(|_| has_goal) else {
+        return SearchResult::NotSearched;
+    };
+
     let mut searches = values.searches().await;
-    let fix = finding.fix.as_ref()?;
     let cache_key =
         format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
-    if !searches.results.contains_key(&cache_key) && !searches.budget.is_exhausted {
-        // Only the time between `resume` and `end_step` counts against the budget.
-        searches.budget.resume();
-        let result = Box::pin(search(facts, &values, finding, &mut searches)).await;
-        searches.budget.end_step();
-        if !searches.budget.is_exhausted {
-            searches.results.insert(cache_key.clone(), result);
-        }
+    if let Some(cached) = searches.results.get(&cache_key) {
+        return cached.clone().map_or(SearchResult::NoValue, SearchResult::Found);
+    }
+    if searches.budget.is_exhausted {
+        return SearchResult::OutOfTime;
     }
 
-    let Some(result) = searches.results.get(&cache_key).cloned() else {
-        let fix = finding.fix.as_mut()?;
-        fix.text
-            .push_str(" The search for the chart's values ran out of time; `fix` searches longer.");
-        return None;
-    };
-    // A finished search may have found no values.
-    let proven = result?;
-    add_to_advice(proven, &values, finding, redactor)
+    // Only the time between `resume` and `end_step` counts against the budget.
+    searches.budget.resume();
+    let result = Box::pin(search(facts, values, finding, &mut searches)).await;
+    searches.budget.end_step();
+
+    match &result {
+        // A search that used up the budget may have missed values.
+        _ if searches.budget.is_exhausted => return SearchResult::OutOfTime,
+        SearchResult::Found(proven) => _ = searches.results.insert(cache_key, Some(proven.clone())),
+        SearchResult::NoValue => _ = searches.results.insert(cache_key, None),
+        SearchResult::NotSearched | SearchResult::OutOfTime => {}
+    }
+    result
 }
 
 /// Writes proven values and their cautions into the advice. Returns the line in the user's files
@@ -91,7 +197,10 @@ fn add_to_advice(
 ) -> Option<Place> {
     let ProvenValues { changes, risks, preparations } = proven;
     let fix = finding.fix.as_mut()?;
-    let yaml = values.yaml_to_paste(&changes);
+    let mut yaml = values.yaml_to_paste(&changes);
+    if finding.id == memory_unbounded::RULE.id {
+        yaml.insert_str(0, "# The size is an example: choose it for your data.\n");
+    }
     let (first_pointer, _) = changes.first()?;
     let key = dotted_path(first_pointer);
 
@@ -124,10 +233,15 @@ pub(super) async fn edits(
     releases: &Releases,
     finding: &Finding,
 ) -> Option<Vec<Edit>> {
+    // Advice may also come from an addition or a trial repair, which are never written.
+    CauseRule::with_id(&finding.id)?.repair?;
+
     let values = releases.values_for(applied_workload_of(facts, finding)?)?;
     let mut searches = ValueSearches::default();
-    let proven = Box::pin(search(facts, &values, finding, &mut searches)).await?;
-    values.edits(&proven.changes)
+    match Box::pin(search(facts, &values, finding, &mut searches)).await {
+        SearchResult::Found(proven) => values.edits(&proven.changes),
+        SearchResult::NoValue | SearchResult::NotSearched | SearchResult::OutOfTime => None,
+    }
 }
 
 /// Returns the workload of the server that the finding is about, as it is applied to the cluster.
@@ -137,17 +251,19 @@ fn applied_workload_of<'a>(facts: &ManifestFacts<'a>, finding: &Finding) -> Opti
     facts.objects.get(&server.id.workload)
 }
 
-/// Searches for values that repair the finding. `None` if none are found.
+/// Searches for values that repair the finding.
 async fn search(
     facts: &ManifestFacts<'_>,
     values: &EffectiveValues<'_>,
     finding: &Finding,
     searches: &mut ValueSearches,
-) -> Option<ProvenValues> {
+) -> SearchResult {
     // Kustomize may rename the workload. The search works on the chart's own output, so it makes
     // the finding use the name that the chart gives.
     // `values.objects` is that output, and `values.key` is the key of the workload in it.
-    let applied_workload = applied_workload_of(facts, finding)?;
+    let Some(applied_workload) = applied_workload_of(facts, finding) else {
+        return SearchResult::NotSearched;
+    };
     let before = Rendering::new(values.objects.clone());
     let finding = &Finding {
         subject: finding
@@ -168,6 +284,7 @@ async fn search(
         || (finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty());
     let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
     let mut goal = RepairGoal::between(&before, &repaired, redis_without_claim);
+    goal.wants.extend(Addition::for_rule(&finding.id, &before, &values.key).map(Want::Addition));
     if finding.id == out_of_memory::RULE.id {
         // A `maxmemory` that suits this workload does not suit one with another memory limit.
         goal.spare_workloads_with_other_limit(&before, &values.key);
@@ -180,7 +297,7 @@ async fn search(
 
     let search = ValueSearch { facts, values, finding, before, goal, tolerated_errors };
     if search.goal.wants.is_empty() || search.is_patched(applied_workload) {
-        return None;
+        return SearchResult::NotSearched;
     }
 
     // Guess values from the templates of the workload and of the objects that it refers to.
@@ -189,14 +306,16 @@ async fn search(
         values.objects.get(&values.key),
     ));
     let candidates = ValueGuesser::new(values, &templates, &edits, &repaired.set);
-    let accepted = search.run(&candidates, searches).await?;
+    let Some(accepted) = search.run(&candidates, searches).await else {
+        return SearchResult::NoValue;
+    };
 
     // With random templates, a guess may have worked only by chance.
     let is_random = templates.iter().any(|(_, text)| depends_on_chance(text));
     if is_random && !search.is_reproducible(&accepted, searches).await {
-        return None;
+        return SearchResult::NoValue;
     }
-    Some(search.with_rollout_steps(accepted))
+    SearchResult::Found(search.with_rollout_steps(accepted))
 }
 
 /// Returns the id and the subject of each error that the rules predict.
@@ -259,7 +378,7 @@ impl ValueSearch<'_> {
             self.before.roles.servers().filter(|server| server.id.workload == self.values.key);
 
         self.goal.wants.iter().any(|want| match want {
-            Want::Claim { .. } => false,
+            Want::Claim { .. } | Want::Addition(_) => false,
             Want::Field(field) => {
                 field.key == self.values.key
                     && applied.at(&field.pointer) != rendered.at(&field.pointer)
@@ -381,7 +500,11 @@ impl ValueSearch<'_> {
             return None;
         }
 
-        let guard_notes = guard::judge(&self.before.set, &after.set, &self.finding.subject).ok()?;
+        let guard_notes = if self.goal.wants_sentinels() {
+            guard::judge_correction(&self.before.set, &after.set).ok()?
+        } else {
+            guard::judge(&self.before.set, &after.set, &self.finding.subject).ok()?
+        };
         Some(AcceptedValues { changes, after, guard_notes })
     }
 
@@ -406,10 +529,19 @@ impl ValueSearch<'_> {
     fn with_rollout_steps(&self, accepted: AcceptedValues) -> ProvenValues {
         let AcceptedValues { changes, after, guard_notes } = accepted;
         let mut risks = guard_notes.cautions();
-        risks.extend(self.restart_risk(&after).map(str::to_owned));
+        let differences = self.before.set.differences(&after.set);
+        let restarts_redis =
+            differences.iter().any(|field| field.key.kind != "PodDisruptionBudget");
+        if restarts_redis {
+            risks.extend(self.restart_risk(&after).map(str::to_owned));
+        }
+        if self.goal.wants_sentinels() {
+            let risk = "These values may also change scripts and Services. Compare the chart's \
+                        output, and back the data up.";
+            risks.push(risk.into());
+        }
 
         let mut preparations = guard_notes.preparations;
-        let differences = self.before.set.differences(&after.set);
         let changes_only_config = differences
             .iter()
             .all(|field| ["ConfigMap", "Secret"].contains(&field.key.kind.as_str()));

@@ -118,7 +118,7 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     } else {
         // Without the time limit, which would count the other tests of this process.
         let values = releases.values_for(applied_workload_of(&facts, &finding).unwrap()).unwrap();
-        if let Some(found) =
+        if let SearchResult::Found(found) =
             Box::pin(search(&facts, &values, &finding, &mut ValueSearches::default())).await
         {
             add_to_advice(found, &values, &mut finding, &redactor);

@@ -411,16 +411,22 @@ async fn every_redis_has_version(world: &mut World, minimum: String) -> StepResu
             return Err(Failure::broken(format!("{} does not report its version", redis.name)));
         };
 
+        // Valkey also reports the version of Redis that it is compatible with.
+        let server = match info.as_str().and_then(|info| replies::field(info, "valkey_version")) {
+            Some(valkey) => format!("Valkey {valkey} (as Redis {version})"),
+            None => format!("Redis {version}"),
+        };
+
         if version_numbers(version) < version_numbers(&minimum) {
             // If a stand-in runs in place of the image, its old version says nothing about the
             // image, so the violation becomes a skipped check.
-            let failure = Failure::violated(format!("{} is Redis {version}", redis.name))
-                .titled(&format!("{} runs Redis {version}, which is too old", redis.name))
+            let failure = Failure::violated(format!("{} is {server}", redis.name))
+                .titled(&format!("{} runs {server}, which is too old", redis.name))
                 .pointing_to(world.stage.place_of_field("/image"))
                 .skipped_if_explained_by(doubt_about_version.clone());
             failures.push(failure);
         }
-        world.stage.note(format!("Redis {version}"));
+        world.stage.note(server);
     }
     Failure::all(failures)
 }

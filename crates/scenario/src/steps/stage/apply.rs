@@ -135,9 +135,10 @@ impl ScenarioStage {
         applied: &Applied,
         objects: &[Object],
     ) {
-        for remark in self.condense_remarks(&applied.remarks) {
+        for remark in applied.other_remarks() {
             self.case.subject.remark(remark);
         }
+        self.report_inactive(&applied.inactive);
 
         let needed_containers = self.containers_that_redis_needs();
         for WithoutProgram { owner, container, image, reason } in &applied.without_program {

@@ -18,8 +18,8 @@ use crate::{
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
-    Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
-    compose, folders_near, home,
+    Completed, ManifestSet, Place, Releases, Surroundings, applications::ApplicationAnalysis,
+    complete, compose, folders_near, home,
 };
 use redis_conformance_plan::mutants::Change;
 use redis_conformance_target::Capability;
@@ -124,6 +124,25 @@ impl ScenarioStage {
             Variant::Overlay(path, rendered) => self.use_overlay(name, &path, rendered).await,
             Variant::Derived => self.derive_variant(name).await,
         }
+    }
+
+    /// Returns the Helm releases that rendered the scenario's manifests: those of its variant, or
+    /// else those of the system.
+    pub(in crate::steps) fn releases(&self) -> Option<Arc<Releases>> {
+        let subject = &self.case.subject;
+        match &self.overlay {
+            Some(name) => subject.releases_of_variant(name),
+            None => subject.releases.get().cloned(),
+        }
+    }
+
+    /// Whether the scenario's variant reads Helm values from a file that the system does not read.
+    pub(in crate::steps) fn variant_has_own_values(&self) -> bool {
+        let Some(releases) = self.releases() else { return false };
+        let of_system =
+            self.case.subject.releases().into_iter().flat_map(Releases::places_of_values);
+        let system_files: Vec<_> = of_system.map(|place| &place.file).collect();
+        releases.places_of_values().any(|place| !system_files.contains(&&place.file))
     }
 
     /// Records that the scenario uses a variant that the user wrote, and returns its set.

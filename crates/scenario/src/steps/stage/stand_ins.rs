@@ -19,7 +19,7 @@ use redis_conformance_manifest::{
     Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
     describe_unrelated_objects, is_built_in,
 };
-use redis_conformance_target::{Capability, Manner, Target};
+use redis_conformance_target::{Capability, InactiveObject, Manner, Target};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -266,36 +266,42 @@ impl ScenarioStage {
         Ok(())
     }
 
-    /// Shortens the remarks that the target made when it applied the set. All remarks about
-    /// unrelated objects, such as an Ingress of another application, are replaced by one summary.
-    pub(super) fn condense_remarks(&self, remarks: &[String]) -> Vec<String> {
-        let mut remarks = remarks.to_vec();
+    /// Reports the objects that have no effect on the target. The unrelated ones, such as an
+    /// Ingress of another application, get one summary.
+    pub(super) fn report_inactive(&self, objects: &[InactiveObject]) {
+        if objects.is_empty() {
+            return;
+        }
+
+        let unrelated = self.unrelated_to_summarise();
+        let mut summarised_kinds = Vec::new();
+        for object in objects {
+            if unrelated.contains(&object.key) {
+                summarised_kinds.push(object.key.kind.as_str());
+            } else {
+                self.case.subject.record_inactive(object.clone());
+            }
+        }
+        if let Some(summary) = describe_unrelated_objects(summarised_kinds.into_iter()) {
+            self.case.subject.remark(summary);
+        }
+    }
+
+    /// Returns the unrelated objects, except workloads such as a Rollout, and monitoring objects.
+    fn unrelated_to_summarise(&self) -> BTreeSet<ObjectKey> {
         // Only a user's own scenario applies unrelated objects, because its steps may need any.
         if self.has_only_needed_objects || self.case.is_built_in() {
-            return remarks;
+            return BTreeSet::new();
         }
-        let Some(set) = &self.set else { return remarks };
+        let Some(set) = &self.set else { return BTreeSet::new() };
 
         let workloads: Vec<ObjectKey> =
             set.workloads().map(|workload| workload.object.key()).collect();
-        let unrelated = set.unrelated(&Roles::of(set), &workloads);
-
-        let mut summarised_kinds = Vec::new();
-        for key in &unrelated {
-            // The remarks about a workload such as a Rollout, and about monitoring objects, are
-            // kept.
-            let is_custom_workload = set.get(key).is_some_and(Object::is_custom_workload);
-            if is_custom_workload || MONITORING_KINDS.contains(&key.kind.as_str()) {
-                continue;
-            }
-            let prefix = format!("{key} at ");
-            if remarks.iter().any(|remark| remark.starts_with(&prefix)) {
-                remarks.retain(|remark| !remark.starts_with(&prefix));
-                summarised_kinds.push(key.kind.as_str());
-            }
-        }
-        remarks.extend(describe_unrelated_objects(summarised_kinds.into_iter()));
-        remarks
+        set.unrelated(&Roles::of(set), &workloads)
+            .into_iter()
+            .filter(|key| !set.get(key).is_some_and(Object::is_custom_workload))
+            .filter(|key| !MONITORING_KINDS.contains(&key.kind.as_str()))
+            .collect()
     }
 
     /// Whether the object was made for this run, because no file holds it.

@@ -84,12 +84,12 @@ impl World {
             }
         }
 
-        if let Some(releases) = self.stage.case.subject.releases()
+        if let Some(releases) = self.stage.releases()
             && !releases.has_no_rendered_chart()
             && !diagnosis.findings.is_empty()
         {
             let addresses = values::diagnose_by_address(plan, observation, symptoms);
-            Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
+            Box::pin(values::point_at_values(&mut diagnosis, &addresses, &releases, plan)).await;
         }
 
         // A Redis that serves clients without a login fails the scenario of an event of `verify

@@ -4,14 +4,13 @@
 //! module adds advice on the chart's values, and moves the finding to the value behind that line.
 //!
 //! A symptom is a problem that a run observed, such as lost writes. The rules explain symptoms with
-//! findings, each of which has a location ([`Place`]) in the manifests.
+//! findings, each of which has a location in the manifests.
 
-use redis_conformance_manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses};
+use redis_conformance_manifest::{ObjectIndex, Releases, Roles, with_field_addresses};
 use redis_conformance_observation::{observation::EventObservation, result::Symptom};
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{ManifestFacts, ObservationDiagnosis};
 use redis_conformance_survival::run::SurvivalPlan;
-use redis_conformance_verdicts::finding::Finding;
 
 /// Diagnoses the symptoms again, to learn which field of which object each finding is about.
 ///
@@ -48,30 +47,14 @@ pub(super) async fn point_at_values(
     let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
 
     for finding in &mut diagnosis.findings {
-        let advised_place = rules::advise_values(&facts, releases, finding, &plan.redactor).await;
-        let place = advised_place.or_else(|| source_value(finding, by_address, releases, plan));
-        let Some(place) = place else { continue };
+        let old_place = finding.place.clone();
+        rules::point_at_values(&facts, releases, finding, &by_address.findings, &plan.redactor)
+            .await;
 
         for cause in &mut diagnosis.causes {
-            if cause.place.is_some() && cause.place == finding.place {
-                cause.place = Some(place.clone());
+            if cause.place.is_some() && cause.place == old_place {
+                cause.place.clone_from(&finding.place);
             }
         }
-        finding.move_to_values_line(Some(place));
     }
-}
-
-/// Returns the location of the value that the template has copied into the line of a finding.
-fn source_value(
-    finding: &Finding,
-    by_address: &ObservationDiagnosis,
-    releases: &Releases,
-    plan: &SurvivalPlan,
-) -> Option<Place> {
-    let same_finding = by_address
-        .findings
-        .iter()
-        .find(|other| other.id == finding.id && other.subject == finding.subject)?;
-    let (object, line_text) = plan.set.object_and_line_at(same_finding.place.as_ref()?)?;
-    releases.values_for(object)?.source_of(&line_text)
 }
