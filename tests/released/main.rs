@@ -10,6 +10,7 @@ mod init;
 mod library;
 mod paths;
 mod promises;
+mod recovery;
 mod reports;
 mod shop;
 mod types;

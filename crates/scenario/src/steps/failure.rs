@@ -237,6 +237,15 @@ impl Failure {
         self
     }
 
+    /// Ends the message of a violation with a line that helps to read it.
+    pub(super) fn explained(mut self, line: &str) -> Self {
+        if let FailureReason::Violated(message) = &mut self.why {
+            message.push('\n');
+            message.push_str(line);
+        }
+        self
+    }
+
     /// Begins the message with `step` and a colon. That text says where the failure happened, such
     /// as in which step or line.
     pub(super) fn prefixed_by(mut self, step: &str) -> Self {

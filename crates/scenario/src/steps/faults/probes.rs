@@ -11,8 +11,8 @@ use super::node::last_victim;
 use crate::steps::{
     Circumstance, Failure, Premise, StepResult, World,
     faults::{
-        last_fault_or_healing_time, recovery::check_ready_within_limit_from,
-        watch::run_with_updated_records,
+        last_fault_or_healing_time, record::record_bounded_time,
+        recovery::check_ready_within_limit_from, watch::run_with_updated_records,
     },
 };
 use cucumber::then;
@@ -146,6 +146,7 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
         return Err(blame_readiness_probe(world, &run, &victim, failure));
     }
 
+    record_bounded_time(world, clock_start + with_margin(limit));
     let seconds = clock_start.elapsed().as_secs_f64();
     world.stage.note(format!("the frozen Redis left the Service after {seconds:.1} s"));
     Ok(())
@@ -249,6 +250,7 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
         .met(format!("{} to be restarted", victim.pod), || poll_restart(&run, &victim))
         .await
         .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
+    record_bounded_time(world, clock_start + with_margin(limit));
     world
         .stage
         .note(format!("it was restarted after {:.1} s", clock_start.elapsed().as_secs_f64()));
@@ -276,8 +278,8 @@ async fn redis_was_not_restarted(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// The time counts from the last fault. The limit follows from the probes and
-/// `terminationGracePeriodSeconds` of each Redis that it hit.
+/// The time counts as for `Redis is ready within`. The limit follows from the probes and
+/// `terminationGracePeriodSeconds` of each Redis that the last fault hit.
 #[then("Redis is ready within the time that its probes and grace period allow")]
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
     world.require_earlier_change();

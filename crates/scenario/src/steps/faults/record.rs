@@ -55,6 +55,18 @@ pub(super) struct FaultRecord {
     pub(super) first_check_step: Option<usize>,
     /// Whether a step has checked the recovery from the fault against a time limit.
     pub(super) is_recovery_timed: bool,
+    /// The end of the last check that held the time since the fault to a limit of its own.
+    pub(super) bounded_until: Option<Instant>,
+    /// Whether a step has checked the recoveries from `earlier_faults` against a time limit.
+    pub(super) are_earlier_faults_timed: bool,
+}
+
+/// The moment from which the time until Redis is ready counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ClockStart {
+    pub(super) at: Instant,
+    /// Names the moment in a message, such as `the fault`.
+    pub(super) description: &'static str,
 }
 
 /// A fault after which the same step injected another one.
@@ -81,6 +93,19 @@ impl FaultRecord {
     /// Returns the moment from which recovery counts: the fault or its healing, whichever is later.
     pub(super) fn recovery_start(&self) -> Option<Instant> {
         self.fault_healed_at.max(self.fault_began_at)
+    }
+
+    /// Returns where the part of the outage begins that no check has bounded yet.
+    pub(super) fn unbounded_since(&self) -> Option<ClockStart> {
+        let moments = [
+            (self.fault_began_at, "the fault"),
+            (self.fault_healed_at, "the healing of the fault"),
+            (self.bounded_until, "the end of the last check with a time limit"),
+        ];
+        moments
+            .into_iter()
+            .filter_map(|(at, description)| Some(ClockStart { at: at?, description }))
+            .max_by_key(|start| start.at)
     }
 
     /// Whether the step hit Redis, injected a fault into an application, or ended any process.
@@ -354,6 +379,18 @@ pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Insta
     if let Some(record) = world.fault_timeline.last_redis_record() {
         record.is_recovery_timed = true;
     }
+    if let Some(Limit { span, .. }) = &world.fault_timeline.recovery_limit {
+        record_bounded_time(world, began + span.until.saturating_sub(span.from));
+    }
+}
+
+/// Records that the current check has held the time since the last fault of Redis to its limit.
+/// A check may run after its `deadline`, and has not bounded the time since then.
+pub(super) fn record_bounded_time(world: &mut World, deadline: Instant) {
+    update(world);
+    if let Some(record) = world.fault_timeline.last_redis_record() {
+        record.bounded_until = record.bounded_until.max(Some(deadline.min(Instant::now())));
+    }
 }
 
 /// Records that the current step lets Redis come back. The recovery from the last fault counts from
@@ -421,4 +458,30 @@ fn add_event(world: &mut World, kind: EventKind, description: &str, age: Duratio
         _ => "recovery",
     };
     world.stage.evidence().timeline(label, json!({ label: description }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::no_check(None, None, 0, "the fault")]
+    #[case::a_check(None, Some(5), 5, "the end of the last check with a time limit")]
+    #[case::healed_after_a_check(Some(9), Some(5), 9, "the healing of the fault")]
+    fn time_that_a_check_has_bounded_is_not_counted_again(
+        #[case] healed: Option<u64>,
+        #[case] bounded: Option<u64>,
+        #[case] expected: u64,
+        #[case] description: &'static str,
+    ) {
+        let began = Instant::now();
+        let after = |seconds| began + Duration::from_secs(seconds);
+        let record = FaultRecord {
+            fault_began_at: Some(began),
+            fault_healed_at: healed.map(after),
+            bounded_until: bounded.map(after),
+            ..FaultRecord::default()
+        };
+        assert_eq!(record.unbounded_since(), Some(ClockStart { at: after(expected), description }));
+    }
 }

@@ -1,9 +1,10 @@
 //! Steps that check how long Redis takes to recover.
 //!
-//! The time counts from the fault or its healing, however long the steps since then have taken. So
-//! a check relies on the polls that the *run* ([`SurvivalRun`]) has made meanwhile. A [`Recovery`]
-//! holds the last poll that saw a problem (`last_failing_poll`), and the first poll since which all
-//! is well (`held_since`). The real moment of recovery lies between the two.
+//! The time counts from the fault or its healing, however long the steps since then have taken. Only
+//! `Redis is ready within` leaves out the time that an earlier check has bounded. So a check relies
+//! on the polls that the *run* ([`SurvivalRun`]) has made meanwhile. A [`Recovery`] holds the last
+//! poll that saw a problem (`last_failing_poll`), and the first poll since which all is well
+//! (`held_since`). The real moment of recovery lies between the two.
 //!
 //! A *lasting* fault, such as a freeze, stays in effect until a step heals it. A *caveat* is a
 //! limitation that the report shows beside a pass. In the docs of a step, a sentence with "Fix …:"
@@ -12,7 +13,7 @@
 use super::{
     failover::max_unreplicated_time,
     fault_caveats,
-    record::{EarlierFault, FaultRecord, RedisImpact},
+    record::{EarlierFault, FaultRecord, RedisImpact, record_bounded_time},
     watch::run_with_updated_records,
 };
 use crate::steps::{
@@ -35,11 +36,11 @@ const OVERTIME: Duration = Duration::from_secs(10);
 const POLL_GAP: Duration = Duration::from_secs(2);
 
 /// Notes that a step checks the recovery from the last fault against a limit, and returns the
-/// moment from which that recovery counts. Returns `None` if no fault awaits such a check.
-fn start_clock(world: &mut World) -> Option<Instant> {
+/// record of that fault. Returns `None` if no fault awaits such a check.
+fn start_timing(world: &mut World) -> Option<&FaultRecord> {
     let record = world.fault_timeline.fault_awaiting_recovery()?;
     record.is_recovery_timed = true;
-    record.recovery_start()
+    Some(record)
 }
 
 /// Returns the timeout of a wait for the recovery. If polls have already seen the recovery, the
@@ -91,6 +92,7 @@ fn check_earlier_recoveries(
 ) -> StepResult {
     let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return Ok(()) };
     let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
+    record.are_earlier_faults_timed = true;
 
     for EarlierFault { began, recovery_times: health } in record.earlier_faults.clone() {
         let recovery = select_recovery(&health);
@@ -132,8 +134,8 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     }
 }
 
-/// Fails unless Redis is ready this long after its fault. Without a fault, the time counts from
-/// now.
+/// Fails unless Redis is ready this long after its fault, not counting the time that an earlier
+/// check has bounded. Without a fault, the time counts from now.
 pub(in crate::steps) async fn check_ready_within(world: &mut World, limit: Duration) -> StepResult {
     check_ready_within_limit_from(world, limit, "the document").await
 }
@@ -149,7 +151,9 @@ pub(super) async fn check_ready_within_limit_from(
     }
 
     let ready_so_far = run_with_updated_records(world).await?.tracker.borrow().recovery_times.ready;
-    let Some(began) = start_clock(world) else {
+    let fault = start_timing(world);
+    let are_earlier_faults_timed = fault.is_some_and(|fault| fault.are_earlier_faults_timed);
+    let Some(start) = fault.and_then(FaultRecord::unbounded_since) else {
         // No fault awaits this check. If a procedure or command came before it, that may have been
         // meant as a restart, so the report says that none happened.
         if world.fault_timeline.has_operation_before(world.step_index) {
@@ -160,30 +164,42 @@ pub(super) async fn check_ready_within_limit_from(
     };
 
     let place = None;
-    set_recovery_limit(world, began, limit, source, place);
-    world.await_redis_ready(Some(time_left(ready_so_far, began, limit))).await?;
+    set_recovery_limit(world, start.at, limit, source, place);
+    let name_start = |failure: Failure| {
+        failure.explained(&format!("the time counts from {}", start.description))
+    };
+    let timeout = time_left(ready_so_far, start.at, limit);
+    world.await_redis_ready(Some(timeout)).await.map_err(name_start)?;
 
     let run = world.get_or_start_run().await?;
     let ready = run.tracker.borrow().recovery_times.ready;
     let problem = "Redis was not ready";
     // `unless_stalled` makes a failure inconclusive if this machine stalled during the run.
-    let recovery_time = check_recovery_time(ready, began, limit, problem)
-        .map_err(|failure| unless_stalled(&run, failure))?;
-    check_earlier_recoveries(world, |health| health.ready, limit, problem)
-        .map_err(|failure| unless_stalled(&run, failure))?;
+    let recovery_time = check_recovery_time(ready, start.at, limit, problem)
+        .map_err(|failure| unless_stalled(&run, name_start(failure)))?;
+    if !are_earlier_faults_timed {
+        check_earlier_recoveries(world, |health| health.ready, limit, problem).map_err(
+            |failure| {
+                unless_stalled(
+                    &run,
+                    failure.explained("the time counts from each fault of the step"),
+                )
+            },
+        )?;
+    }
 
     qualify_unless_fault_is_evident(world, &run);
     fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
-    world
-        .stage
-        .note(format!("ready and answering {:.1} s after the fault", recovery_time.as_secs_f64()));
+    record_bounded_time(world, start.at + limit);
+    let seconds = recovery_time.as_secs_f64();
+    world.stage.note(format!("ready and answering {seconds:.1} s after {}", start.description));
     Ok(())
 }
 
 declare!(redis_is_ready: IgnoresData);
 /// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last
-/// fault or its healing, if there is one.
+/// fault or its healing, if there is one, without the time that an earlier check has bounded.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult {
     check_ready_within(world, limit.0).await
@@ -243,7 +259,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     }
 
     // If the earlier steps had no effect on Redis, the check goes on, but the scenario cannot pass.
-    let recovery_start = start_clock(world);
+    let recovery_start = start_timing(world).and_then(FaultRecord::recovery_start);
     world.require_premise(Premise::Fault, recovery_start.is_some());
     let began = recovery_start.unwrap_or_else(Instant::now);
     let place = None;
@@ -275,6 +291,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     qualify_unless_fault_is_evident(world, &run);
     fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
+    record_bounded_time(world, began + limit);
     world.stage.note(format!("recovered after {:.1} s", recovery_time.as_secs_f64()));
     Ok(())
 }
