@@ -12,6 +12,7 @@ mod paths;
 mod promises;
 mod recovery;
 mod reports;
+mod sets;
 mod shop;
 mod types;
 mod workers;

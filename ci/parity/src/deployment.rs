@@ -16,7 +16,8 @@ pub(crate) fn entries(report: &Value) -> Result<Vec<Entry>> {
         _ => Outcome::Broken,
     };
     let mut entries = vec![entry(&deployment, "exit code".into(), exit, &report["exit"]["reason"])];
-    for redis in report["survival"].as_array().into_iter().flatten() {
+    let members = report["survival"].as_array().into_iter().flatten();
+    for redis in members.filter(|redis| redis["represented_by"].is_null()) {
         for (event, result) in redis["results"].as_object().into_iter().flatten() {
             let name = format!("{event} of {}", text_of(redis, "redis")?);
             let fate = Part::Deployments.outcome(text_of(result, "fate")?)?;

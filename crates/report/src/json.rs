@@ -7,7 +7,7 @@ use super::{
 };
 use redis_conformance_base::build;
 use redis_conformance_plan::spec::Coverage;
-use redis_conformance_verdicts::{Ending, sorted_ids};
+use redis_conformance_verdicts::{Ending, Verdict, represented::represented_survivals, sorted_ids};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
         "problems": problems,
         "findings": results.findings,
         "hints": verdict.hints(),
-        "survival": verdict.survivals(),
+        "survival": survival_of_each_member(verdict),
         "remarks": verdict.remarks,
     });
 
@@ -70,6 +70,14 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
         }
     }
     format!("{report:#}\n")
+}
+
+/// Lists each Redis that ran, and then the members of their sets that had no run of their own.
+fn survival_of_each_member(verdict: &Verdict) -> Vec<Value> {
+    let tested = verdict.survivals();
+    let mut entries: Vec<Value> = tested.iter().map(|entry| json!(entry)).collect();
+    entries.extend(represented_survivals(&tested).iter().map(|entry| json!(entry)));
+    entries
 }
 
 /// Describes a problem: one numbered entry of the report, which groups the failures and findings

@@ -33,6 +33,7 @@ pub mod outlook;
 mod qualifier;
 pub mod redaction;
 pub mod released;
+pub mod represented;
 pub mod rule_ids;
 mod shard;
 mod stored;

@@ -110,6 +110,9 @@ pub struct Details {
     /// as a failover, are listed under only one. This is that workload, if it is not this Redis.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_under: Option<String>,
+    /// The members of the set that had no run of this event, because this result counts for them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub represents: Vec<crate::represented::SetMember>,
     /// The writes made during the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<InFlight>,
@@ -292,7 +295,7 @@ pub struct Outcome<'v> {
     pub causes: Vec<usize>,
     /// The fate of each pod that was tried.
     pub pods: &'v BTreeMap<String, Fate>,
-    /// Further measurements, without findings and excerpts.
+    /// Further measurements, without findings, excerpts and represented members.
     #[serde(flatten)]
     pub details: Details,
     /// Indices into [`Verdict::findings`], of all repetitions.
@@ -529,6 +532,7 @@ impl<'v> Survivals<'v> {
         let details = Details {
             findings: Vec::new(),
             excerpts: BTreeMap::new(),
+            represents: Vec::new(),
             failovers,
             ..survival.details.clone()
         };

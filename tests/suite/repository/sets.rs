@@ -721,9 +721,10 @@ fn a_node_that_does_not_join_is_not_tested() {
         "services:\n{nodes}  join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}\n"
     );
     let repository = Repository::of(&[("compose.yaml", &project)]);
-    repository
-        .run("verify . --event container-terminated --format json")
-        .is(4, &["does not have this node"]);
+    let answer = repository.run("verify . --event container-terminated --format json");
+    answer.is(4, &["does not have this node"]);
+    let listed = column(&answer.json()["survival"], "redis");
+    assert!(listed.contains("default/c") && !listed.contains("default/d"), "{listed}");
 }
 
 #[test]

@@ -33,6 +33,7 @@ use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
     doubt::Doubt,
     finding::Finding,
+    represented::SetMember,
     survival::{Cause, Details, Survival},
 };
 use std::collections::BTreeMap;
@@ -76,6 +77,11 @@ impl World {
             .representatives
             .get()
             .and_then(|sets| sets.failover_representative(case.redis?));
+        let represents = case
+            .represented_redis()
+            .into_iter()
+            .map(|id| SetMember { redis: id.workload.to_string(), container: id.name })
+            .collect();
 
         let mut row = Survival {
             redis: String::new(),
@@ -93,6 +99,7 @@ impl World {
                 compose_names,
                 scaled_services,
                 failover_under,
+                represents,
                 ..Details::default()
             },
         };
@@ -406,6 +413,10 @@ fn measured_row(
         findings,
         ..row.details
     };
+    // The result of a healthy Cluster says nothing about a node that has not joined it.
+    if observation.before.problems.is_empty() {
+        row.details.represents.retain(|node| !observation.outside_cluster.contains(&node.redis));
+    }
     if observation.skipped.is_none() {
         row.details.faults_left_out = observation.faults_left_out.clone();
         row.details.capacity = observation.capacity.clone();
