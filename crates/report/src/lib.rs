@@ -61,7 +61,7 @@ pub use kept::{
 pub use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, skipped_overlays_remark};
 pub use mutants::{mutation_json, mutation_run_json, mutation_run_text, mutation_text};
 pub use predicted::{PREDICTED_FORMATS, Predicted, predictions};
-pub use progress::{Progress, Screen, show};
+pub use progress::{Progress, START_CHECK, Screen, show};
 pub use pulls::size;
 pub use recording::Recording;
 use redis_conformance_verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};

@@ -26,7 +26,7 @@ pub(super) const GOOD: (&str, Paint) = OutcomeMark::Holds.symbol();
 pub(super) const BAD: (&str, Paint) = OutcomeMark::Violated.symbol();
 pub(super) const NO_VERDICT: (&str, Paint) = OutcomeMark::NoVerdict.symbol();
 pub(super) const NOT_TESTED: (&str, Paint) = OutcomeMark::NotTested.symbol();
-const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
+pub(super) const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
 /// The columns before the text of a list entry, apart from its name: an indent of two, the sign,
 /// one space before the name and two after it.

@@ -131,7 +131,7 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     let _ = writeln!(
         out,
         "\n{} · baseline of {} · {}",
-        plural(mutants.len() + general_mistakes.decided_count(), "mutant"),
+        plural(run.decided_count(), "mutant"),
         plural(mutation.baseline.scenarios.len(), "scenario"),
         seconds(took)
     );

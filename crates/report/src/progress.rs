@@ -11,6 +11,7 @@
 use super::{
     Event, Purpose, Style,
     causes::{CauseKey, cause_text, sign, word},
+    mistakes::{GOOD, NOT_COUNTED},
     pulls::Pulls,
     style::{Paint, escape_ci_commands, plural, seconds, strip_control_chars},
     survival::progress_line,
@@ -23,6 +24,9 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::sync::mpsc::UnboundedReceiver;
+
+/// Stands for the guarantee of a scenario in which `mutate` only sees how Redis starts.
+pub const START_CHECK: &str = "start";
 
 /// The maximum number of rows for running scenarios.
 const MAX_RUNNING_ROWS: usize = 8;
@@ -65,6 +69,8 @@ pub struct Progress {
     /// The number of finished scenarios with each outcome. Those of built-in disruptions are not
     /// counted, because the final report has a table for them.
     outcome_counts: BTreeMap<Standing, usize>,
+    /// The number of finished scenarios that have noticed their mutant.
+    noticed_count: usize,
     /// The first guarantee for which each cause was reported.
     first_guarantee_by_cause: BTreeMap<CauseKey, String>,
 }
@@ -154,6 +160,7 @@ impl Progress {
             pulls: Pulls::default(),
             finished_count: 0,
             outcome_counts: BTreeMap::new(),
+            noticed_count: 0,
             first_guarantee_by_cause: BTreeMap::new(),
         }
     }
@@ -186,21 +193,25 @@ impl Progress {
         let digits = total.to_string().len();
         let number =
             self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.finished_count));
-        if let Some(survival) = &result.survival {
+        let is_under_mutant = self.purpose == Purpose::Mutants;
+        if !is_under_mutant && let Some(survival) = &result.survival {
             return format!("{number} {}", progress_line(survival, standing, &self.style));
         }
 
-        let (sign, paint) = match result.outcome {
+        let usual_sign = match result.outcome {
             Outcome::Passed if !result.findings.is_empty() => super::terminal::WARNING,
             _ if result.is_blocked() => super::terminal::BLOCKED,
             _ => sign(standing),
         };
+        let ((sign, paint), suffix) = match describe_under_mutant(result) {
+            Some(description) if is_under_mutant => description,
+            _ => (usual_sign, outcome_suffix(result, same_cause_as)),
+        };
         let line = format!(
-            "{}  {} {}{}",
+            "{}  {} {}{suffix}",
             result.guarantee,
             strip_control_chars(&result.scenario),
             seconds(result.took),
-            outcome_suffix(result, same_cause_as)
         );
         format!("{number} {} {}", self.style.paint(paint, sign), strip_control_chars(&line))
     }
@@ -219,7 +230,9 @@ impl Progress {
         self.running.remove(&index);
         let standing = result.outcome.standing();
         self.finished_count += 1;
-        if result.survival.is_none() {
+        if self.purpose == Purpose::Mutants {
+            self.noticed_count += usize::from(has_noticed_mutant(result));
+        } else if result.survival.is_none() {
             *self.outcome_counts.entry(standing).or_default() += 1;
         }
 
@@ -285,6 +298,9 @@ impl Progress {
             let (sign, _) = sign(*standing);
             counts.push_str(&format!(" · {sign} {number}"));
         }
+        if self.noticed_count > 0 {
+            counts.push_str(&format!(" · {} {} noticed", GOOD.0, self.noticed_count));
+        }
         self.style.paint(Paint::Strong, Style::cut(&counts, self.width()))
     }
 
@@ -299,6 +315,26 @@ impl Progress {
             Style::fit(text, text_width),
             self.style.paint(Paint::Quiet, time)
         )
+    }
+}
+
+fn has_noticed_mutant(result: &ScenarioResult) -> bool {
+    let has_failed = matches!(result.outcome, Outcome::Failed { .. });
+    has_failed && !result.is_blocked() && result.guarantee != START_CHECK
+}
+
+/// Returns the sign and the end of the line for a scenario that passed or failed under a mutant. A
+/// failure is good news there. A pass is no bad news yet, because another scenario may fail.
+fn describe_under_mutant(result: &ScenarioResult) -> Option<((&'static str, Paint), String)> {
+    let reason = cause_text(result).lines().next().unwrap_or_default();
+    match result.outcome {
+        _ if has_noticed_mutant(result) => Some((GOOD, format!(": noticed ({reason})"))),
+        Outcome::Passed if result.guarantee == START_CHECK => Some((NOT_COUNTED, ": yes".into())),
+        Outcome::Passed => Some((NOT_COUNTED, ": not noticed".into())),
+        Outcome::Failed { .. } if result.guarantee == START_CHECK => {
+            Some((NOT_COUNTED, format!(": no ({reason})")))
+        }
+        _ => None,
     }
 }
 
@@ -646,6 +682,33 @@ mod tests {
                 "  MCP-P8  When the Redis pod is killed"
             ]
         );
+    }
+
+    #[test]
+    fn a_scenario_that_notices_its_mutant_is_good_news() {
+        let now = Instant::now();
+        let mut progress = Progress::new(Style::PLAIN, now);
+        let selected = vec!["A-1".into(); 4];
+        let purpose = Purpose::Mutants;
+        progress.take(Event::RunStarted { run_id: "r1".into(), purpose, selected, jobs: 1 }, now);
+
+        let mut blocked = ScenarioResult::sample("A-1", failed());
+        blocked.mark_blocked();
+        let results = [
+            ScenarioResult::sample("A-1", failed()),
+            ScenarioResult::sample("A-1", Outcome::Passed),
+            ScenarioResult::sample(START_CHECK, failed()),
+            blocked,
+        ];
+        let mut lines = Vec::new();
+        for (index, result) in results.into_iter().map(Box::new).enumerate() {
+            lines.extend(progress.take(Event::ScenarioFinished { index, result }, now));
+        }
+        assert_eq!(lines[0], "[1/4] ✓ A-1  a scenario 0.12 s: noticed (lost 3 of 9)");
+        assert_eq!(lines[1], "[2/4] – A-1  a scenario 0.12 s: not noticed");
+        assert_eq!(lines[2], "[3/4] – start  a scenario 0.12 s: no (lost 3 of 9)");
+        assert!(lines[3].contains(": blocked"), "{lines:?}");
+        assert_eq!(progress.frame(now), ["4/4 scenarios · 0.00 s · ✓ 1 noticed"]);
     }
 
     #[tokio::test]

@@ -111,6 +111,10 @@ pub struct Ending {
 }
 
 impl Ending {
+    pub(super) fn interrupted_after_mutants(count: usize) -> Self {
+        Self::new(Exit::Interrupted, format!("interrupted after {}", plural(count, "mutant")))
+    }
+
     /// Returns the last line of a report, such as `not tested (exit 4): A-1`. `paint` colours the
     /// label at its start.
     pub fn summary_line(&self, paint: impl FnOnce(String) -> String) -> String {
@@ -606,10 +610,7 @@ impl Mutation {
     #[must_use]
     pub fn exit(&self) -> Ending {
         if self.interrupted {
-            return Ending::new(
-                Exit::Interrupted,
-                format!("interrupted after {}", plural(self.mutants.len(), "mutant")),
-            );
+            return Ending::interrupted_after_mutants(self.mutants.len());
         }
         if !self.has_green_baseline() {
             let baseline = self.baseline_ending();

@@ -187,11 +187,19 @@ impl MutationRun {
         self.mutation.mutants.push(result);
     }
 
+    /// Returns the number of mutants with a result, and of mistakes with a clear one.
+    pub fn decided_count(&self) -> usize {
+        self.mutation.mutants.len() + self.mistakes.decided_count()
+    }
+
     /// Combines the exit codes and reasons of the mutants and of the general mistakes.
     pub fn exit(&self) -> Ending {
         let Self { mutation, mistakes, .. } = self;
         let mutants_ending = mutation.exit();
-        if mistakes.results.is_empty() || mutation.interrupted || !mutation.has_green_baseline() {
+        if mutation.interrupted {
+            return Ending::interrupted_after_mutants(self.decided_count());
+        }
+        if mistakes.results.is_empty() || !mutation.has_green_baseline() {
             return mutants_ending;
         }
 
@@ -213,7 +221,7 @@ impl MutationRun {
 
 impl Mistakes {
     /// Returns the number of mistakes with a clear result: they were noticed, or they survived.
-    pub fn decided_count(&self) -> usize {
+    fn decided_count(&self) -> usize {
         self.results
             .iter()
             .filter(|result| {

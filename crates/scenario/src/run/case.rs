@@ -276,7 +276,13 @@ impl Runner {
         world: World,
         teardown: &Teardown<'_>,
     ) -> ScenarioResult {
-        self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+        // The progress must not show a failed precondition as a mutant that was noticed.
+        let mut shown = result.clone();
+        let case = &world.stage.case;
+        if case.mutant.is_some() && super::blocking::ended_in_precondition(case, &result) {
+            shown.mark_blocked();
+        }
+        self.emit(Event::ScenarioFinished { index, result: Box::new(shown) });
         match teardown {
             Teardown::Done => {}
             Teardown::Kept => self.keeping.keep(result.clone(), world),

@@ -14,6 +14,7 @@ use super::{
     NOTHING_TO_CHANGE,
     blocking::{ended_in_precondition, ended_on_unchanged_manifests},
     experiment::{Experiment, ExperimentResults, is_same_scenario},
+    interrupted::keep_only_proven,
     side_checks::ScenarioDepth,
     targeted::{self, TargetedMutant},
 };
@@ -24,6 +25,7 @@ use redis_conformance_plan::{
     mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
     spec::Scenario,
 };
+use redis_conformance_report::START_CHECK;
 use redis_conformance_survival::run::peers;
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
@@ -119,16 +121,17 @@ impl Experiment for MistakeExperiment {
     fn conclude(&self, results: &ExperimentResults, run: &mut MutationRun) {
         run.mistakes.systems.push(self.subject().system.name.clone());
 
-        // Record no fates if the results prove nothing. After an interruption, for example, a
-        // scenario that did not run might have noticed a mistake.
+        // Record no fates if the results prove nothing.
         let has_mutants = self.mutant_names().next().is_some();
-        if !results.has_green_baseline || run.mutation.interrupted || !has_mutants {
+        let ended_early = run.mutation.interrupted && results.second_round.is_empty();
+        if !results.has_green_baseline || ended_early || !has_mutants {
             return;
         }
 
         // The user has named both the guarantees and the mistakes to try on them.
         let user_chose_both = run.mistakes.scope == MutationScope::SomeOfBoth;
         let mut guarantees = self.guarantees_with_reactions(results);
+        let mut fates = Vec::new();
         for prepared in &self.mistakes {
             let fate = self.fate_of_general(prepared, results, &guarantees);
             for guarantee in &mut guarantees {
@@ -143,13 +146,18 @@ impl Experiment for MistakeExperiment {
                     guarantee.misses_lost_data = true;
                 }
             }
-            run.mistakes.results.push(self.mistake_result(&prepared.mistake.mutant, fate));
+            fates.push(self.mistake_result(&prepared.mistake.mutant, fate));
         }
 
         for targeted in &self.targeted {
             let fate = self.fate_of_targeted(targeted, &guarantees);
-            run.mistakes.results.push(self.mistake_result(targeted.mutant, fate));
+            fates.push(self.mistake_result(targeted.mutant, fate));
         }
+
+        if run.mutation.interrupted {
+            keep_only_proven(&self.unfinished_mutants(results), &mut fates, &mut guarantees);
+        }
+        run.mistakes.results.extend(fates);
         run.mistakes.guarantees.extend(guarantees);
     }
 }
@@ -265,7 +273,7 @@ impl MistakeExperiment {
             tags: Vec::new(),
         });
         Case {
-            guarantee: "start".into(),
+            guarantee: START_CHECK.into(),
             promise: title.into(),
             scenario,
             redis: Some(redis_index),
@@ -327,6 +335,14 @@ impl MistakeExperiment {
             }
         }
         mutated
+    }
+
+    /// Returns the mutants of which an interruption may have skipped a scenario.
+    fn unfinished_mutants(&self, results: &ExperimentResults) -> Vec<&'static str> {
+        let ran = self.mutated_cases(results).into_iter().zip(&results.second_round);
+        ran.filter(|(_, result)| matches!(result.outcome, Outcome::Skipped { .. }))
+            .map(|(case, _)| case.mutant_name)
+            .collect()
     }
 
     /// Returns the case under the mistake, or `None` if the mistake is not made or removes the

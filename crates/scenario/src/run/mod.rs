@@ -21,6 +21,7 @@ mod experiment;
 mod files;
 mod final_checks;
 pub mod forecast;
+mod interrupted;
 mod keeping;
 mod load;
 mod mistakes;
