@@ -6,6 +6,7 @@ use redis_conformance_manifest::{
     Object,
     guard::canonical_path,
     inventory::{CandidateKind, DeploymentCandidate, DiscoveredDeployment, is_example},
+    is_manifest_name,
 };
 use std::{
     cmp::Reverse,
@@ -73,7 +74,7 @@ impl ExampleRank {
             is_named: Reverse(links.named.contains(&own_file)),
             likelihood: Reverse(Likelihood::of_redis(redis, links)),
             is_for_production: Reverse(has_word(candidate.path(), &PRODUCTION_WORDS)),
-            is_chart_without_values: is_chart_folder(candidate),
+            is_chart_without_values: is_bare_chart(candidate),
             needs_several_paths: !candidate.supporting_files.is_empty() || !candidate.is_one_path(),
             connections: Reverse(redis.usage.connections.len()),
             is_replica: redis.is_replica,
@@ -82,8 +83,10 @@ impl ExampleRank {
 }
 
 /// Whether the candidate is a chart itself, and not the values file of one of its environments.
-pub(super) fn is_chart_folder(candidate: &DeploymentCandidate) -> bool {
-    candidate.kind == CandidateKind::Chart && candidate.path().is_dir()
+pub(super) fn is_bare_chart(candidate: &DeploymentCandidate) -> bool {
+    let path = candidate.path();
+    let is_values_file = is_manifest_name(path) && !path.ends_with("Chart.yaml");
+    candidate.kind == CandidateKind::Chart && !is_values_file
 }
 
 /// Whether the object is a pattern to copy. Its path says so, or it is a workload with a blank in

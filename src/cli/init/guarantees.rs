@@ -115,7 +115,7 @@ impl FirstGuarantees {
         }
         if !survived.contains(&deletion) {
             self.omissions.push(
-                "No Rule says that data survives a restart: Redis saves none on a lasting volume.",
+                "No Rule says that data survives a restart: none is saved to a lasting volume.",
             );
         } else if !survived.contains(&Restart::Kill) {
             self.omissions.push(

@@ -293,7 +293,7 @@ impl Init {
         let name = deployment.candidate.name();
 
         let has_values = !self.values.is_empty() || !self.charts.charts().set.is_empty();
-        if choice::is_chart_folder(&deployment.candidate) && !has_values {
+        if choice::is_bare_chart(&deployment.candidate) && !has_values {
             let _ = writeln!(
                 text,
                 "The chart has its default values. For yours, remove the new files and add \
@@ -302,7 +302,8 @@ impl Init {
         }
         for repair in &releases.repaired {
             let error = redactor.text(&repair.error);
-            let _ = writeln!(text, "No guarantee runs until you fix this: {error}");
+            let _ =
+                writeln!(text, "The guarantees run on a repaired copy until you fix this: {error}");
         }
 
         let index = ObjectIndex::new(set);
