@@ -68,6 +68,7 @@ impl InactiveObject {
 
 impl Applied {
     /// Records that an object has no effect, with an assumption and a remark of its own.
+    #[doc(hidden)]
     pub fn add_inactive(&mut self, object: &Object, reason: InactiveReason) {
         let inactive = InactiveObject { key: object.key(), place: object.place.clone(), reason };
         self.add_reported_assumption(Assumption::harmless(
@@ -79,6 +80,7 @@ impl Applied {
     }
 
     /// Returns the remarks that are not about one of the inactive objects.
+    #[doc(hidden)]
     pub fn other_remarks(&self) -> impl Iterator<Item = &String> {
         let of_objects: Vec<String> = self.inactive.iter().map(InactiveObject::remark).collect();
         self.remarks.iter().filter(move |remark| !of_objects.contains(remark))

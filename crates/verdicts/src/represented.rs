@@ -2,25 +2,16 @@
 //! ran in its place. Only the JSON report lists these. Everything that counts or judges results
 //! uses [`crate::Verdict::survivals`], which has each run once.
 
-use super::survival::{Cause, Event, Outcome, Survivals};
-use serde::{Deserialize, Serialize};
+use super::survival::{Cause, Event, Outcome, RepresentedMember, Survivals};
+use serde::Serialize;
 use std::collections::BTreeMap;
-
-/// One Redis of a replication set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetMember {
-    /// The workload, such as `StatefulSet shop/replica`.
-    pub redis: String,
-    /// The container's name.
-    pub container: String,
-}
 
 /// The results that count for a member without a run of its own, in the form of [`Survivals`].
 #[derive(Debug, Serialize)]
 pub struct RepresentedSurvivals<'v> {
     system: &'v str,
     #[serde(flatten)]
-    member: &'v SetMember,
+    member: &'v RepresentedMember,
     /// The workload of the member that ran.
     represented_by: &'v str,
     results: BTreeMap<Event, &'v Outcome<'v>>,
@@ -59,7 +50,7 @@ pub fn represented_survivals<'v>(tested: &'v [Survivals<'v>]) -> Vec<Represented
 }
 
 impl<'v> RepresentedSurvivals<'v> {
-    fn new(member: &'v SetMember, tested: &'v Survivals<'v>) -> Self {
+    fn new(member: &'v RepresentedMember, tested: &'v Survivals<'v>) -> Self {
         let results = tested
             .results
             .iter()
@@ -89,7 +80,10 @@ mod tests {
         survival.redis = redis.into();
         for name in represents {
             let container = survival.container.clone();
-            survival.details.represents.push(SetMember { redis: (*name).into(), container });
+            survival
+                .details
+                .represents
+                .push(RepresentedMember { redis: (*name).into(), container });
         }
         ScenarioResult {
             survival: Some(Box::new(survival)),

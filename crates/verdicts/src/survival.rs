@@ -86,6 +86,16 @@ pub struct Survival {
     pub details: Details,
 }
 
+/// A member of a replication set for which the result of another one counts.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepresentedMember {
+    /// The workload, such as `StatefulSet shop/replica`.
+    pub redis: String,
+    /// The container's name.
+    pub container: String,
+}
+
 /// The measurements and findings of one event. Older reports have none.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -112,7 +122,7 @@ pub struct Details {
     pub failover_under: Option<String>,
     /// The members of the set that had no run of this event, because this result counts for them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub represents: Vec<crate::represented::SetMember>,
+    pub represents: Vec<RepresentedMember>,
     /// The writes made during the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<InFlight>,

@@ -169,7 +169,7 @@ fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] other: &str, #[cas
     r"persistence:\n  enabled: true"
 )]
 #[case::a_setting(
-    r#"Then the setting "appendonly" is "yes""#,
+    r#"Then the setting "appendonly" of Redis is "yes""#,
     "appendonly: 'no'\n",
     "appendonly: "
 )]
@@ -196,23 +196,23 @@ fn advice_for_a_variant_goes_into_its_values(
 
 #[test]
 fn objects_without_effect_for_one_reason_get_one_remark() {
-    let role = |name: &str| {
+    let monitor = |name: &str| {
         format!(
-            "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {{name: redis-{name}}}\n"
+            "---\napiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {{name: redis-{name}}}\n"
         )
     };
-    let feature = "Feature: Start\n  @S-1\n  Rule: It starts\n    Scenario: start\n      Given Redis runs\n      Then the setting \"appendonly\" is \"yes\"\n";
+    let feature = "Feature: Start\n  @S-1\n  Rule: It starts\n    Scenario: start\n      Given Redis runs\n      Then the setting \"appendonly\" of Redis is \"yes\"\n";
     let scene = Scene::with(&[
         (
             "redis-conformance.yaml",
             "systems: {shop: {features: a.feature, manifests: charts/store}}\n",
         ),
         ("a.feature", feature),
-        ("charts/store/templates/roles.yaml", &["a", "b", "c"].map(role).concat()),
+        ("charts/store/templates/monitors.yaml", &["a", "b", "c"].map(monitor).concat()),
     ]);
 
     let answer = scene.run("verify shop");
-    answer.expect(0, " and 2 more: no API server");
+    answer.expect(0, " and 2 more: nothing scrapes");
     let remarks = answer.report["remarks"].to_string();
-    assert_eq!(remarks.matches("rights are not enforced").count(), 1, "{remarks}");
+    assert_eq!(remarks.matches("nothing scrapes").count(), 1, "{remarks}");
 }

@@ -4,12 +4,11 @@
 //! The rules of these findings have no repair, so `fix` writes none of these values. As in
 //! `candidates.rs`, `pointer` is the JSON pointer of a value, and `old` is its content.
 
-use super::{
-    candidates::{ValuesByPointer, contains_any, last_key, last_keys},
-    wanted::{Rendering, is_within},
-};
+use super::value_keys::{ValuesByPointer, contains_any, last_key, last_keys};
 use crate::causes::{no_automatic_failover, no_disruption_budget, replicas_on_one_node};
-use redis_conformance_manifest::{Difference, ObjectKey, ValueChange, Workload, pointer, selector};
+use redis_conformance_manifest::{
+    ManifestSet, ObjectKey, Roles, ValueChange, Workload, pointer, roles::Redis, selector,
+};
 use serde_json::{Value, json};
 
 const BUDGET_WORDS: [&str; 2] = ["pdb", "disruptionbudget"];
@@ -50,9 +49,14 @@ pub(super) struct Addition {
 
 impl Addition {
     /// `None` if the advice for this rule is no addition.
-    pub(super) fn for_rule(id: &str, before: &Rendering, workload: &ObjectKey) -> Option<Self> {
+    pub(super) fn for_rule(
+        id: &str,
+        set: &ManifestSet,
+        roles: &Roles,
+        workload: &ObjectKey,
+    ) -> Option<Self> {
         let kind = AdditionKind::for_rule(id)?;
-        let redis = before.redis(workload)?;
+        let redis = redis_of(roles, workload)?;
         // A Cluster needs replicas, and no Sentinels.
         if kind == AdditionKind::Sentinels && redis.is_cluster() {
             return None;
@@ -61,26 +65,26 @@ impl Addition {
         let addition = Self {
             kind,
             workload: workload.clone(),
-            selector: without_release_name(before.set.get(workload)?.at("/spec/selector")?),
+            selector: without_release_name(set.get(workload)?.at("/spec/selector")?),
             replicas: redis.server.replicas.unwrap_or(1),
         };
-        (!addition.is_in(before)).then_some(addition)
+        (!addition.is_in(set, roles)).then_some(addition)
     }
 
-    pub(super) fn is_in(&self, rendering: &Rendering) -> bool {
+    pub(super) fn is_in(&self, set: &ManifestSet, roles: &Roles) -> bool {
         match self.kind {
             AdditionKind::Spreading => {
-                let workload = rendering.set.get(&self.workload).and_then(Workload::of);
+                let workload = set.get(&self.workload).and_then(Workload::of);
                 let pod = workload.and_then(|workload| workload.object.at(workload.template));
                 pod.is_some_and(selector::spreads_its_pods)
             }
             AdditionKind::Budget => {
-                let Some(redis) = rendering.redis(&self.workload) else { return false };
+                let Some(redis) = redis_of(roles, &self.workload) else { return false };
                 // Kubernetes evicts no pod that has two budgets.
                 let [budget] = &redis.budgets[..] else { return false };
-                rendering.set.get(budget).is_some_and(|budget| self.lets_one_go(&budget.json))
+                set.get(budget).is_some_and(|budget| self.lets_one_go(&budget.json))
             }
-            AdditionKind::Sentinels => !rendering.roles.sentinels.is_empty(),
+            AdditionKind::Sentinels => !roles.sentinels.is_empty(),
         }
     }
 
@@ -94,20 +98,6 @@ impl Addition {
 
     fn all_but_one(&self) -> Option<u64> {
         (self.replicas > 1).then(|| self.replicas - 1)
-    }
-
-    /// Whether this difference between two renderings is a part of the addition.
-    pub(super) fn includes(&self, field: &Difference) -> bool {
-        match self.kind {
-            AdditionKind::Spreading => {
-                is_within(field, &["affinity", "topologySpreadConstraints"]) && only_adds(field)
-            }
-            AdditionKind::Budget => {
-                field.key.kind == "PodDisruptionBudget" && field.before.is_none()
-            }
-            // They come with other scripts, ports and Services.
-            AdditionKind::Sentinels => true,
-        }
     }
 
     /// Returns the ways in which this value may make the addition, the best first.
@@ -190,6 +180,10 @@ impl Addition {
     }
 }
 
+fn redis_of<'r>(roles: &'r Roles, workload: &ObjectKey) -> Option<&'r Redis> {
+    roles.redis.iter().find(|redis| redis.server.id.workload == *workload)
+}
+
 /// Returns a selector that also fits a release of another name, because the run may have made the
 /// name up. A selector without other labels stays as it is.
 fn without_release_name(selector: &Value) -> Value {
@@ -240,13 +234,4 @@ fn with_item(list: &Value, item: Value) -> Value {
     let mut items = list.as_array().cloned().unwrap_or_default();
     items.push(item);
     Value::Array(items)
-}
-
-/// Whether the field keeps all that it had.
-fn only_adds(field: &Difference) -> bool {
-    match (&field.before, &field.after) {
-        (None | Some(Value::Null), _) => true,
-        (Some(Value::Array(old)), Some(Value::Array(new))) => new.starts_with(old),
-        _ => false,
-    }
 }

@@ -8,7 +8,10 @@
 //! In this file, `pointer` is the JSON pointer of a value, such as `/master/extraFlags`, and `old`
 //! is the content of that value before the change.
 
-use super::wanted::Want;
+use super::{
+    value_keys::{ValuesByPointer, contains_any, last_key, last_keys},
+    wanted::Want,
+};
 use redis_conformance_base::{
     products,
     redact::names::{CREDENTIALS, mentions},
@@ -17,7 +20,7 @@ use redis_conformance_manifest::{
     Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer,
 };
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Words in the keys of values that protect a Redis, beside those of credentials. No repair changes
 /// such a value.
@@ -82,9 +85,6 @@ const UNREAD_PENALTY: u8 = 1;
 /// Added to the penalty of a value that the user has not set and that is for another one of the
 /// [`COMPONENTS`], such as `metrics.resources` in a repair of the master.
 const OTHER_COMPONENT_PENALTY: u8 = 2;
-
-/// The values of a chart by their pointers.
-pub(super) type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
 
 /// Makes the guesses for one chart and one repair.
 pub(super) struct ValueGuesser<'a> {
@@ -578,24 +578,6 @@ fn replace_in_line(line: &str, after: &str, from: &str, to: &str) -> String {
 fn is_protected(pointer: &str) -> bool {
     let key = last_keys(pointer, 2);
     contains_any(key, &SECURITY_WORDS) || mentions(key, CREDENTIALS)
-}
-
-/// Whether the text, in lower case, contains one of the words.
-pub(super) fn contains_any(text: &str, words: &[&str]) -> bool {
-    let text = text.to_lowercase();
-    words.iter().any(|word| text.contains(word))
-}
-
-/// Returns the last key of a pointer, with the `/` before it.
-pub(super) fn last_key(pointer: &str) -> &str {
-    last_keys(pointer, 1)
-}
-
-/// Returns the last `count` keys of a pointer, each with the `/` before it. Guesses ignore the
-/// earlier keys: the first may be the name of a subchart, such as `authentik`, which says nothing
-/// about the value.
-pub(super) fn last_keys(pointer: &str, count: usize) -> &str {
-    pointer.rmatch_indices('/').nth(count - 1).map_or(pointer, |(start, _)| &pointer[start..])
 }
 
 /// Returns the pointer itself, then each pointer above it.

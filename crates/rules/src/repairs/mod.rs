@@ -16,6 +16,7 @@ pub mod guard;
 mod proposal;
 mod risk;
 mod trial;
+mod value_keys;
 mod values;
 mod wanted;
 

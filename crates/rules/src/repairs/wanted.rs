@@ -105,7 +105,7 @@ impl Rendering {
                     || matches!(redis.data.volume, Volume::Template { .. });
                 defines_claim && has_claim_per_pod
             }
-            Want::Addition(addition) => addition.is_in(self),
+            Want::Addition(addition) => addition.is_in(&self.set, &self.roles),
             Want::Setting { key, value } => self.settings.get(key) == value.as_ref(),
             Want::Field(field) => {
                 let Some(object) = self.set.get(&field.key) else { return false };
@@ -203,7 +203,7 @@ pub(super) fn settings(server: &Server) -> BTreeMap<String, String> {
 }
 
 /// Whether the field, or a field above it, has one of these names.
-pub(super) fn is_within(field: &Difference, names: &[&str]) -> bool {
+fn is_within(field: &Difference, names: &[&str]) -> bool {
     field.pointer.split('/').any(|token| names.contains(&token))
 }
 
@@ -370,7 +370,7 @@ impl RepairGoal {
     fn allows_field(&self, field: &Difference, enables_persistence: bool) -> bool {
         let is_wanted = self.wants.iter().any(|want| match want {
             Want::Field(wanted) => is_wanted_change(field, wanted),
-            Want::Addition(addition) => addition.includes(field),
+            Want::Addition(addition) => is_part_of_addition(field, addition.kind),
             Want::Claim { .. } | Want::Setting { .. } => false,
         });
         let may_come_with_persistence =
@@ -407,4 +407,24 @@ fn is_wanted_change(field: &Difference, wanted: &Difference) -> bool {
         wanted.after.as_ref().and_then(|value| pointer::get(value, pointer_below_wanted));
     let new_value = field.after.as_ref().filter(|value| !value.is_null());
     field.key == wanted.key && wanted_value == new_value
+}
+
+fn is_part_of_addition(field: &Difference, kind: AdditionKind) -> bool {
+    match kind {
+        AdditionKind::Spreading => {
+            is_within(field, &["affinity", "topologySpreadConstraints"]) && only_adds(field)
+        }
+        AdditionKind::Budget => field.key.kind == "PodDisruptionBudget" && field.before.is_none(),
+        // They come with other scripts, ports and Services.
+        AdditionKind::Sentinels => true,
+    }
+}
+
+/// Whether the field keeps all that it had.
+fn only_adds(field: &Difference) -> bool {
+    match (&field.before, &field.after) {
+        (None | Some(Value::Null), _) => true,
+        (Some(Value::Array(old)), Some(Value::Array(new))) => new.starts_with(old),
+        _ => false,
+    }
 }

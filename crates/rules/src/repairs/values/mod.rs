@@ -10,8 +10,6 @@
 //! that weaken Redis.
 
 #[cfg(test)]
-mod addition_tests;
-#[cfg(test)]
 mod tests;
 
 use super::{
@@ -284,7 +282,8 @@ async fn search(
         || (finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty());
     let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
     let mut goal = RepairGoal::between(&before, &repaired, redis_without_claim);
-    goal.wants.extend(Addition::for_rule(&finding.id, &before, &values.key).map(Want::Addition));
+    let addition = Addition::for_rule(&finding.id, &before.set, &before.roles, &values.key);
+    goal.wants.extend(addition.map(Want::Addition));
     if finding.id == out_of_memory::RULE.id {
         // A `maxmemory` that suits this workload does not suit one with another memory limit.
         goal.spare_workloads_with_other_limit(&before, &values.key);

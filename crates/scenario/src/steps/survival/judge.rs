@@ -33,8 +33,7 @@ use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
     doubt::Doubt,
     finding::Finding,
-    represented::SetMember,
-    survival::{Cause, Details, Survival},
+    survival::{Cause, Details, RepresentedMember, Survival},
 };
 use std::collections::BTreeMap;
 
@@ -80,7 +79,7 @@ impl World {
         let represents = case
             .represented_redis()
             .into_iter()
-            .map(|id| SetMember { redis: id.workload.to_string(), container: id.name })
+            .map(|id| RepresentedMember { redis: id.workload.to_string(), container: id.name })
             .collect();
 
         let mut row = Survival {

@@ -1,6 +1,6 @@
 //! Advice that `fix` does not write, and advice without values, with the real Helm.
 
-use super::*;
+use super::super::*;
 use redis_conformance_manifest::{LoadOptions, ManifestSet, embedded};
 use rstest::rstest;
 use std::fs;
@@ -174,7 +174,12 @@ async fn the_advice_says_that_the_chart_has_no_value(
 
 #[tokio::test]
 async fn advice_without_a_search_does_not_claim_that_there_is_no_value() {
-    let folder = chart(("redis:7", "redis:latest"), "");
+    let unpinned = "redis:latest\n        volumeMounts: [{name: data, mountPath: /data}]";
+    let folder = chart(("redis:7", unpinned), "");
+    let template = folder.path().join("templates/redis.yaml");
+    let claim = "  volumeClaimTemplates: [{metadata: {name: data}}]";
+    fs::write(&template, fs::read_to_string(&template).unwrap().replace("#OBJECT", claim)).unwrap();
+
     let fix = advised(&folder, "floating-image-tag").await.unwrap().fix.unwrap();
     assert!(fix.text.ends_with(NOT_SEARCHED), "{fix:?}");
 }

@@ -1,5 +1,7 @@
 //! Charts of each form, rendered by the real Helm.
 
+mod additions;
+
 use super::*;
 use redis_conformance_manifest::{ManifestSet, Roles, applications::RedisUsage, embedded};
 use redis_conformance_verdicts::finding::Fix;
