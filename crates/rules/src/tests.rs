@@ -281,6 +281,8 @@ fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
     "/after/view/members/1/state": {"redis": {"follows": "c"}}}))]
 #[case("replica-follows-old-master", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s", "/faults/0/master": "s",
     "/after/view/members/1/state": {"redis": {"follows": "c"}}}))]
+#[case("replica-follows-old-master", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "first.shop", "/faults/0/master": "s",
+    "/after/view/members/1/own_services": [{"name": "first", "namespace": "shop"}], "/after/view/members/1/state": {"redis": {"follows": "c"}}}))]
 #[case("no-master", problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}))]
 #[case("too-few-replicas-to-write", problem(Kind::RefusesWrites), json!({"REDIS/state/redis/refuses": "NOREPLICAS"}))]
 #[case("sentinel-cannot-log-in", problem(Kind::SentinelWithoutMaster), json!({"MONITOR/run_id": ""}))]
