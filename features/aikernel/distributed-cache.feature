@@ -129,6 +129,25 @@ Feature: Redis as the distributed cache of AIKernel
       Then another Redis is master within the time that the Sentinel settings allow
 
     @variant
+    Scenario Outline: the master is <fault> while the Sentinels cannot reach each other
+      Given Redis runs
+      When the Sentinels are cut off from each other
+      And the master is <fault>
+      Then the same Redis stays master for twice as long as a failover takes
+
+      Examples:
+        | fault    |
+        | stopped  |
+        | isolated |
+
+    @variant
+    Scenario: the master fails while another Sentinel is stopped
+      Given Redis runs
+      When a Sentinel is stopped
+      And the master is stopped
+      Then the same Redis stays master for twice as long as a failover takes
+
+    @variant
     Scenario: only one Sentinel cannot reach a healthy master
       Given Redis runs
       When one Sentinel is cut off from the healthy master

@@ -10,7 +10,7 @@ use super::{
     listening::ListeningRecord,
     persistence::PersistenceSetup,
     result::Rollback,
-    view::{HealthProblem, HealthView, RedisTopology},
+    view::{HealthProblem, HealthView, Member, RedisTopology},
 };
 use crate::{
     capacity::Capacity,
@@ -172,6 +172,18 @@ impl EventObservation {
             .iter()
             .rfind(|view| view.at_ms < fault.at_ms)
             .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
+    }
+
+    /// Counts the Sentinels of `view` that name the Redis of this pod as master. The pod keeps
+    /// every name and address that it had, also after it is gone.
+    pub fn votes_for_pod(&self, pod: &str, view: &HealthView) -> usize {
+        let sightings: Vec<&Member> = (self.views.iter().chain([&self.before.view, view]))
+            .flat_map(|view| &view.members)
+            .filter(|member| member.pod == pod)
+            .collect();
+        view.monitors()
+            .filter(|(_, monitor)| sightings.iter().any(|member| monitor.points_to(member)))
+            .count()
     }
 
     /// Sets the event by which lost data is judged, unless an earlier event already excuses a loss.
@@ -658,6 +670,22 @@ mod tests {
             (released.get("schema"), lost("", &released, &json!(observation))),
             (None, Vec::new())
         );
+    }
+
+    #[test]
+    fn a_master_keeps_its_votes_after_its_pod_is_gone() {
+        let json = redis_conformance_testing::read(
+            "fixtures/survival/observations/control-sentinel.failover.json",
+        );
+        let observation: EventObservation = serde_json::from_str(&json).expect("an observation");
+        let master = &observation.shards[0].pod;
+        let mut view = observation.before.view.clone();
+        view.members.retain(|member| member.pod != *master);
+
+        let (replica, _) = view.replicas().next().expect("a replica");
+        assert_eq!(observation.votes_for_pod(master, &view), view.monitors().count());
+        assert_ne!(observation.votes_for_pod(master, &view), 0);
+        assert_eq!(observation.votes_for_pod(&replica.pod, &view), 0);
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     run.target().capability(Capability::Partition).await?;
     let master = run.master();
     let view_before = run.view();
-    let Some((_peer, links)) = run.links_to_peers(&master) else {
+    let Some((_peers, links)) = run.links_to_peers(&master) else {
         run.skip_event(format!("all servers run in the pod {}", master.pod));
         return Ok(());
     };

@@ -238,15 +238,15 @@ impl SurvivalRun {
             }
             RedisFaultKind::Stop => Box::pin(self.stop(victims, first_victim)).await,
             RedisFaultKind::Isolate => {
-                let Some((peer, links)) = self.links_to_peers(first_victim) else {
+                let Some((peers, links)) = self.links_to_peers(first_victim) else {
                     return Err(SurvivalError::Untested(format!(
                         "{} has no peer",
                         first_victim.pod
                     )));
                 };
                 self.begin_fault(victims, "is isolated");
-                let link_check = self.link_check(&peer, first_victim)?;
-                self.cut(victims, links, Loss::Every, Some(link_check)).await
+                let link_check = self.link_check(&peers, victims)?;
+                self.cut(victims, links, Loss::Every, link_check).await
             }
             RedisFaultKind::Disconnect => self.disconnect(first_victim).await,
             RedisFaultKind::DrainNode => {
@@ -327,9 +327,9 @@ impl SurvivalRun {
         Ok(members)
     }
 
-    /// Returns one peer of the victim, preferably one that answers, and the links between the
-    /// victim's pod and all other Redis and Sentinel pods. `None` if there is no other pod.
-    pub(crate) fn links_to_peers(&self, victim: &Member) -> Option<(Member, Vec<Link>)> {
+    /// Returns the members of all other Redis and Sentinel pods, and the links between those pods
+    /// and the victim's. `None` if there is no other pod.
+    pub(crate) fn links_to_peers(&self, victim: &Member) -> Option<(Vec<Member>, Vec<Link>)> {
         let mut peers = self.view().members;
         peers.retain(|member| member.uid != victim.uid);
 
@@ -337,8 +337,7 @@ impl SurvivalRun {
         let links =
             pods.iter().flat_map(|pod| Link::both(&self.deployment.key(victim), pod)).collect();
 
-        let peer = peers.into_iter().max_by_key(Member::answers)?;
-        Some((peer, links))
+        if peers.is_empty() { None } else { Some((peers, links)) }
     }
 
     /// Cuts the links between the victim's pod and every other running pod.
@@ -358,11 +357,33 @@ impl SurvivalRun {
         self.cut(victims, links, Loss::Every, Some(witness)).await
     }
 
-    /// Returns a connection between two members that shows whether their link is cut.
-    pub fn link_check(&self, from: &Member, to: &Member) -> Result<LinkCheck> {
-        Ok(LinkCheck {
+    /// Returns a connection from one of `senders` to one of `receivers` that can show a new cut,
+    /// preferably between members that answer. `None` if earlier faults have cut all these links,
+    /// and have proved that.
+    pub fn link_check(
+        &self,
+        senders: &[Member],
+        receivers: &[Member],
+    ) -> Result<Option<LinkCheck>> {
+        let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (from, to)));
+        let open_pairs = pairs.filter(|(from, to)| {
+            let link = Link { from: self.deployment.key(from), to: self.deployment.key(to) };
+            from.uid != to.uid && !self.is_link_cut(&link)
+        });
+        let Some((from, to)) = open_pairs.max_by_key(|(from, to)| (to.answers(), from.answers()))
+        else {
+            return Ok(None);
+        };
+
+        Ok(Some(LinkCheck {
             from: Some(self.deployment.container(from)),
             to: self.deployment.endpoint(to)?,
+        }))
+    }
+
+    fn is_link_cut(&self, link: &Link) -> bool {
+        self.lasting_faults.borrow().iter().any(|(_, fault)| {
+            matches!(fault, LastingFault::Cut { links, loss: Loss::Every, .. } if links.contains(link))
         })
     }
 
@@ -435,6 +456,20 @@ impl SurvivalRun {
             }
         }
         false
+    }
+
+    /// Whether a fault that is not healed has cut this pod off from a peer. A peer that is isolated
+    /// itself does not count.
+    pub fn is_cut_off(&self, pod: &str) -> bool {
+        self.lasting_faults.borrow().iter().any(|(victims, fault)| match fault {
+            LastingFault::Cut { links, loss: Loss::Every, .. } if victims.is_empty() => {
+                links.iter().any(|link| link.to.name == pod)
+            }
+            LastingFault::Cut { loss: Loss::Every, .. } => {
+                victims.iter().any(|victim| victim.pod == pod)
+            }
+            _ => false,
+        })
     }
 
     /// Returns the names of the pods that lasting faults have hit.

@@ -267,6 +267,20 @@ impl SurvivalRun {
         )
     }
 
+    /// Returns how long a master must be silent to count as down: `down-after-milliseconds`, or
+    /// `cluster-node-timeout`. It is zero if nothing watches the master.
+    pub fn failure_detection_time(&self) -> Duration {
+        Duration::from_millis(self.timeouts.failure_detection_ms)
+    }
+
+    /// Returns the time since the last fault that hit this pod began.
+    pub fn time_since_fault_of(&self, pod: &str) -> Option<Duration> {
+        let observation = self.observation.borrow();
+        let fault =
+            observation.faults.iter().rfind(|fault| fault.pods.iter().any(|hit| hit == pod))?;
+        Some(Duration::from_millis(self.deployment.now_ms().saturating_sub(fault.at_ms)))
+    }
+
     /// Whether a Sentinel has been in TILT mode since the first fault. In that mode it takes no
     /// part in a failover.
     pub fn saw_tilt(&self) -> bool {

@@ -32,6 +32,7 @@ use redis_conformance_traffic::{Comparison, Ledger, Observation};
 use std::{
     cell::OnceCell,
     collections::BTreeSet,
+    fmt,
     time::{Duration, Instant},
 };
 
@@ -56,6 +57,15 @@ pub(super) fn old_master(run: &SurvivalRun) -> StepResult<Member> {
     run.old_masters().pop().ok_or_else(|| Failure::broken("no earlier step hit the master"))
 }
 
+/// Returns the name of the setting that says when a silent master counts as down, if there is one.
+pub(super) fn detection_setting(topology: RedisTopology) -> Option<&'static str> {
+    match topology {
+        RedisTopology::Sentinel => Some("down-after-milliseconds"),
+        RedisTopology::Cluster => Some("cluster-node-timeout"),
+        _ => None,
+    }
+}
+
 /// Counts the Sentinels that have an address and are not terminating.
 fn sentinel_count(view: &HealthView) -> usize {
     view.members
@@ -65,7 +75,7 @@ fn sentinel_count(view: &HealthView) -> usize {
 }
 
 /// Whether most Sentinels name this Redis as master. Always true without Sentinels.
-pub(super) fn is_elected(view: &HealthView, member: &Member) -> bool {
+fn is_elected(view: &HealthView, member: &Member) -> bool {
     view.topology() != RedisTopology::Sentinel || view.votes(member) > sentinel_count(view) / 2
 }
 
@@ -156,14 +166,32 @@ async fn start_failover_clock(world: &mut World) -> StepResult<Instant> {
 }
 
 /// Whether a step accepts that the old master keeps its role after the fault.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum OldMasterRule {
     MustBeReplaced,
-    /// It may stay if it restarts before the Sentinels consider it down. `down_after` is their
-    /// `down-after-milliseconds`.
-    MayStay {
-        down_after: Duration,
-    },
+    /// It may stay if it restarts before the Sentinels consider it down.
+    MayStay,
+}
+
+/// An old master that restarted before its peers missed it, and is master still.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuickRestart {
+    pod: String,
+    back_after: Duration,
+    /// The setting whose time had not passed.
+    setting: &'static str,
+}
+
+impl QuickRestart {
+    pub(in crate::steps) const REMEDY: &str =
+        "keep the master away with: When the master is stopped";
+}
+
+impl fmt::Display for QuickRestart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { pod, back_after, setting } = self;
+        write!(f, "{pod} was back after {:.1} s, before `{setting}`", back_after.as_secs_f64())
+    }
 }
 
 /// The state of a wait for a master after a fault.
@@ -190,45 +218,71 @@ impl FailoverWait<'_> {
                 new_master.pod
             )));
         }
-        if let Some(back_after) = self.restart_time_if_still_master(&view) {
-            let seconds = back_after.as_secs_f64();
+        if let Some(restart) = self.quick_restart(&view)
+            && self.rule == OldMasterRule::MayStay
+            && self.is_settled(&view, &restart)
+        {
+            let seconds = restart.back_after.as_secs_f64();
             let outcome = format!("{old_pod} was back after {seconds:.1} s and stayed master");
             return Ok(Look::Ready(outcome));
         }
         Ok(Look::NotYet(view.to_string()))
     }
 
-    /// Returns how long the old master took to restart, if that was soon enough and no failover can
-    /// follow any more.
-    fn restart_time_if_still_master(&self, view: &HealthView) -> Option<Duration> {
-        let OldMasterRule::MayStay { down_after } = self.rule else { return None };
-        let detection_time = down_after + ELECTION_OVERHEAD;
+    /// Returns the time within which a master that restarts may keep its role.
+    fn detection_time(&self) -> Duration {
+        self.run.failure_detection_time() + ELECTION_OVERHEAD
+    }
 
+    /// Describes the restart of the old master, if it was back in time to keep its role.
+    fn quick_restart(&self, view: &HealthView) -> Option<QuickRestart> {
         // Redis chooses a new run id each time that it starts.
         let restarted = view.masters().map(|(master, _)| master).find(|master| {
             master.pod == self.old_master.pod && master.run_id != self.old_master.run_id
         })?;
         let back_after = *self.restart_seen_after.get_or_init(|| self.began.elapsed());
-        if back_after >= detection_time {
+        if back_after >= self.detection_time() || !is_elected(view, restarted) {
             return None;
         }
+        let setting = detection_setting(view.topology())?;
+        Some(QuickRestart { pod: restarted.pod.clone(), back_after, setting })
+    }
 
+    /// Whether no failover can follow the restart any more.
+    fn is_settled(&self, view: &HealthView, restart: &QuickRestart) -> bool {
         // The Sentinels may still call the master's old address, and start a failover although the
         // master is back. Any flag besides `master` shows that a Sentinel has doubts.
-        let is_settled = self.began.elapsed() > back_after + detection_time
-            && view.monitors().all(|(_, monitor)| monitor.flags == "master");
-        if is_settled && is_elected(view, restarted) { Some(back_after) } else { None }
+        self.began.elapsed() > restart.back_after + self.detection_time()
+            && view.monitors().all(|(_, monitor)| monitor.flags == "master")
+    }
+
+    /// Explains a wait that ended without a new master.
+    async fn explain_timeout(&self, world: &mut World, failure: Failure) -> Failure {
+        let view = self.run.view();
+        if failure.is_violation()
+            && view.replicas().next().is_some()
+            && let Some(restart) = self.quick_restart(&view)
+        {
+            return Failure::violated(format!("{restart}, so no replica took over"))
+                .titled("the master was back before it was missed, so no replica took over")
+                .fixed_by(format!("To test a failover, {}", QuickRestart::REMEDY));
+        }
+
+        let title = format!("no replica took over from the master {} in time", self.old_master.pod);
+        let failure =
+            diagnose::explain_missing_promotion(world, self.run, failure.titled(&title)).await;
+        failure.pointing_to(world.stage.place_of_monitor())
     }
 }
 
 /// Waits until a replica has taken over, or until `rule` lets the old master stay. The `limit`
-/// counts from `began`.
+/// counts from `began`. Returns the old master's restart if it has stayed.
 async fn await_new_master(
     world: &mut World,
     began: Instant,
     limit: Duration,
     rule: OldMasterRule,
-) -> StepResult {
+) -> StepResult<Option<QuickRestart>> {
     let run = world.get_or_start_run().await?;
     let old = old_master(&run)?;
     let failover = FailoverWait {
@@ -250,21 +304,19 @@ async fn await_new_master(
     let wait = Until::within(timeout).every(POLL_INTERVAL);
     let outcome = match wait.met(format!("{goal} {}", old.pod), || failover.poll_once()).await {
         Ok(outcome) => outcome,
-        Err(failure) => {
-            let title = format!("no replica took over from the master {} in time", old.pod);
-            let failure =
-                diagnose::explain_missing_promotion(world, &run, failure.titled(&title)).await;
-            return Err(failure.pointing_to(world.stage.place_of_monitor()));
-        }
+        Err(failure) => return Err(failover.explain_timeout(world, failure).await),
     };
-    if matches!(rule, OldMasterRule::MustBeReplaced) {
+    if rule == OldMasterRule::MustBeReplaced {
         check_promotion_time(&run, began, limit, &outcome)?;
     }
 
     record_failover(world, &run, began);
     world.fault_timeline.accepted_new_master = Some(run.master().pod);
     world.stage.note(format!("after {:.1} s: {outcome}", began.elapsed().as_secs_f64()));
-    Ok(())
+
+    let view = run.view();
+    let is_replaced = successor(&run, &view, &old).is_some();
+    Ok(if is_replaced { None } else { failover.quick_restart(&view) })
 }
 
 /// Fails if the new master was first seen more than `limit` after the fault. The failure is
@@ -291,15 +343,14 @@ fn check_promotion_time(
 
 /// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it
 /// restarts before they consider it down.
-async fn await_any_master(world: &mut World) -> StepResult {
+async fn await_any_master(world: &mut World) -> StepResult<Option<QuickRestart>> {
     // The leading Sentinel needs a little longer. It sends `INFO` only once a second, and learns
     // from the replies that the replicas follow the new master.
     let limit = failover_limit(world).await? + ELECTION_OVERHEAD;
-    let down_after = sentinels::down_after_time(world).await?;
     let began = start_failover_clock(world).await?;
     let place = world.stage.place_of_monitor();
     set_recovery_limit(world, began, limit, "the Sentinels' settings", place);
-    await_new_master(world, began, limit, OldMasterRule::MayStay { down_after }).await
+    await_new_master(world, began, limit, OldMasterRule::MayStay).await
 }
 
 /// Waits until a process other than the old master's is master and acknowledges the writes of the
@@ -336,7 +387,7 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
             "the master had changed before the last fault, which did not hit the new one",
         ));
     }
-    await_new_master(world, began, limit.0, OldMasterRule::MustBeReplaced).await
+    await_new_master(world, began, limit.0, OldMasterRule::MustBeReplaced).await.map(drop)
 }
 
 /// Whether the master had already changed before the last fault, and that fault did not hit the new
@@ -358,10 +409,10 @@ declare!(another_is_master: IgnoresData);
 #[given("another Redis is master within the time that the Sentinel settings allow")]
 #[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> StepResult {
-    await_any_master(world).await?;
-    let run = world.get_or_start_run().await?;
-    let old = old_master(&run)?;
-    world.require_premise(Premise::Failover, has_successor(&run, &old));
+    if let Some(restart) = await_any_master(world).await? {
+        let is_met = false;
+        world.require_premise(Premise::MasterMissed(restart), is_met);
+    }
     Ok(())
 }
 
@@ -370,7 +421,7 @@ declare!(there_is_a_master_again: IgnoresData);
 /// and stays master. Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 #[then("there is a master again within the time that the Sentinel settings allow")]
 async fn there_is_a_master_again(world: &mut World) -> StepResult {
-    await_any_master(world).await
+    await_any_master(world).await.map(drop)
 }
 
 declare!(the_master_stands_still: InjectsFault);

@@ -30,6 +30,7 @@ use crate::steps::{Failure, StepResult, World, survival::workers, words};
 use cucumber::{given, when};
 pub(super) use early_snapshot::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
+pub use failover::QuickRestart;
 pub(crate) use record::FaultTimeline;
 pub use record::{record_fault_start, record_healing_step, record_item, restart_recovery_clock};
 pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};

@@ -49,19 +49,18 @@ async fn cut_links(
     loss: Loss,
     description: &str,
 ) -> StepResult {
-    let Some(member_in_second_pod) = members.iter().find(|member| member.uid != members[0].uid)
-    else {
+    if members.iter().all(|member| member.uid == members[0].uid) {
         return Err(Failure::skipped(format!("this step needs two pods: {}", run.view())));
-    };
+    }
     let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
     run.begin_fault(members, description);
 
-    // A connection between the first two pods is tried before and after the cut, as proof that
+    // A connection between two of the pods is tried before and after the cut, as proof that
     // packets are lost.
-    let link_check = run.link_check(&members[0], member_in_second_pod)?;
+    let link_check = run.link_check(members, members)?;
     // The fault is in the links between the pods, so no single pod counts as its victim.
     let no_victims: &[Member] = &[];
-    Ok(run.cut(no_victims, links, loss, Some(link_check)).await?)
+    Ok(run.cut(no_victims, links, loss, link_check).await?)
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);

@@ -8,7 +8,7 @@
 //! premise of a recommendation only adds a note.
 
 use super::World;
-use crate::steps::StepResult;
+use crate::steps::{StepResult, faults::QuickRestart};
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_survival::run::peers;
@@ -22,6 +22,8 @@ use std::sync::{
 pub enum Premise {
     /// Another Redis became master.
     Failover,
+    /// The master stayed away until it was missed. It holds the restart that came too early.
+    MasterMissed(QuickRestart),
     /// The data was gone before it came back.
     DataGone,
     /// A fault or another `When` step came before the check.
@@ -41,9 +43,13 @@ impl Premise {
     /// Explains why a scenario counts as not tested if this premise is not met.
     pub(crate) fn reason(&self) -> String {
         match self {
-            Self::Failover => "no other Redis became master, so no failover was tried; keep the \
-                               master away with: When the master is stopped"
-                .into(),
+            Self::Failover => format!(
+                "no other Redis became master, so no failover was tried; {}",
+                QuickRestart::REMEDY
+            ),
+            Self::MasterMissed(restart) => {
+                format!("{restart}, so no failover was tried; {}", QuickRestart::REMEDY)
+            }
             Self::DataGone => "the data was never gone, so its presence proves no restore; delete \
                                it between backup and restore"
                 .into(),
