@@ -91,6 +91,11 @@ fn an_alert_waits_for_the_interval_of_its_group() {
     run_group("alerts");
 }
 
+#[test]
+fn a_loss_of_a_teams_own_keys_says_that_a_snapshot_would_keep_older_ones() {
+    run_group("losses");
+}
+
 #[rstest]
 #[ignore = "slow: starts a deployment for each line"]
 fn a_check_of_a_run_holds_only_where_its_english_is_true(
@@ -115,7 +120,8 @@ fn a_check_after_a_fault_holds_only_where_its_english_is_true(
         "volumes",
         "applications",
         "sentinels",
-        "restarts"
+        "restarts",
+        "quorums"
     )]
     group: &str,
 ) {

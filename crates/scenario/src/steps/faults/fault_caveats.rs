@@ -75,6 +75,11 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
                       with: When \"power-cut\" happens to it";
         add_caveat(world, "without a power cut", reason);
     }
+    if may_check_data && world.engine.run.as_deref().is_some_and(relies_on_replica) {
+        let reason = "the old master's own storage would not have kept the data; test the volumes \
+                      with: When all Redis pods are deleted";
+        add_caveat(world, "only a replica kept the data", reason);
+    }
     Ok(())
 }
 
@@ -259,24 +264,59 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
     false
 }
 
-/// Adds a caveat to a check that all writes are lost, if a snapshot would have kept older writes.
+/// Whether a replica has taken over from a master whose process has ended, and whose files would
+/// not have brought the data back.
+fn relies_on_replica(run: &SurvivalRun) -> bool {
+    let event = event_of(run);
+    let view = run.view();
+    let observation = run.observation.borrow();
+
+    for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
+        let Some(old) = old_master_of(&observation, shard) else { continue };
+        let has_same_process = view.members.iter().any(|member| {
+            !member.is_sentinel && member.uid == old.uid && member.restarts == old.restarts
+        });
+        let was_replica =
+            observation.before.view.replicas().any(|(replica, _)| replica.pod == master.pod);
+
+        let persistence = &shard.persistence;
+        let writes_files = persistence.append_only || persistence.snapshots;
+        let keeps_data = writes_files && keeps_files(persistence, event);
+        if was_replica && !has_same_process && !keeps_data {
+            return true;
+        }
+    }
+    false
+}
+
+fn old_master_of<'o>(observation: &'o EventObservation, shard: &ShardRecord) -> Option<&'o Member> {
+    observation.before.view.redis().map(|(member, _)| member).find(|member| member.pod == shard.pod)
+}
+
+/// Returns the event by which the storage is judged. A procedure names no kind of fault. It counts
+/// as a killed container if a master's pod is still the same, and otherwise as a deleted pod.
+fn event_of(run: &SurvivalRun) -> Event {
+    let view = run.view();
+    let observation = run.observation.borrow();
+    let mut old_masters =
+        observation.shards.iter().filter_map(|shard| old_master_of(&observation, shard));
+    let has_same_pod = old_masters.any(|old| view.members.iter().any(|now| now.uid == old.uid));
+    match observation.event {
+        Some(event) => event,
+        None if has_same_pod => Event::ContainerKilled,
+        None => Event::PodForceDeleted,
+    }
+}
+
+/// Adds a caveat to a check that data is lost, if a snapshot would have kept older writes.
 pub(in crate::steps) fn qualify_total_loss(world: &mut World) {
     let Some(run) = world.engine.run.clone() else { return };
     if world.premises.data_was_deleted {
         return;
     }
 
-    let observation = run.observation.borrow();
-
-    // A procedure names no kind of fault. It counts as a killed container if the master's pod is
-    // still the same, and otherwise as a deleted pod.
-    let has_same_pod = observation.before.view.redis().any(|(old, _)| old.uid == run.master().uid);
-    let event = match observation.event {
-        Some(event) => event,
-        None if has_same_pod => Event::ContainerKilled,
-        None => Event::PodForceDeleted,
-    };
-    if observation.shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
+    let event = event_of(&run);
+    if run.observation.borrow().shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
         let reason = "the fault came before a save rule took a snapshot; older writes would \
                       survive on the volume";
         add_caveat(world, "only before the first snapshot", reason);
@@ -288,7 +328,11 @@ pub(in crate::steps) fn qualify_total_loss(world: &mut World) {
 fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
     let persistence = &shard.persistence;
     let has_only_snapshots = persistence.snapshots && !persistence.append_only;
+    has_only_snapshots && keeps_files(persistence, event) && !event.spec().graceful
+}
 
+/// Whether the files in the data directory survive the event.
+fn keeps_files(persistence: &PersistenceSetup, event: Event) -> bool {
     // `source` names the claim or hostPath that holds the data directory, if there is one.
     let outlives_pod = persistence.source.is_some();
 
@@ -298,10 +342,7 @@ fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
     // `BesideClaim` means that the container mounts a claim, but not at the data directory.
     let is_volume_misplaced =
         persistence.storage == StorageKind::BesideClaim || persistence.has_misplaced_volume;
-    let keeps_files =
-        outlives_pod || (!is_volume_misplaced && with_append_only.guarantee(event).is_some());
-
-    has_only_snapshots && keeps_files && !event.spec().graceful
+    outlives_pod || (!is_volume_misplaced && with_append_only.guarantee(event).is_some())
 }
 
 /// Adds a caveat to a check of recovery if the run restarted a Compose service that Docker would

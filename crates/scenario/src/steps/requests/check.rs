@@ -15,12 +15,13 @@ use super::{
     disruption::count_downtime,
     form::{no_answer, require_order},
     judge::judge,
+    keys,
     send::{RequestAction, StepRequest},
     timeout_for_connection,
 };
 use crate::steps::{
     Failure, StepResult, World,
-    faults::{Downtime, watch},
+    faults::{Downtime, fault_caveats, watch},
     survival::unless_stalled,
     words::{
         AnswerPart, AnswerSelection, CheckComparison, CheckSubject, Reading, Repetition, StepCheck,
@@ -89,6 +90,10 @@ async fn check(
     // such a status gets a caveat in the report.
     super::unused_status::add_caveats(world, &exchange.answers, &check);
     let summary = outcome.map_err(|failure| weigh_other_causes(world, &check, failure))?;
+
+    if exchange.answers.iter().any(|answer| keys::shows_lost_key(world, answer)) {
+        fault_caveats::qualify_total_loss(world);
+    }
 
     check_summary::store_summary(world, summary);
     world.stage.assumptions.extend(super::interpretation::assumptions(&check, &exchange.answers));

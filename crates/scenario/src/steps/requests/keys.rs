@@ -7,19 +7,22 @@
 //! members, such as `cart tea`.
 
 use super::{
-    answer::{AnswerKind, RequestAnswer},
+    answer::{AnswerKind, AnswerStatus, ErrorOrigin, RequestAnswer},
     typed::Shape,
 };
-use crate::steps::{World, words::StepCommand};
+use crate::steps::{
+    World,
+    words::{CommandScope, StepCommand},
+};
 use cucumber::gherkin::{Step, StepType};
 use redis_conformance_plan::spec::Property;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// The keys that the scenario has seen so far.
 #[derive(Default)]
 struct KeyHistory {
-    /// The names that a command has changed or found.
-    known: HashSet<String>,
+    /// The names that a command has changed or found, each with the first step that did.
+    known: HashMap<String, usize>,
     /// The known names that a command has deleted, or given an expiry.
     removed: HashSet<String>,
 }
@@ -34,11 +37,12 @@ struct KeyHistory {
 pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer]) {
     let may_have_lost_data =
         world.stage.case.scenario.steps.iter().take(world.step_index).any(may_lose_data);
+    let step = world.step_index;
     let history = world.state.get_mut::<KeyHistory>();
 
     for answer in answers.iter().filter(|answer| has_content(answer)) {
         if let Some(command) = answer.source.kind.command() {
-            history.record(&command);
+            history.record(&command, step);
         }
     }
 
@@ -48,7 +52,7 @@ pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer
             // A command such as `LRANGE jobs 0 -1` lists a key. Its empty answer shows that the key
             // does not exist.
             let key = command.as_ref().and_then(StepCommand::listed_key);
-            answer.is_of_unknown_key = key.is_some_and(|key| !history.known.contains(&key));
+            answer.is_of_unknown_key = key.is_some_and(|key| !history.known.contains_key(&key));
         }
 
         if is_nil_or_empty(answer)
@@ -59,15 +63,54 @@ pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer
             // because the restart has lost the balance.
             let was_removed_by_command = names.iter().any(|name| history.removed.contains(name));
             let is_removal_expected = was_removed_by_command || !may_have_lost_data;
-            let was_known = names.iter().all(|name| history.known.contains(name));
+            let was_known = names.iter().all(|name| history.known.contains_key(name));
             answer.is_of_removed_key = is_removal_expected && was_known;
         }
     }
 }
 
+/// Whether the answer shows that a fault of Redis has taken a key that the scenario had before.
+pub(super) fn shows_lost_key(world: &World, answer: &RequestAnswer) -> bool {
+    let Some(command) = answer.source.kind.command() else { return false };
+    if !finds_nothing(&command, answer) {
+        return false;
+    }
+
+    let timeline = &world.fault_timeline;
+    let history = world.state.get::<KeyHistory>();
+    let was_there_at_fault = |name: &String| {
+        let first_step = history.known.get(name).filter(|_| !history.removed.contains(name));
+        first_step.is_some_and(|step| timeline.has_hit_redis_since(*step))
+    };
+    match command.scope() {
+        None => key_names(&command).iter().any(was_there_at_fault),
+        // `DBSIZE` and `KEYS` ask about all keys, whoever wrote them.
+        Some(CommandScope::Shard) => {
+            !command.is_one_of("PUBSUB") && timeline.has_hit_redis_since(0)
+        }
+        Some(_) => false,
+    }
+}
+
+/// Whether the answer is what the command gives for a missing key.
+fn finds_nothing(command: &StepCommand, answer: &RequestAnswer) -> bool {
+    match answer.status {
+        // `XINFO STREAM` and `XREADGROUP` fail without their stream.
+        AnswerStatus::Error(origin) | AnswerStatus::PrintedError(origin) => {
+            origin == ErrorOrigin::Execution
+        }
+        status if !status.is_success() => false,
+        // The 0 of `GET` is a value that the key really has.
+        _ if names_read_by(command).is_some() => is_nil_or_empty(answer),
+        _ => !has_content(answer),
+    }
+}
+
 impl KeyHistory {
-    fn record(&mut self, command: &StepCommand) {
-        self.known.extend(key_names(command));
+    fn record(&mut self, command: &StepCommand, step: usize) {
+        for name in key_names(command) {
+            self.known.entry(name).or_insert(step);
+        }
         if deletes_or_expires(command) {
             self.removed.extend(key_names(command));
         }
