@@ -189,6 +189,28 @@ Feature: Each general step on each topology
       And "ROLE" is sent to the old master
       Then the field "/0" of the answer is "slave" within 90 seconds
 
+    Scenario: a master is replaced in the time of the Sentinels
+      single, replicas, cluster, compose: no container runs Sentinel
+
+      Given Redis runs
+      When the master is stopped
+      Then another Redis is master within the time that the Sentinel settings allow
+
+    Scenario: the Sentinels have no quorum
+      single, replicas, cluster, compose: no container runs Sentinel
+
+      Given Redis runs
+      When the Sentinels are cut off from each other
+      And the master is frozen
+      Then the same Redis stays master for twice as long as a failover takes
+      When the network partition is healed
+      Then another Redis is master within 90 seconds
+
+    Scenario: all pods are deleted
+      Given Redis runs
+      When all Redis pods are deleted
+      Then Redis is ready within 120 seconds
+
     Scenario: Redis is rolled out
       Given Redis runs
       When Redis is rolled out
