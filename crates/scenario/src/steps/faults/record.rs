@@ -375,6 +375,7 @@ pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Insta
         record.redis_impact = RedisImpact::Hit;
     }
     tracker.forget_action();
+    drop(tracker);
 
     if let Some(record) = world.fault_timeline.last_redis_record() {
         record.is_recovery_timed = true;
