@@ -225,15 +225,27 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     }
 
     let majority = majority_of(total.max(MIN_SENTINELS));
-    for monitor in sentinels.iter().flat_map(|sentinel| &sentinel.monitors) {
-        let port = monitor.port?;
-        let quorum = monitor.quorum?;
-        if u64::from(quorum) > majority {
+    for sentinel in sentinels {
+        edits.extend(lower_quorum(sentinel, majority)?);
+    }
+    Some(edits)
+}
+
+/// Edits every `sentinel monitor` line, because a script may write one in each of its branches.
+/// `None` if only the running container knows a port or a quorum.
+fn lower_quorum(sentinel: &Sentinel, majority: u64) -> Option<Vec<Edit>> {
+    if sentinel.monitors.iter().any(|monitor| monitor.port.is_none() || monitor.quorum.is_none()) {
+        return None;
+    }
+
+    let mut edits = Vec::new();
+    for line in sentinel.server.config.settings("sentinel") {
+        let [option, _name, _host, port, quorum, ..] = &line.values[..] else { continue };
+        if option == "monitor" && quorum.parse().is_ok_and(|quorum: u64| quorum > majority) {
             // In `sentinel monitor m HOST 6379 4`, the port tells the quorum from other numbers.
             let old_text = format!(" {port} {quorum}");
             let new_text = format!(" {port} {majority}");
-            let after_word = "monitor";
-            edits.push(Edit::replace(&monitor.place, after_word, &old_text, new_text));
+            edits.push(Edit::replace(&line.place, option, &old_text, new_text));
         }
     }
     Some(edits)

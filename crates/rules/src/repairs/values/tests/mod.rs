@@ -362,3 +362,37 @@ fn advice_for_plain_manifests_has_the_cautions_of_its_repair(
         "{fix:?}"
     );
 }
+
+const SENTINEL_WITH_BRANCHES: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis}
+spec:
+  replicas: 3
+  selector: {matchLabels: {app: redis}}
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+      - {name: redis, image: 'redis:7'}
+      - name: sentinel
+        image: redis:7
+        command:
+        - sh
+        - -c
+        - |
+          MASTER=$(cat /tmp/master)
+          if [ -z $MASTER ]; then
+            echo \"sentinel monitor m $HOSTNAME 6379 {{ .Values.ha.quorum }}\" >>/tmp/s.conf
+          else
+            echo \"sentinel monitor m $MASTER 6379 {{ .Values.ha.quorum }}\" >>/tmp/s.conf
+          fi
+          exec redis-sentinel /tmp/s.conf
+";
+
+#[tokio::test]
+async fn a_quorum_that_each_branch_of_a_script_writes_gets_its_value() {
+    let template = ("chart/templates/redis.yaml", SENTINEL_WITH_BRANCHES);
+    let folder = chart(TEXT, "ha: {quorum: 3}", &[template]);
+    let fix = advice(&folder, OWN, "sentinel-quorum-unreachable", false).await.unwrap();
+    assert_eq!(fix.values.as_deref().and_then(embedded), embedded("ha: {quorum: 2}"), "{fix:?}");
+}
