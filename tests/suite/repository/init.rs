@@ -119,6 +119,38 @@ fn the_job_is_pinned_and_names_the_config_file(#[case] file: &str, #[case] key: 
 const SENTINELS: &str = include_str!("../../../fixtures/survival/control-sentinel/redis.yaml");
 const CLUSTER: &str = include_str!("../../../fixtures/survival/cluster-six/redis.yaml");
 const COMPOSE: &str = "services:\n  redis: {image: 'redis:7'}\n";
+/// The addresses are fixed, because the name of a stopped container does not resolve.
+const COMPOSE_SENTINELS: &str = "x-redis: &redis {image: 'redis:7', restart: always}
+x-sentinel: &sentinel
+  <<: *redis
+  networks: [net]
+  command:
+    - sh
+    - -c
+    - |
+      [ -e /data/sentinel.conf ] || cat >/data/sentinel.conf <<END
+      sentinel monitor shop 172.28.0.10 6379 2
+      sentinel down-after-milliseconds shop 5000
+      sentinel failover-timeout shop 10000
+      END
+      exec redis-sentinel /data/sentinel.conf
+services:
+  first:
+    <<: *redis
+    command: --appendonly yes
+    volumes: [first:/data]
+    networks: {net: {ipv4_address: 172.28.0.10}}
+  second:
+    <<: *redis
+    command: --appendonly yes --replicaof 172.28.0.10 6379
+    volumes: [second:/data]
+    networks: {net: {ipv4_address: 172.28.0.11}}
+  sentinel-1: *sentinel
+  sentinel-2: *sentinel
+  sentinel-3: *sentinel
+volumes: {first: {}, second: {}}
+networks: {net: {ipam: {config: [{subnet: 172.28.0.0/24}]}}}
+";
 const KUSTOMIZATION: &str = "resources: [redis.yaml]\n";
 const RESTART: &str = "# Our Redis\n\nThe data survives a restart.\n";
 
@@ -144,11 +176,12 @@ fn the_first_feature_has_no_mistakes(
 }
 
 #[rstest]
-#[case::sentinels(SENTINELS, "all 4 guarantees hold")]
-#[case::cluster(CLUSTER, "REDIS-3")]
+#[case::sentinels("redis.yaml", SENTINELS, "all 4 guarantees hold")]
+#[case::compose("compose.yaml", COMPOSE_SENTINELS, "all 4 guarantees hold")]
+#[case::cluster("redis.yaml", CLUSTER, "REDIS-3")]
 #[ignore = "slow: deploys a set for each scenario"]
-fn the_first_feature_of_a_set_holds(#[case] manifests: &str, #[case] verdict: &str) {
-    let repository = Repository::of(&[("redis.yaml", manifests)]);
+fn the_first_feature_of_a_set_holds(#[case] file: &str, #[case] text: &str, #[case] verdict: &str) {
+    let repository = Repository::of(&[(file, text)]);
     repository.run("init").passes();
     repository.run("verify").is(0, &[verdict]);
 }

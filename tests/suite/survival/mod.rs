@@ -354,6 +354,22 @@ fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {
     );
 }
 
+#[test]
+#[ignore = "slow: runs Sentinels"]
+fn a_replica_that_follows_the_headless_service_of_the_first_master_gets_its_cause() {
+    let manifests = include_str!("first-master-by-service.yaml");
+    let (report, exit) = verify(manifests, &["--event", "failover"]);
+
+    let findings = report["findings"].as_array().expect("findings");
+    let errors: Vec<_> = findings.iter().filter(|finding| finding["severity"] == "error").collect();
+    let [error] = errors[..] else { panic!("{report:#}") };
+    assert_eq!((error["id"].as_str(), exit), (Some("replica-follows-old-master"), Some(1)));
+
+    let line_number = error["line"].as_u64().expect("a line");
+    let line = (1..).zip(manifests.lines()).find(|(number, _)| *number == line_number);
+    assert!(line.is_some_and(|(_, text)| text.contains("--replicaof")), "{error:#}");
+}
+
 #[rstest]
 #[case::that_start_only_once("cat >>", 1)]
 #[case::that_write_their_file_once("[ -e /data/sentinel.conf ] || cat >", 0)]
