@@ -216,3 +216,31 @@ fn objects_without_effect_for_one_reason_get_one_remark() {
     let remarks = answer.report["remarks"].to_string();
     assert_eq!(remarks.matches("nothing scrapes").count(), 1, "{remarks}");
 }
+
+#[test]
+fn a_finding_in_a_script_points_at_its_line_of_the_template() {
+    let template = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: other}
+spec:
+  selector: {matchLabels: {app: other}}
+  template:
+    metadata: {labels: {app: other}}
+    spec:
+      containers:
+        - name: other
+          image: redis:7
+          command:
+            - sh
+            - -c
+            - |
+              {{- if .Values.debug }}
+              set -x
+              {{- end }}
+              exec redis-server --apendonly {{ .Values.appendonly }}
+";
+    let scene = Scene::with(&[("charts/store/templates/other.yaml", template)]);
+
+    let report = scene.shell(&format!("'{}' check charts/store || true", crate::executable::PATH));
+    assert!(report.contains("--> charts/store/templates/other.yaml:19:15"), "{report}");
+}

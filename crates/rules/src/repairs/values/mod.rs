@@ -9,6 +9,7 @@
 //! chart has these results, changes nothing else, and passes the [`guard`], which rejects changes
 //! that weaken Redis.
 
+mod template_line;
 #[cfg(test)]
 mod tests;
 
@@ -104,10 +105,11 @@ pub async fn point_at_values(
     by_address: &[Finding],
     redactor: &Redactor,
 ) {
+    let source_value = trace_line(facts, releases, finding, by_address);
     let is_shown = is_correction(finding) || rule_if_shown(finding).is_some();
     let workload = applied_workload_of(facts, finding).filter(|_| is_shown);
     let Some(values) = workload.and_then(|workload| releases.values_for(workload)) else {
-        finding.move_to_values_line(source_value(facts, releases, finding, by_address));
+        finding.move_to_values_line(source_value);
         return;
     };
 
@@ -123,7 +125,7 @@ pub async fn point_at_values(
         SearchResult::OutOfTime => OUT_OF_TIME,
     };
 
-    finding.move_to_values_line(source_value(facts, releases, finding, by_address));
+    finding.move_to_values_line(source_value);
     let is_in_template = finding.place.as_ref().is_none_or(|place| {
         values.objects.objects.iter().any(|object| object.place.file == place.file)
     });
@@ -132,11 +134,12 @@ pub async fn point_at_values(
     }
 }
 
-/// Returns the location of the value that the template has copied into the line of a finding.
-fn source_value(
+/// Moves a finding within a script or config file to its line in the template. Returns the location
+/// of the value that the template has copied into the line of the finding.
+fn trace_line(
     facts: &ManifestFacts<'_>,
     releases: &Releases,
-    finding: &Finding,
+    finding: &mut Finding,
     by_address: &[Finding],
 ) -> Option<Place> {
     let same_finding = by_address
@@ -144,7 +147,17 @@ fn source_value(
         .find(|other| other.id == finding.id && other.subject == finding.subject)?;
     let address = same_finding.place.as_ref()?;
     let (object, line_text) = facts.objects.manifests.object_and_line_at(address)?;
-    releases.values_for(object)?.source_of(&line_text)
+    let values = releases.values_for(object)?;
+
+    // Line 1 of an address is the key of its field.
+    if address.line > 1
+        && let Some(place) = finding.place.as_mut().filter(|place| place.file == object.place.file)
+        && let Some((_, template)) = values.templates([object]).first()
+        && let Some(line) = template_line::locate(template, &line_text, place, address.line - 1)
+    {
+        *place = line;
+    }
+    values.source_of(&line_text)
 }
 
 /// Searches within the release's budget of time, unless an earlier search has the answer.
