@@ -12,7 +12,7 @@ use redis_conformance_observation::{
     check::{MACHINE_STALLED, check},
     observation::{EventObservation, InjectedFault, ReadBack, SettledState, WriteOutcome},
     result::{Severity, Symptom, SymptomKind},
-    view::HealthView,
+    view::{HealthView, Member},
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{ManifestFacts, ObservationDiagnosis};
@@ -194,10 +194,10 @@ pub(in crate::steps) async fn causes_of_lost_keys(world: &World) -> StepResult<V
     Ok(findings)
 }
 
-/// Returns how many keys a single Redis lost when a fault restarted it. `None` if it lost none, or
-/// if there are several shards or any replicas.
+/// Returns how many keys Redis lost when a fault restarted it with all its replicas. `None` if it
+/// lost none, or if there are several shards.
 fn lost_keys(observation: &EventObservation, now: &HealthView) -> Option<ReadBack> {
-    if observation.shards.len() != 1 || has_replicas_at_start(observation) {
+    if observation.shards.len() != 1 {
         return None;
     }
     let (master, _) = now.masters().next()?;
@@ -220,21 +220,34 @@ struct KeyCounts {
     after: u64,
 }
 
-/// Counts the master's keys before a fault and in its next process. `None` if no restart was seen.
+/// Counts the master's keys before a fault and in its next process. `None` if no restart was seen,
+/// or if a replica outlived it and so may have kept the keys.
 fn keys_around_restart(
     observation: &EventObservation,
     fault: &InjectedFault,
     now: &HealthView,
 ) -> Option<KeyCounts> {
-    let (old_master, old_state) = observation.view_before(fault)?.masters().next()?;
+    let before = observation.view_before(fault)?;
+    let (_, old_state) = before.masters().next()?;
+    let is_new = |member: &Member| member.run_id.is_some() && !has_process(before, member);
+    let later_views =
+        observation.views.iter().filter(|view| view.at_ms >= fault.at_ms).chain([now]);
+
+    let at_restart =
+        later_views.clone().find(|view| view.redis().any(|(member, _)| is_new(member)))?;
+    if before.replicas().any(|(replica, _)| has_process(at_restart, replica)) {
+        return None;
+    }
 
     // The first view of the new process counts, because an application may have written since.
-    let later_views = observation.views.iter().filter(|view| view.at_ms >= fault.at_ms);
-    let (_, new_state) = later_views
-        .chain([now])
-        .flat_map(HealthView::masters)
-        .find(|(master, _)| master.run_id.is_some() && master.run_id != old_master.run_id)?;
+    let (_, new_state) =
+        later_views.flat_map(HealthView::masters).find(|(master, _)| is_new(master))?;
     Some(KeyCounts { before: old_state.keys, after: new_state.keys })
+}
+
+/// Whether the process of this member answers in the view.
+fn has_process(view: &HealthView, member: &Member) -> bool {
+    view.redis().any(|(other, _)| other.run_id == member.run_id)
 }
 
 /// Records the engine's last view of the deployment as its final state, and returns the symptoms of
@@ -339,7 +352,7 @@ mod tests {
     use super::*;
     use redis_conformance_observation::{
         observation::{InjectedFault, ShardRecord},
-        view::{Member, MemberState, RedisStatus},
+        view::{MemberState, RedisStatus},
     };
 
     fn view(at_ms: u64, (run_id, keys): (&str, u64)) -> HealthView {
@@ -368,5 +381,36 @@ mod tests {
             ..EventObservation::default()
         };
         assert_eq!(lost_keys(&observation, &view(4, now)).map(|read| read.lost), lost);
+    }
+
+    /// Returns a view of a master and a replica, by their run ids.
+    fn replicated_view(at_ms: u64, [master, replica]: [&str; 2], keys: u64) -> HealthView {
+        let status = RedisStatus { keys, follows: Some(master.into()), ..RedisStatus::default() };
+        let state = MemberState::Redis(status);
+        let mut view = view(at_ms, (master, keys));
+        view.members.push(Member { run_id: Some(replica.into()), state, ..Member::default() });
+        view
+    }
+
+    #[rstest::rstest]
+    #[case::all_at_once(["new-0", "new-1"], ["new-0", "new-1"], Some(2))]
+    #[case::only_the_master(["new-0", "old-1"], ["new-0", "old-1"], None)]
+    #[case::failover(["old-1", "new-0"], ["old-1", "new-0"], None)]
+    #[case::one_after_the_other(["old-1", "new-0"], ["new-0", "new-1"], None)]
+    fn with_replicas_only_a_restart_of_all_is_a_loss(
+        #[case] first: [&str; 2],
+        #[case] now: [&str; 2],
+        #[case] lost: Option<usize>,
+    ) {
+        let before = replicated_view(1, ["old-0", "old-1"], 2);
+        let observation = EventObservation {
+            before: SettledState { view: before.clone(), ..SettledState::default() },
+            views: vec![before, replicated_view(3, first, 0)],
+            faults: vec![InjectedFault { at_ms: 2, ..InjectedFault::default() }],
+            shards: vec![ShardRecord::default()],
+            ..EventObservation::default()
+        };
+        let now = replicated_view(4, now, 0);
+        assert_eq!(lost_keys(&observation, &now).map(|read| read.lost), lost);
     }
 }
