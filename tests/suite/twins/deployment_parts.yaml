@@ -43,6 +43,36 @@ apiVersion: v1
 kind: Service
 metadata: {name: redis, namespace: shop}
 spec: {clusterIP: None, selector: {app: redis}, ports: [{port: 6379}]}
+--- # slow-master: a pair whose master needs 12 s to end, and does not start again
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis, namespace: shop}
+spec:
+  serviceName: redis
+  replicas: 2
+  selector: {matchLabels: {app: redis}}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+        - name: redis
+          image: redis:7.0
+          command:
+            - sh
+            - -c
+            - |
+              if [ -e /data/started ]; then sleep 600; fi
+              touch /data/started
+              if [ "$HOSTNAME" = redis-0 ]; then exec redis-server --appendonly yes --repl-diskless-sync-delay 0; fi
+              exec redis-server --replicaof redis-0.redis 6379
+          lifecycle: {preStop: {exec: {command: [sleep, "12"]}}}
+          volumeMounts: [{name: data, mountPath: /data}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: redis, namespace: shop}
+spec: {clusterIP: None, selector: {app: redis}, ports: [{port: 6379}]}
 --- # sentinels: quorum; two more lines
 apiVersion: apps/v1
 kind: Deployment

@@ -273,12 +273,17 @@ impl SurvivalRun {
         Duration::from_millis(self.timeouts.failure_detection_ms)
     }
 
-    /// Returns the time since the last fault that hit this pod began.
-    pub fn time_since_fault_of(&self, pod: &str) -> Option<Duration> {
+    /// Returns how long the last fault that hit this pod has kept its Redis from the peers. A Redis
+    /// that ends gracefully answers for a while after its fault, and that time does not count.
+    pub fn downtime_of(&self, pod: &str) -> Option<Duration> {
         let observation = self.observation.borrow();
         let fault =
             observation.faults.iter().rfind(|fault| fault.pods.iter().any(|hit| hit == pod))?;
-        Some(Duration::from_millis(self.deployment.now_ms().saturating_sub(fault.at_ms)))
+        let is_silent = |view: &&HealthView| view.redis().all(|(member, _)| member.pod != pod);
+        let first_silent_view = observation.views.iter().rev().take_while(is_silent).last();
+
+        let down_at_ms = first_silent_view.map_or(fault.at_ms, |view| view.at_ms.max(fault.at_ms));
+        Some(Duration::from_millis(self.deployment.now_ms().saturating_sub(down_at_ms)))
     }
 
     /// Whether a Sentinel has been in TILT mode since the first fault. In that mode it takes no

@@ -410,8 +410,7 @@ declare!(another_is_master: IgnoresData);
 #[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> StepResult {
     if let Some(restart) = await_any_master(world).await? {
-        let is_met = false;
-        world.require_premise(Premise::MasterMissed(restart), is_met);
+        world.record_unmet_premise(Premise::MasterMissed(restart));
     }
     Ok(())
 }

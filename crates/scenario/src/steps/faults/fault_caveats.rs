@@ -76,7 +76,7 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
         add_caveat(world, "without a power cut", reason);
     }
     if may_check_data && world.engine.run.as_deref().is_some_and(relies_on_replica) {
-        let reason = "the old master's own storage would not have kept the data; test the volumes \
+        let reason = "the old master's own storage would not have kept all writes; test the volumes \
                       with: When all Redis pods are deleted";
         add_caveat(world, "only a replica kept the data", reason);
     }
@@ -265,7 +265,7 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
 }
 
 /// Whether a replica has taken over from a master whose process has ended, and whose files would
-/// not have brought the data back.
+/// not have brought all writes back.
 fn relies_on_replica(run: &SurvivalRun) -> bool {
     let event = event_of(run);
     let view = run.view();
@@ -280,7 +280,8 @@ fn relies_on_replica(run: &SurvivalRun) -> bool {
             observation.before.view.replicas().any(|(replica, _)| replica.pod == master.pod);
 
         let persistence = &shard.persistence;
-        let writes_files = persistence.append_only || persistence.snapshots;
+        let saves_at_end = persistence.snapshots && event.spec().graceful;
+        let writes_files = persistence.append_only || saves_at_end;
         let keeps_data = writes_files && keeps_files(persistence, event);
         if was_replica && !has_same_process && !keeps_data {
             return true;

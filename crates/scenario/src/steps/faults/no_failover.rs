@@ -93,7 +93,7 @@ impl<'r> MasterWatch<'r> {
             return Ok(());
         }
 
-        if view.replicas().next().is_none() {
+        if view.replicas().all(|(replica, _)| self.run.is_under_lasting_fault(replica)) {
             return Err(Failure::skipped(format!(
                 "no replica was left that could take over from {master}; keep one running"
             )));
@@ -103,12 +103,12 @@ impl<'r> MasterWatch<'r> {
         let topology = self.run.observation.borrow().topology;
         let Some(setting) = detection_setting(topology) else { return Ok(()) };
         let needed = time_to_replace_master(topology, detection_time);
-        let down_for = self.run.time_since_fault_of(master).unwrap_or(watched);
+        let down_for = self.run.downtime_of(master).unwrap_or(watched);
         if down_for >= needed {
             return Ok(());
         }
         Err(Failure::skipped(format!(
-            "the watch ended {} s after the fault of {master}, too early for a failover: `{setting}` is \
+            "the watch ended {} s after {master} went down, too early for a failover: `{setting}` is \
              {}; watch for at least {} seconds",
             down_for.as_secs(),
             detection_time.as_millis(),
@@ -176,7 +176,7 @@ fn time_to_replace_master(topology: RedisTopology, detection_time: Duration) -> 
 declare!(the_master_stays: Lasts, IgnoresData);
 /// Checks that there is no failover, as without a quorum. Fails if the master has changed since the
 /// last fault, or since an earlier step saw the new one. A master that is down must be watched for
-/// longer than `down-after-milliseconds`.
+/// 2 seconds more than `down-after-milliseconds`, or twice `cluster-node-timeout`.
 /// Fix with a running master, without a majority quorum: Set the quorum to a
 /// majority of the Sentinels. Fix with an interrupted master, with Sentinels: Raise
 /// `down-after-milliseconds` above the length of the fault. Fix with an interrupted master, with a

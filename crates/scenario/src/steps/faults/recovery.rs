@@ -153,6 +153,7 @@ pub(super) async fn check_ready_within_limit_from(
     let ready_so_far = run_with_updated_records(world).await?.tracker.borrow().recovery_times.ready;
     let fault = start_timing(world);
     let are_earlier_faults_timed = fault.is_some_and(|fault| fault.are_earlier_faults_timed);
+    let fault_at = fault.and_then(FaultRecord::recovery_start);
     let Some(start) = fault.and_then(FaultRecord::unbounded_since) else {
         // No fault awaits this check. If a procedure or command came before it, that may have been
         // meant as a restart, so the report says that none happened.
@@ -188,6 +189,9 @@ pub(super) async fn check_ready_within_limit_from(
         )?;
     }
 
+    if recovery_time.is_zero() {
+        qualify_covered_outage(world, ready, fault_at.unwrap_or(start.at), limit);
+    }
     qualify_unless_fault_is_evident(world, &run);
     fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
@@ -195,6 +199,20 @@ pub(super) async fn check_ready_within_limit_from(
     let seconds = recovery_time.as_secs_f64();
     world.stage.note(format!("ready and answering {seconds:.1} s after {}", start.description));
     Ok(())
+}
+
+/// Adds a caveat if an earlier check has covered the whole outage, and that was longer than `limit`.
+/// No time was left that this limit could bound.
+fn qualify_covered_outage(world: &mut World, ready: Recovery, fault_at: Instant, limit: Duration) {
+    let outage = ready.held_since.unwrap_or(fault_at).saturating_duration_since(fault_at);
+    if outage > limit {
+        let reason = format!(
+            "Redis was ready {:.1} s after the fault, within an earlier check; to bound that time, \
+             put this check first",
+            outage.as_secs_f64()
+        );
+        fault_caveats::add_caveat(world, "not counting the restart", reason);
+    }
 }
 
 declare!(redis_is_ready: IgnoresData);

@@ -25,6 +25,8 @@ struct KeyHistory {
     known: HashMap<String, usize>,
     /// The known names that a command has deleted, or given an expiry.
     removed: HashSet<String>,
+    /// The known names that a command has deleted.
+    deleted: HashSet<String>,
 }
 
 /// Adds the keys of these answers to the history. Then it sets two flags of each empty answer,
@@ -79,7 +81,7 @@ pub(super) fn shows_lost_key(world: &World, answer: &RequestAnswer) -> bool {
     let timeline = &world.fault_timeline;
     let history = world.state.get::<KeyHistory>();
     let was_there_at_fault = |name: &String| {
-        let first_step = history.known.get(name).filter(|_| !history.removed.contains(name));
+        let first_step = history.known.get(name).filter(|_| !history.deleted.contains(name));
         first_step.is_some_and(|step| timeline.has_hit_redis_since(*step))
     };
     match command.scope() {
@@ -111,7 +113,10 @@ impl KeyHistory {
         for name in key_names(command) {
             self.known.entry(name).or_insert(step);
         }
-        if deletes_or_expires(command) {
+        if deletes(command) {
+            self.deleted.extend(key_names(command));
+        }
+        if deletes(command) || sets_expiry(command) {
             self.removed.extend(key_names(command));
         }
     }
@@ -136,11 +141,13 @@ fn may_lose_data(step: &Step) -> bool {
     is_action && !HARMLESS.iter().any(|property| property.applies_to(step))
 }
 
-fn deletes_or_expires(command: &StepCommand) -> bool {
+fn deletes(command: &StepCommand) -> bool {
+    command.is_one_of("DEL GETDEL HDEL UNLINK ZREM")
+}
+
+fn sets_expiry(command: &StepCommand) -> bool {
     let is_set_with_expiry = command.is_one_of("SET") && command.has_option("EX EXAT PX PXAT");
-    is_set_with_expiry
-        || command
-            .is_one_of("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
+    is_set_with_expiry || command.is_one_of("EXPIRE EXPIREAT PEXPIRE PEXPIREAT PSETEX SETEX")
 }
 
 /// Returns the names that the command may touch.

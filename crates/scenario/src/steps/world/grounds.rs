@@ -118,9 +118,12 @@ impl World {
     /// States a premise of a check. If it is not met, the scenario goes on and may still fail, but
     /// it cannot pass.
     pub fn require_premise(&mut self, premise: Premise, is_met: bool) {
-        if is_met {
-            return;
+        if !is_met {
+            self.record_unmet_premise(premise);
         }
+    }
+
+    pub(in crate::steps) fn record_unmet_premise(&mut self, premise: Premise) {
         if self.recommendations.is_beyond_the_guarantee() {
             self.stage.note(format!("a recommendation was not tested: {}", premise.reason()));
         } else {
