@@ -90,6 +90,10 @@ pub(super) struct SelectionArgs {
     #[arg(skip)]
     pub(super) is_one_deployment: bool,
 
+    // The file with the objects that `gate` has rendered.
+    #[arg(skip)]
+    pub(super) rendered_input: Option<PathBuf>,
+
     // The manifests of `--from`, which run before an upgrade.
     #[arg(skip)]
     pub(super) old: Option<OldManifests>,
@@ -257,6 +261,7 @@ impl SelectionArgs {
             manifests,
             is_configured,
             is_one_deployment,
+            rendered_input,
             with,
             guarantees,
             values,
@@ -282,6 +287,7 @@ impl SelectionArgs {
             manifests,
             names_come_from_config: is_configured,
             is_one_deployment,
+            rendered_input,
             with,
             guarantees,
             values,

@@ -240,13 +240,18 @@ impl VerifyArgs {
         } else {
             self.what.or_current_folder(config)
         };
-        let CompareOptions { is_old_supplied, releases: only_releases_to_render, .. } =
-            self.compare_options();
+        let CompareOptions {
+            is_old_supplied,
+            releases: only_releases_to_render,
+            rendered_input,
+            ..
+        } = self.compare_options();
         selection.old = self
             .from
             .clone()
             .map(|path| OldManifests { path, has_supplied_objects: is_old_supplied });
         selection.rendered = only_releases_to_render;
+        selection.rendered_input = rendered_input;
         selection.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
         selection.on_build_error =
             if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };

@@ -405,3 +405,14 @@ fn a_link_out_of_the_repository_is_not_followed() {
         "{told}"
     );
 }
+
+#[test]
+fn a_compose_file_in_a_folder_nearby_is_not_tested_in_place_of_the_manifests() {
+    let before = [
+        ("ops/dev/compose.yaml", "services:\n  redis: {image: 'redis:7'}\n"),
+        ("ops/shared/namespace.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: a}}\n"),
+        ("ops/prod/jobs.yaml", CLAIM),
+    ];
+    let output = between(&before, &[("ops/prod/jobs.yaml", &forgetful())], &[]);
+    expect(&output, 1, "keeps all writes → LOSES writes");
+}

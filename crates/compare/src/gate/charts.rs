@@ -160,10 +160,9 @@ async fn render_variant(
             // `verify` renders the chart again, and needs the same values for that.
             state.set_arguments = set_arguments.to_vec();
             state.values_file = values_file.map(Path::to_owned);
-            state.needs_arguments = true;
         }
 
-        set.set_state(which_side, state);
+        set.states[which_side] = state;
         set.sources.extend(side.inputs[name].files.iter().cloned());
     }
     Ok(Some(set))

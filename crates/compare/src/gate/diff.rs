@@ -17,7 +17,7 @@ use std::{
 /// The difference between the base and the change.
 pub(super) struct Diff {
     /// The files that git lists as changed. For a submodule, it lists only the folder.
-    changed: BTreeSet<PathBuf>,
+    pub(super) changed: BTreeSet<PathBuf>,
     /// The changed files that differ in more than comments and layout.
     pub(super) edited: BTreeSet<PathBuf>,
     /// Both versions of each object that differs in the edited files. Also the claims and

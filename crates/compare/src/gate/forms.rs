@@ -147,7 +147,7 @@ impl SystemForm<'_> {
                     let state = state.map(|state| {
                         state.into_system_manifests(&set.name, selection.for_path_events())
                     });
-                    set.set_state(side.version.side, state);
+                    set.states[side.version.side] = state;
                 }
                 // The form was unreadable before the change. That is recorded as a gap: a part that
                 // could not be tested.

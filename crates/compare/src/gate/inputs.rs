@@ -28,6 +28,21 @@ use std::{
 /// The permission bit that lets the owner execute a file.
 const OWNER_EXECUTE: u32 = 0o100;
 
+/// One thing that the results of a run depend on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum RunInput {
+    /// An object that Redis needs or that a scenario can read, by its key.
+    Object(String),
+    /// How the applications connect to Redis.
+    Clients,
+    /// The settings of the config file.
+    Settings,
+    /// A file that a scenario can read, relative to the top of the repository.
+    File(PathBuf),
+    /// The objects of a variant that a scenario uses.
+    Variant(String),
+}
+
 /// The digest of each file, by its path from the top of the repository.
 pub(super) type FileDigests = BTreeMap<PathBuf, String>;
 

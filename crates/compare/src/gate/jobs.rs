@@ -52,14 +52,41 @@ impl GateJob {
     /// Counts the events that the job runs on one version of one Redis, without the upgrade. For a
     /// Redis with a single pod, the events that need several pods are left out.
     pub(super) fn event_count(&self, is_single_pod: bool) -> usize {
-        let choices =
-            if self.events.is_empty() { &[EventChoice::Default] } else { &self.events[..] };
         Event::ALL
             .iter()
             .copied()
-            .filter(|event| *event != Event::Upgrade && is_chosen(*event, choices))
+            .filter(|event| *event != Event::Upgrade && self.runs_event(*event))
             .filter(|event| !is_single_pod || !event.spec().needs.requires_several_pods())
             .count()
+    }
+
+    /// Whether the values of `--event` include this one.
+    pub(super) fn runs_event(&self, event: Event) -> bool {
+        if self.events.is_empty() {
+            EventChoice::Default.includes(event)
+        } else {
+            is_chosen(event, &self.events)
+        }
+    }
+
+    pub(super) fn is_only_upgrade(&self) -> bool {
+        !self.events.is_empty()
+            && self.events.iter().all(|choice| *choice == EventChoice::One(Event::Upgrade))
+    }
+
+    /// Whether the job applies the changed manifests of this set over the running base.
+    pub(super) fn runs_upgrade(&self, set: &ComparedSet) -> bool {
+        let [Some(old), Some(new)] = &set.states else { return false };
+        let has_redis_in_both = !old.redis_workloads.is_empty() && !new.redis_workloads.is_empty();
+        if set.rules.is_some() || !has_redis_in_both || !self.runs_event(Event::Upgrade) {
+            return false;
+        }
+
+        // An upgrade between equal objects shows nothing that the other events do not. But if the
+        // job has no other events, the upgrade is the only test of the changed clients.
+        let objects_differ = old.objects_digest != new.objects_digest
+            || old.objects_before_upgrade.hashes() != new.objects_before_upgrade.hashes();
+        objects_differ || self.is_only_upgrade()
     }
 
     /// Whether the job runs the scenario of this case.

@@ -20,14 +20,13 @@ use super::{
     version::Side,
 };
 use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
-use redis_conformance_observation::{events::Event, result::Fate};
+use redis_conformance_observation::result::Fate;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_rules::{Category, category};
 use redis_conformance_scenario::{
     case::Case,
     protocol::{Remark, RemarkKind},
     run::mark_untried,
-    selection::EventChoice,
 };
 use redis_conformance_verdicts::{
     Outcome, Reported, Standing, Verdict,
@@ -48,37 +47,12 @@ pub(super) struct ChangeJudge<'j> {
 }
 
 /// The same Redis in both versions.
-struct RedisPair {
+pub(super) struct RedisPair {
     before: Redis,
-    after: Redis,
+    pub(super) after: Redis,
 }
 
-impl<'j> ChangeJudge<'j> {
-    pub(super) fn sets_to_run(&self) -> Vec<&'j ComparedSet> {
-        self.sets
-            .iter()
-            .filter(|set| set.needs_run() && !self.cannot_start(set) && !self.is_deselected(set))
-            .collect()
-    }
-
-    /// Whether the files show that the change takes away something that Redis needs to start, and
-    /// no `accept` entry excuses that. Such a set is not run.
-    fn cannot_start(&self, set: &ComparedSet) -> bool {
-        set.losses
-            .iter()
-            .filter(|loss| loss.stops_redis)
-            .any(|loss| accepted_reason(self.configs, &loss.finding.id, Some(&set.name)).is_none())
-    }
-
-    /// Whether `--guarantee` excludes the set. A system has one set for its Rules, and others for
-    /// the events on its manifests. That flag selects Rules, and so leaves out the sets for the
-    /// events.
-    fn is_deselected(&self, set: &ComparedSet) -> bool {
-        let is_for_events_of_system =
-            set.states.iter().flatten().any(|state| state.system_flags.is_some());
-        is_for_events_of_system && !self.request.selection.guarantees.is_empty()
-    }
-
+impl ChangeJudge<'_> {
     /// Judges these results by themselves, apart from those of other jobs and sets.
     pub(super) fn judge_alone(&self, set: &ComparedSet, set_results: &SetResults) -> Changes {
         let mut changes = Changes::default();
@@ -167,26 +141,6 @@ impl<'j> ChangeJudge<'j> {
         set.rules.is_some() && (existed_before || may_be_the_cause)
     }
 
-    /// Reports the parts of a set that are still untested after all its jobs have run.
-    pub(super) fn add_gaps(
-        &self,
-        set: &ComparedSet,
-        set_results: &SetResults,
-        changes: &mut Changes,
-    ) {
-        add_untested_rules(set, set_results, self.request, changes);
-
-        let is_only_upgrade =
-            set.rules.is_none() && self.request.events == [EventChoice::One(Event::Upgrade)];
-        let has_results = changes.changes.iter().any(|result| result.system == set.name);
-        if is_only_upgrade && !has_results {
-            changes.undecided.push(format!(
-                "{} changed, and no upgrade could be tested on it; run gate without --event",
-                set.name
-            ));
-        }
-    }
-
     /// Completes the results of all sets with the Rules that the change removes, and then applies
     /// the exemptions and the `accept` entries of the config file.
     pub(super) fn apply_config(&self, changes: &mut Changes) {
@@ -223,7 +177,11 @@ impl<'j> ChangeJudge<'j> {
 
 /// Returns the reason with which the change accepts `id` for this set, or `None` if it does not. An
 /// entry that the base already has was written for an earlier change.
-fn accepted_reason([old, new]: &[Config; 2], id: &str, set_name: Option<&str>) -> Option<String> {
+pub(super) fn accepted_reason(
+    [old, new]: &[Config; 2],
+    id: &str,
+    set_name: Option<&str>,
+) -> Option<String> {
     new.accept
         .iter()
         .filter(|entry| entry.finding == id && !old.accept.contains(entry))
@@ -257,7 +215,7 @@ fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
 /// Reports the Rules of a system that did not run, because `--event` left them out or because they
 /// are drafts. The change is undecided only if it alters a Redis which neither a Rule nor an event
 /// has tested.
-fn add_untested_rules(
+pub(super) fn add_untested_rules(
     set: &ComparedSet,
     set_results: &SetResults,
     request: &GateRequest<'_>,
@@ -268,9 +226,7 @@ fn add_untested_rules(
     }
 
     let name = &set.name;
-    let names_single_events = !request.events.is_empty()
-        && request.events.iter().all(|choice| matches!(choice, EventChoice::One(_)));
-    if names_single_events {
+    if request.names_single_events() {
         changes.note_untested(format!(
             "--event leaves out the Rules of {name}, except scenarios with the tag of such an \
              event"
@@ -332,7 +288,7 @@ fn merge_job_results(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
 }
 
 /// Returns each Redis that both versions have, even if the change renames it.
-fn redis_pairs(set: &ComparedSet) -> Vec<RedisPair> {
+pub(super) fn redis_pairs(set: &ComparedSet) -> Vec<RedisPair> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
     let old_roles = Roles::of(&old.needed_objects);
     let new_roles = Roles::of(&new.needed_objects);

@@ -1,13 +1,15 @@
 //! Runs the manifests as they were before a change and as they are after it, and reports what got
 //! worse.
 //!
-//! The version before the change is called the base. [`compare`] copies both versions out of git,
-//! renders the deployments that the change may touch, and runs `verify` on those that differ.
+//! The version before the change is called the base. [`compare`] copies both versions out of git.
+//! [`test_versions`] then has four stages: it lists the edits (`edits.rs`), plans the runs
+//! (`plan.rs`), runs them (`schedule.rs`), and accounts for each edit (`account.rs`).
 //!
 //! A system is a named deployment with guarantees, which are Gherkin Rules. A set is one deployment
 //! or system in both versions. The results go into [`Changes`], together with remarks (notes for
 //! the reader) and the reasons why the change is undecided (neither passed nor failed).
 
+mod account;
 mod applications;
 mod applied_objects;
 mod budget;
@@ -16,6 +18,7 @@ mod configs;
 mod diff;
 mod digest;
 mod early;
+mod edits;
 mod forms;
 mod gaps;
 mod inputs;
@@ -24,6 +27,7 @@ mod judge;
 mod loss;
 mod moved;
 mod optional_events;
+mod plan;
 mod provides;
 mod races;
 mod recipes;
@@ -53,8 +57,11 @@ mod version;
 
 use crate::versions::{Repository, VersionError};
 use anyhow::Context as _;
+use diff::Diff;
+use judge::ChangeJudge;
+use plan::GatePlan;
 use redis_conformance_local::node::Scratch;
-use redis_conformance_manifest::normalize_path;
+use redis_conformance_manifest::{ChartOptions, LoadOptions, normalize_path};
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_report::Compared;
 use redis_conformance_scenario::problem::CommandError;
@@ -77,6 +84,14 @@ const SHORT_ID_LENGTH: usize = 9;
 struct ComparedCommits {
     base: String,
     head: String,
+}
+
+/// Both versions of the repository, ready to be rendered.
+struct GitChange {
+    versions: [VersionCheckout; 2],
+    changed_files: Vec<PathBuf>,
+    configs: [Config; 2],
+    unused_configs: configs::UnusedConfigs,
 }
 
 /// Compares the base with the change, and writes the result into `report`.
@@ -116,15 +131,19 @@ pub fn compare(
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let scratch_folder =
         scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-    let versions = write_versions(&request, &repository, &commits, &scratch_folder, &report.folder)
-        .map_err(anyhow::Error::from)?;
+    let mut versions =
+        write_versions(&request, &repository, &commits, &scratch_folder, &report.folder)
+            .map_err(anyhow::Error::from)?;
 
     let changes = &mut report.changes;
     let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
     // This may also set `request.config`.
     let unused_configs =
         configs::choose(&mut request, &versions, &config_files, &changed_files, changes);
-    test_versions(&mut request, runtime, cancel, versions, &changed_files, &unused_configs, changes)
+    let configs = prepare_configs(&mut request, &mut versions, &unused_configs, changes)?;
+
+    let change = GitChange { versions, changed_files, configs, unused_configs };
+    runtime.block_on(Box::pin(test_versions(&request, change, cancel, changes)))
 }
 
 /// Finds the commits to compare, and writes their readable names into the report.
@@ -228,66 +247,80 @@ fn write_versions(
     })
 }
 
-/// Renders both versions, runs the sets that differ, and adds the results to `changes`.
-fn test_versions(
+/// Reads the config files of both versions, and completes the request with what they say.
+fn prepare_configs(
     request: &mut GateRequest<'_>,
-    runtime: &Runtime,
-    cancel: &CancellationToken,
-    mut versions: [VersionCheckout; 2],
-    changed_files: &[PathBuf],
+    versions: &mut [VersionCheckout; 2],
     unused_configs: &configs::UnusedConfigs,
     changes: &mut Changes,
-) -> Result<(), CommandError> {
-    let mut configs = configs::read(request, &versions, unused_configs, changes)?;
-    configs::declare_built_ins_in_base(request, &versions, &mut configs)?;
+) -> Result<[Config; 2], CommandError> {
+    let mut configs = configs::read(request, versions, unused_configs, changes)?;
+    configs::declare_built_ins_in_base(request, versions, &mut configs)?;
 
-    // Complete the request with what the config files say.
     applications::choose(request, &configs, changes)?;
-    select_systems_by_guarantee(request, &configs, &versions)?;
-
-    // The request is final from here on.
-    let request = &*request;
+    select_systems_by_guarantee(request, &configs, versions)?;
     systems::refuse_examples(request, &configs, &versions[Side::Change])?;
 
     // The change may come from anyone, so restrict what it can reach before it is rendered.
     if !request.trust_change {
-        untrusted::confine(
-            &mut versions,
-            request,
-            &configs[Side::Base],
-            request.variables,
-            changes,
-        )?;
+        untrusted::confine(versions, request, &configs[Side::Base], request.variables, changes)?;
     }
+    Ok(configs)
+}
 
-    let rendering = Box::pin(sets::build_sets(request, &mut versions, changed_files, changes));
-    let rendered = runtime.block_on(cancel.run_until_cancelled(rendering));
-    let Some(rendered) = rendered else { return Err(CommandError::interrupted()) };
-    let mut sets = rendered?;
+/// Lists the edits, plans the runs, runs them, and accounts for each edit in `changes`.
+async fn test_versions(
+    request: &GateRequest<'_>,
+    mut change: GitChange,
+    cancel: &CancellationToken,
+    changes: &mut Changes,
+) -> Result<(), CommandError> {
+    let listing = Box::pin(list_edits(request, &mut change, changes));
+    let sets =
+        cancel.run_until_cancelled(listing).await.ok_or_else(CommandError::interrupted)??;
+    let GitChange { versions, changed_files, configs, .. } = &change;
+
+    let plan = GatePlan::new(&sets, configs, request);
+
+    // An error of the runs is returned last, so that the results so far are cached and reported.
+    let runs = runs::GateRuns::new(versions, configs, request);
+    let judge = ChangeJudge { configs, request, sets: &sets };
+    let (finished, outcome) = schedule::run_plan(&runs, &judge, &plan, cancel, changes).await;
+    runs.cache.save();
+
+    account::record(&judge, &plan, &finished, changes);
+    for set in &sets {
+        values::point_at_edits(set, versions, changed_files, changes);
+    }
+    changes.remarks.sort();
+    changes.remarks.dedup();
+    outcome
+}
+
+/// Renders both versions, and returns the sets with edits that have an effect. The other edits, and
+/// those that no run can test, go into `changes`.
+async fn list_edits(
+    request: &GateRequest<'_>,
+    change: &mut GitChange,
+    changes: &mut Changes,
+) -> Result<Vec<ComparedSet>, CommandError> {
+    let GitChange { versions, changed_files, unused_configs, .. } = change;
+    let options = LoadOptions::new(ChartOptions::default(), request.selection.trust.clone());
+    let diff = Diff::between(changed_files, versions, &options);
+    let mut sets = Box::pin(sets::build_sets(request, versions, &diff, changes)).await?;
 
     // `is_partial` says that something went untested. Nothing has run yet, so the only possible
     // cause is that a part of the base could not be read.
     let base_is_broken = changes.is_partial;
     if base_is_broken {
-        repaired::check_features(&versions, changed_files, &sets, changes);
+        repaired::check_features(versions, changed_files, &sets, changes);
     }
 
     // Shell steps get the base's version of the scripts that an untrusted change edits.
-    untrusted::hold_back_programs(&mut versions, changed_files, &mut sets, changes)?;
-    sets.retain(ComparedSet::needs_run_or_has_losses);
-    unused_configs.report(&versions, changed_files, &sets, changes);
-
-    // An error of the runs is returned last, so that the results so far are cached and reported.
-    let runs = runs::GateRuns::new(&versions, &configs, request);
-    let outcome = runtime.block_on(Box::pin(schedule::run_sets(&runs, &sets, cancel, changes)));
-    runs.cache.save();
-
-    for set in &sets {
-        values::point_at_edits(set, &versions, changed_files, changes);
-    }
-    changes.remarks.sort();
-    changes.remarks.dedup();
-    outcome
+    untrusted::hold_back_programs(versions, changed_files, &mut sets, changes)?;
+    let sets = edits::settle_without_runs(sets, &diff, &versions[Side::Change], changes);
+    unused_configs.report(versions, changed_files, &sets, changes);
+    Ok(sets)
 }
 
 /// If the user gave `--guarantee` and no name, selects the systems that have those guarantees.

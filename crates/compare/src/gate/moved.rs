@@ -71,7 +71,6 @@ pub(super) fn merge_moved_sets(
         // The added set takes over the base's half of the removed one. That leaves the removed set
         // empty, and it is dropped below.
         sets[best.to].states[Side::Base] = sets[best.from].states[Side::Base].take();
-        sets[best.to].verify_names[Side::Base] = sets[best.from].verify_names[Side::Base].take();
         sets[best.to].gaps[Side::Base] = std::mem::take(&mut sets[best.from].gaps[Side::Base]);
         moves.retain(|other| !best.shares_a_set_with(*other));
     }
@@ -206,7 +205,7 @@ pub(super) fn pair_overlays(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>;
             !underlying_state.redis_workloads.is_disjoint(&overlay_state.redis_workloads);
         if shares_a_redis {
             let underlying_state = underlying_state.clone();
-            sets[overlay_index].set_state(Side::Base, Some(underlying_state));
+            sets[overlay_index].states[Side::Base] = Some(underlying_state);
         }
     }
 }

@@ -51,6 +51,12 @@ impl GateRequest<'_> {
         self.selection.names_given().iter().any(|name| name.trim_start_matches("./") == set_name)
     }
 
+    /// Whether `--event` names only single events, and no group such as `default`.
+    pub(super) fn names_single_events(&self) -> bool {
+        !self.events.is_empty()
+            && self.events.iter().all(|choice| matches!(choice, EventChoice::One(_)))
+    }
+
     /// Returns the path of the config file, which may not exist.
     pub(super) fn config_file(&self) -> &Path {
         self.config.as_deref().unwrap_or(Path::new(FILE))

@@ -7,12 +7,13 @@
 
 use super::version::Side;
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::{Document, Scenario};
 use redis_conformance_verdicts::{
     ScenarioResult, Verdict,
     change::{EditKind, RuleEdit},
 };
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ffi::OsString, sync::Arc};
 
 /// One scenario of a Rule. A draft Rule has a placeholder without steps.
 #[derive(Debug)]
@@ -67,6 +68,22 @@ pub(super) fn is_result_of(result: &ScenarioResult, guarantee: &str, scenario: &
     guarantee == result.guarantee
         && place.line == result.place.line
         && place.file.file_name() == result.place.file.file_name()
+}
+
+/// Identifies a scenario of a guarantee in one version, and its results.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ScenarioKey {
+    pub(super) guarantee: String,
+    /// The folder is left out: each run has its own copy of the built-in features.
+    file_name: Option<OsString>,
+    line: u64,
+}
+
+impl ScenarioKey {
+    pub(super) fn new(guarantee: &str, place: &Place) -> Self {
+        let file_name = place.file.file_name().map(ToOwned::to_owned);
+        Self { guarantee: guarantee.to_owned(), file_name, line: place.line }
+    }
 }
 
 /// How the change edits one Rule.

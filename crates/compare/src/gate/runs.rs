@@ -25,11 +25,11 @@ use redis_conformance_scenario::{
     problem::CommandError,
     protocol,
     protocol::{CompareOptions, RunMessage, RunResults, VerifyCommand},
-    selection::{EventChoice, Selection},
+    selection::{EventChoice, RenderedInput, Selection},
 };
-use redis_conformance_verdicts::{Exit, ScenarioResult, is_generic, survival::Event};
+use redis_conformance_verdicts::{Exit, ScenarioResult, survival::Event};
 use serde_json::Value;
-use std::{fs, hash::Hash};
+use std::{fs, hash::Hash, path::Path};
 use tempfile::TempPath;
 use tokio_util::sync::CancellationToken;
 
@@ -81,11 +81,11 @@ struct VerifyOptions {
 /// One call of `verify`.
 struct VerifyCall<'c> {
     version: &'c VersionCheckout,
-    /// The systems or paths to test.
-    names: &'c [String],
+    /// The deployment or system to test.
+    state: &'c DeploymentState,
     options: &'c VerifyOptions,
-    /// The arguments that add files and values.
-    file_arguments: &'c [String],
+    /// The value of `--from`, for an upgrade.
+    old_manifests: Option<&'c str>,
     load: PodLoad,
 }
 
@@ -228,7 +228,7 @@ impl JobRun<'_> {
         let Some(state) = &self.set.states[version.side] else {
             return Ok(VersionVerdict::default());
         };
-        if self.is_only_upgrade() {
+        if self.job.is_only_upgrade() {
             return Ok(VersionVerdict::default());
         }
 
@@ -243,25 +243,11 @@ impl JobRun<'_> {
             return Ok(VersionVerdict { results, key_to_cache: None });
         }
 
-        let names = names_to_verify(state, version);
-        // For the manifests of a system, `system_flags` name the files and values already.
-        let file_arguments = if state.system_flags.is_none() && state.needs_arguments {
-            state.arguments()
-        } else {
-            Vec::new()
-        };
         let load = self.load_of(state).await;
-        let call = VerifyCall {
-            version,
-            names: &names,
-            options: &options,
-            file_arguments: &file_arguments,
-            load,
-        };
-        let on_message = |message| self.forward_result(message, state, version.side);
+        let call = VerifyCall { version, state, options: &options, old_manifests: None, load };
+        let on_message = |message| self.forward_result(message, version.side);
         let mut results = self.verify(call, on_message).await?;
 
-        results.scenarios.retain(|scenario| belongs_to(scenario, state));
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&state.name);
         }
@@ -269,10 +255,8 @@ impl JobRun<'_> {
     }
 
     /// Passes the result of a scenario on while its run continues.
-    fn forward_result(&self, message: RunMessage, state: &DeploymentState, side: Side) {
-        if let RunMessage::Scenario(result) = message
-            && belongs_to(&result, state)
-        {
+    fn forward_result(&self, message: RunMessage, side: Side) {
+        if let RunMessage::Scenario(result) = message {
             (self.on_scenario)(side, *result);
         }
     }
@@ -307,10 +291,14 @@ impl JobRun<'_> {
             .features
             .insert(new.name.clone(), normalize_path(&base.working_folder.join(features)));
 
-        let names = std::slice::from_ref(&new.name);
         let load = self.load_of(old).await;
-        let call =
-            VerifyCall { version: change, names, options: &options, file_arguments: &[], load };
+        let call = VerifyCall {
+            version: change,
+            state: new,
+            options: &options,
+            old_manifests: None,
+            load,
+        };
         let results = self.verify(call, |_message| {}).await?;
 
         // Without these results, an edit that weakens a scenario would pass unchecked.
@@ -329,29 +317,19 @@ impl JobRun<'_> {
     /// Applies the changed manifests over the running base, or takes the results from the cache.
     async fn run_upgrade(&self) -> Result<RunResults, CommandError> {
         let [Some(old), Some(new)] = &self.set.states else { return Ok(RunResults::default()) };
-        let is_set_of_guarantees = self.set.rules.is_some();
-        if is_set_of_guarantees || !self.is_upgrade_selected() {
-            return Ok(RunResults::default());
-        }
-
-        // An upgrade between equal objects shows nothing that the other events do not. But if the
-        // job has no other events, the upgrade is the only test of the changed clients.
-        let running_hashes = [old, new].map(|state| state.objects_before_upgrade.hashes());
-        let objects_differ = old.objects_digest != new.objects_digest
-            || running_hashes[Side::Base] != running_hashes[Side::Change];
-        let is_needed = objects_differ || self.is_only_upgrade();
-        let has_redis_in_both = !old.redis_workloads.is_empty() && !new.redis_workloads.is_empty();
-        if !is_needed || !has_redis_in_both {
-            return Ok(RunResults::default());
-        }
-
         let version = &self.runs.versions[Side::Change];
+        let is_selected = self.selection(version).includes_guarantee(UPGRADE_GUARANTEE);
+        if !is_selected || !self.job.runs_upgrade(self.set) {
+            return Ok(RunResults::default());
+        }
+
         let mut options = self.options(version, &self.selection(version).for_path_events());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
         // The old manifests already include the base's version of the extra files (`--with`), so
         // `verify` must not add the changed version to them.
         options.comparison.is_old_supplied = true;
 
+        let running_hashes = [old, new].map(|state| state.objects_before_upgrade.hashes());
         let images = [old, new].map(|state| self.runs.docker_images.ids_for(state));
         let key_content =
             (&self.set.name, &old.content_digest, &new.cache_digest, &running_hashes, images);
@@ -376,13 +354,10 @@ impl JobRun<'_> {
         let old_file = write_running_objects(old, version)?;
         let old_path = old_file.display().to_string();
 
-        let paths: Vec<String> = new.paths.iter().map(|path| version.path_argument(path)).collect();
         let event_count = 1;
         let load = load_of_events(new, event_count).await;
-        let mut file_arguments = new.arguments();
-        file_arguments.extend(["--from".to_owned(), old_path.clone()]);
         let call =
-            VerifyCall { version, names: &paths, options, file_arguments: &file_arguments, load };
+            VerifyCall { version, state: new, options, old_manifests: Some(&old_path), load };
         let report = self.verify(call, |_message| {}).await?;
 
         let mut report = serde_json::json!(report);
@@ -390,25 +365,9 @@ impl JobRun<'_> {
         let mut results: RunResults =
             serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
         for scenario in &mut results.scenarios {
-            scenario.system = self.set.verify_names[Side::Change].clone().unwrap_or_default();
+            scenario.system.clone_from(&new.name);
         }
         Ok(results)
-    }
-
-    /// Whether both the events of the job and the user's `--guarantee` include the upgrade.
-    fn is_upgrade_selected(&self) -> bool {
-        let events = &self.job.events;
-        let has_event =
-            events.is_empty() || events.iter().any(|choice| choice.includes(Event::Upgrade));
-        has_event
-            && self
-                .selection(&self.runs.versions[Side::Change])
-                .includes_guarantee(UPGRADE_GUARANTEE)
-    }
-
-    fn is_only_upgrade(&self) -> bool {
-        !self.job.events.is_empty()
-            && self.job.events.iter().all(|choice| *choice == EventChoice::One(Event::Upgrade))
     }
 
     /// Returns the pods that this job needs for one version.
@@ -508,8 +467,13 @@ impl JobRun<'_> {
 
         let selection = self.selection(version);
         let arguments = call.arguments(&selection, share.pods);
+        let input_file = write_input(call.state, version)?;
+        let comparison = CompareOptions {
+            rendered_input: input_file.as_deref().map(Path::to_owned),
+            ..call.options.comparison.clone()
+        };
         let child = VerifyCommand {
-            request: protocol::RunRequest::Compare(call.options.comparison.clone()),
+            request: protocol::RunRequest::Compare(comparison),
             arguments: &arguments,
             working_dir: &version.working_folder,
             trust: &selection.trust,
@@ -542,7 +506,8 @@ impl VerifyCall<'_> {
     /// Builds the command line for a run that may start `granted_pods` at once.
     fn arguments(&self, selection: &Selection, granted_pods: usize) -> Vec<String> {
         let mut arguments = self.options.flags.clone();
-        arguments.extend_from_slice(self.file_arguments);
+        arguments.extend(self.state.arguments());
+        arguments.extend(self.old_manifests.map(|file| format!("--from={file}")));
 
         let jobs = if selection.is_local {
             Some((granted_pods / self.load.pods_per_job).max(1))
@@ -557,20 +522,38 @@ impl VerifyCall<'_> {
         // A comparison must not depend on timing, so the limits of the config file are left out.
         arguments.push("--no-config-limits".to_owned());
         arguments.push("--".to_owned());
-        arguments.extend_from_slice(self.names);
+        arguments.extend(names_to_verify(self.state, self.version));
         arguments
     }
 }
 
-/// Returns the system or the paths that `verify` takes for one version of a set.
-fn names_to_verify(state: &DeploymentState, version: &VersionCheckout) -> Vec<String> {
-    if state.system_flags.is_some() {
-        state.paths.iter().map(|path| version.path_argument(path)).collect()
-    } else if state.needs_arguments {
-        state.paths.clone()
-    } else {
-        vec![state.name.clone()]
+/// Returns the system or the paths on the command line of a run. From the paths, a run in Docker
+/// knows which files it needs.
+pub(super) fn names_to_verify(state: &DeploymentState, version: &VersionCheckout) -> Vec<String> {
+    if state.has_guarantees {
+        return vec![state.name.clone()];
     }
+    state.paths.iter().map(|path| version.path_argument(path)).collect()
+}
+
+/// Writes the rendered objects that the events run on. Returns `None` for the guarantees of a
+/// system.
+pub(super) fn write_input(
+    state: &DeploymentState,
+    version: &VersionCheckout,
+) -> Result<Option<TempPath>, CommandError> {
+    let Some(candidate) = &state.candidate else { return Ok(None) };
+    let file = temporary_file(version, "input", ".json")?;
+    RenderedInput::new(candidate.clone(), state.rendered.manifests.as_ref().clone())
+        .write(&file)?;
+    Ok(Some(file))
+}
+
+/// Creates an empty file beside the copies of the versions.
+fn temporary_file(version: &VersionCheckout, name: &str, suffix: &str) -> anyhow::Result<TempPath> {
+    let folder = version.repository_top.with_file_name("");
+    let file = tempfile::Builder::new().prefix(name).suffix(suffix).tempfile_in(folder);
+    Ok(file.context("there is no temporary file")?.into_temp_path())
 }
 
 /// Writes the objects that an upgrade starts from into a temporary file beside the versions. They
@@ -579,12 +562,7 @@ fn write_running_objects(
     old: &DeploymentState,
     version: &VersionCheckout,
 ) -> Result<TempPath, CommandError> {
-    let file = tempfile::Builder::new()
-        .prefix("base")
-        .suffix(".yaml")
-        .tempfile_in(version.repository_top.with_file_name(""))
-        .context("there is no temporary file")?
-        .into_temp_path();
+    let file = temporary_file(version, "base", ".yaml")?;
     fs::write(&file, old.objects_before_upgrade.with_lifecycle_annotations().to_yaml()?)
         .context("the old manifests cannot be written")?;
     Ok(file)
@@ -650,21 +628,4 @@ fn without_line_numbers(text: &str) -> &str {
     let mut parts = text.split(|letter: char| letter != ':' && !letter.is_ascii_digit());
     let numbers = parts.next().unwrap_or_default().trim_end_matches(':');
     &text[numbers.len()..]
-}
-
-/// Whether a result belongs to this deployment. A folder may hold other deployments too, or have
-/// the name of a system.
-fn belongs_to(result: &ScenarioResult, state: &DeploymentState) -> bool {
-    // With `system_flags`, `verify` gets only the manifests of one system.
-    if state.system_flags.is_some() {
-        return true;
-    }
-    if state.has_guarantees {
-        return result.system == state.name;
-    }
-
-    let has_same_path =
-        normalize_path(result.system.as_ref()) == normalize_path(state.name.as_ref());
-    let is_from_verifying_a_path = result.survival.is_some() || is_generic(&result.guarantee);
-    has_same_path && is_from_verifying_a_path
 }

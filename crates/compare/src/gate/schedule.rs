@@ -1,4 +1,5 @@
-//! Runs the jobs of `gate`, cheapest first, until all have ended or the answer is known.
+//! The third stage of `gate`: runs the jobs, cheapest first, until all have ended or the answer is
+//! known.
 //!
 //! A set is one deployment or system before and after the change. A job is a group of its events
 //! (disruptions such as a deleted pod) or Gherkin scenarios, run on both versions.
@@ -7,9 +8,11 @@
 //! the same results only the first one runs, the leader; its followers get copies of the results.
 
 use super::{
+    account::FinishedSet,
     early::EarlyResults,
     jobs::{GateJob, JobKind},
-    judge::ChangeJudge,
+    judge::{ChangeJudge, add_untested_rules},
+    plan::{GatePlan, PlannedSet},
     races,
     rules::is_result_of,
     runs::{GateRuns, JobRun, SetResults},
@@ -28,16 +31,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
-/// Runs the jobs of these sets, and adds the results to `changes`. After an error or an interrupt,
-/// it adds the results of the jobs that have finished.
-pub(super) async fn run_sets(
+/// Runs the jobs of the plan, and adds the results to `changes`. After an error or an interrupt, it
+/// adds the results of the jobs that have finished.
+///
+/// Returns an entry for each set that the plan runs: `None` if it has jobs that did not end.
+pub(super) async fn run_plan(
     runs: &GateRuns<'_>,
-    sets: &[ComparedSet],
+    judge: &ChangeJudge<'_>,
+    plan: &GatePlan<'_>,
     cancel: &CancellationToken,
     changes: &mut Changes,
-) -> Result<(), CommandError> {
-    let judge = ChangeJudge { configs: runs.configs, request: runs.request, sets };
-    let mut schedule = Schedule::new(runs, &judge);
+) -> (Vec<Option<FinishedSet>>, Result<(), CommandError>) {
+    let mut schedule = Schedule::new(runs, judge, plan);
     loop {
         let mut outcome = schedule.run_round(cancel).await;
         let is_last_round = outcome.is_err() || schedule.sets.iter().all(SetProgress::is_complete);
@@ -50,12 +55,12 @@ pub(super) async fn run_sets(
         let mut judged = changes.clone();
         let results = schedule.add_results(&mut judged);
         if outcome.is_ok() {
-            outcome = races::repeat(runs, &judge, &results, cancel, &mut judged).await;
+            outcome = races::repeat(runs, judge, &results, cancel, &mut judged).await;
         }
         judge.finish(&mut judged);
         if is_last_round || outcome.is_err() || judged.has_regression() {
             *changes = judged;
-            return outcome;
+            return (schedule.finished_sets(), outcome);
         }
     }
 }
@@ -183,9 +188,9 @@ impl SetProgress<'_> {
 }
 
 impl<'s> Schedule<'s> {
-    fn new(runs: &'s GateRuns<'s>, judge: &'s ChangeJudge<'s>) -> Self {
-        let sets = judge.sets_to_run();
-        let mut names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
+    fn new(runs: &'s GateRuns<'s>, judge: &'s ChangeJudge<'s>, plan: &GatePlan<'s>) -> Self {
+        let mut names: Vec<&str> =
+            plan.to_run.iter().map(|planned| planned.set.name.as_str()).collect();
         names.dedup();
         if !names.is_empty() {
             (runs.request.progress)(&format!(
@@ -194,15 +199,14 @@ impl<'s> Schedule<'s> {
             ));
         }
 
-        let leaders = sharing::leaders(&sets, runs.configs);
         let mut progress = Vec::new();
-        for (set, leader) in sets.into_iter().zip(leaders) {
+        for PlannedSet { set, jobs, leader } in &plan.to_run {
             progress.push(SetProgress {
                 set,
-                open_jobs: GateJob::plan(set, runs.request),
+                open_jobs: jobs.clone(),
                 finished_jobs: BTreeMap::new(),
                 early: BTreeMap::new(),
-                leader,
+                leader: *leader,
             });
         }
         Self {
@@ -338,6 +342,18 @@ impl<'s> Schedule<'s> {
         }
     }
 
+    fn finished_sets(&self) -> Vec<Option<FinishedSet>> {
+        let mut finished = Vec::new();
+        for progress in &self.sets {
+            let tested = progress.leader.map_or(progress, |leader| &self.sets[leader]);
+            finished.push(progress.is_complete().then(|| FinishedSet {
+                results: progress.results(),
+                tested_as: tested.set.name.clone(),
+            }));
+        }
+        finished
+    }
+
     /// Judges the results so far into `changes`, and returns them set by set.
     fn add_results(&self, changes: &mut Changes) -> Vec<(&'s ComparedSet, SetResults)> {
         let mut results = Vec::new();
@@ -345,7 +361,7 @@ impl<'s> Schedule<'s> {
             let set_results = progress.results();
             self.judge.add_results(progress.set, &set_results, changes);
             if progress.is_complete() {
-                self.judge.add_gaps(progress.set, &set_results, changes);
+                add_untested_rules(progress.set, &set_results, self.runs.request, changes);
                 if let Some(leader) = progress.leader {
                     changes.share_run(&self.sets[leader].set.name, &progress.set.name);
                 }

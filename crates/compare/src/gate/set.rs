@@ -24,8 +24,6 @@ use std::{
 pub(super) struct ComparedSet {
     /// The name in the report. If the set moves, this is its name after the change.
     pub(super) name: String,
-    /// The name to pass to `verify`, in each version that has the set.
-    pub(super) verify_names: [Option<String>; 2],
     /// The rendered deployment. `None` if that version has no Redis that can run.
     pub(super) states: [Option<DeploymentState>; 2],
     /// The files that it is made from in either version, relative to the top of the repository.
@@ -47,15 +45,11 @@ pub(super) struct ComparedSet {
     pub(super) losses: Vec<PredictedLoss>,
     /// `Some` only for the set of a system's guarantees. The system's events are other sets.
     pub(super) rules: Option<RuleVersions>,
+    /// The overlays that add nothing for Redis, and are tested as this set.
+    pub(super) copies: Vec<Self>,
 }
 
 impl ComparedSet {
-    /// Sets the rendered deployment of one version, and its name.
-    pub(super) fn set_state(&mut self, side: Side, state: Option<DeploymentState>) {
-        self.verify_names[side] = state.as_ref().map(|state| state.name.clone());
-        self.states[side] = state;
-    }
-
     /// Whether the set has a Redis in that version, or may have one.
     pub(super) fn may_have_redis(&self, side: Side) -> bool {
         self.states[side].is_some() || !self.gaps[side].is_empty()
@@ -92,12 +86,6 @@ impl ComparedSet {
     pub(super) fn content_differs(&self) -> bool {
         let [before, after] = self.content_digests();
         before != after
-    }
-
-    /// Whether the content or the scenarios differ.
-    pub(super) fn needs_run(&self) -> bool {
-        self.content_differs()
-            || self.rules.as_ref().is_some_and(|rules| !rules.changed_ids().is_empty())
     }
 
     /// Whether both versions have a Redis, and the objects that it needs differ.

@@ -26,16 +26,13 @@ use super::{
 };
 use redis_conformance_base::root::Under as _;
 use redis_conformance_manifest::{
-    ChartOptions, LoadOptions, Object, Releases, compose,
+    Object, Releases, compose,
     inventory::{CandidateKind, DeploymentCandidate, is_example},
     normalize_path,
 };
 use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::Path};
 
 /// Returns the sets with a Redis that the change may touch. Edits that no run can test are reported
 /// in `changes`.
@@ -45,12 +42,10 @@ use std::{
 pub(super) async fn build_sets(
     request: &GateRequest<'_>,
     versions: &mut [VersionCheckout; 2],
-    changed_files: &[PathBuf],
+    diff: &Diff,
     changes: &mut Changes,
 ) -> Result<Vec<ComparedSet>, CommandError> {
-    let options = LoadOptions::new(ChartOptions::default(), request.selection.trust.clone());
-    let diff = Diff::between(changed_files, versions, &options);
-    report_left_out_files(versions, &diff, changes);
+    report_left_out_files(versions, diff, changes);
 
     let [before, after] = versions;
     let mut sides = [ComparedSide::new(before, request)?, ComparedSide::new(after, request)?];
@@ -59,16 +54,16 @@ pub(super) async fn build_sets(
 
     // Render both sides, and build one set for each system and deployment.
     let system_names = systems::select_systems(&mut sides);
-    releases::render(&mut sides, &diff).await;
+    releases::render(&mut sides, diff).await;
     systems::check_guarantees(&sides, &system_names)?;
-    let system_sets = sets_of_systems(&mut sides, &system_names, &diff, changes).await?;
+    let system_sets = sets_of_systems(&mut sides, &system_names, diff, changes).await?;
     let mut sets = sets_of_deployments(&mut sides, &system_names).await?;
 
     // Add the sets for other values of the charts. Track which files all the sets have read, so
     // that edits of other files can be reported below.
     let mut files_read = unread::files_in_use(&mut sides, &sets);
     files_read.extend(forms::sole_values_files(&sides[Side::Change], &system_names));
-    charts::add_variants(&mut sides, &diff, &mut sets, &system_sets, &mut files_read).await?;
+    charts::add_variants(&mut sides, diff, &mut sets, &system_sets, &mut files_read).await?;
     files_read.extend(system_sets.iter().flat_map(|set| &set.sources).cloned());
     report_names_without_redis(sets.iter().chain(&system_sets), &sides[Side::Change], changes);
 
@@ -76,14 +71,14 @@ pub(super) async fn build_sets(
     let mut sets =
         merge_moved_sets(sets, &sides[Side::Base].version.working_folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
-    sets.retain(|set| !is_only_regrouped(set, &diff));
+    sets.retain(|set| !is_only_regrouped(set, diff));
     add_systems(&mut sets, system_sets);
-    repaired::treat_as_new(&mut sets, &sides, &diff, changes);
-    provides::compare(&mut sets, &mut sides, &diff);
+    repaired::treat_as_new(&mut sets, &sides, diff, changes);
+    provides::compare(&mut sets, &mut sides, diff);
 
     // Report the edits that no run can test, before the sets that cannot run are dropped.
-    report_untested_edits(&sets, &sides, &diff, changes);
-    unread::report(&sides, &diff, &files_read, changes);
+    report_untested_edits(&sets, &sides, diff, changes);
+    unread::report(&sides, diff, &files_read, changes);
     add_rendering_remarks(&sides[Side::Change], changes);
     changes.undecided.sort();
     changes.undecided.dedup();
@@ -196,7 +191,7 @@ async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>
     let is_kustomization =
         candidate.is_some_and(|candidate| candidate.kind == CandidateKind::Kustomization);
     let which_side = side.version.side;
-    set.set_state(which_side, DeploymentState::from_rendered(side, &rendered, candidate).await);
+    set.states[which_side] = DeploymentState::from_rendered(side, &rendered, candidate).await;
     set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
     side.version.untested_parts.extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
 

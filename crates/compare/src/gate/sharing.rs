@@ -4,7 +4,7 @@
 //! An event is a disruption that a run causes, such as a deleted pod. A set is one deployment in
 //! both versions: before the change (the base) and after it. There are two ways to share a run:
 //!
-//! * An overlay that changes nothing for Redis is a copy, and is dropped from the sets.
+//! * An overlay that changes nothing for Redis is a copy, and is moved to its original.
 //! * Among sets that differ only in details such as their namespace, one runs: the leader. The
 //!   others are its followers, and get its results under their own names.
 
@@ -28,28 +28,29 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Stands for the namespace of a deployment that never refers to it.
 const ANY_NAMESPACE: &str = "any-namespace";
 
-/// Removes the overlays that add nothing for Redis. Each is tested, reported and accepted as the
-/// kustomization that it builds on.
-pub(super) fn without_copies(
-    mut sets: Vec<ComparedSet>,
-    changes: &mut Changes,
-) -> Vec<ComparedSet> {
-    let mut is_copy = Vec::new();
-    for set in &sets {
-        let original = sets
-            .iter()
-            .filter(|other| is_copy_of(set, other))
-            .min_by_key(|other| other.sources.len());
-        if let Some(original) = original {
-            changes.share_run(&original.name, &set.name);
-        }
-        is_copy.push(original.is_some());
-    }
+/// Moves the overlays that add nothing for Redis to the kustomization that they build on. Each is
+/// tested, reported and accepted as that one.
+pub(super) fn without_copies(sets: Vec<ComparedSet>, changes: &mut Changes) -> Vec<ComparedSet> {
+    let originals: Vec<Option<usize>> = sets.iter().map(|set| original_of(set, &sets)).collect();
 
-    // `retain` visits the sets in order, so each one meets its own flag.
-    let mut is_copy = is_copy.into_iter();
-    sets.retain(|_| is_copy.next() == Some(false));
-    sets
+    let mut sets: BTreeMap<usize, ComparedSet> = sets.into_iter().enumerate().collect();
+    for (index, original) in originals.into_iter().enumerate() {
+        if let Some(original) = original
+            && let Some(copy) = sets.remove(&index)
+        {
+            let original = sets.get_mut(&original).expect("the smallest original is no copy");
+            changes.share_run(&original.name, &copy.name);
+            original.copies.push(copy);
+        }
+    }
+    sets.into_values().collect()
+}
+
+/// Returns the index of the smallest set that `set` is a copy of.
+fn original_of(set: &ComparedSet, sets: &[ComparedSet]) -> Option<usize> {
+    (0..sets.len())
+        .filter(|index| is_copy_of(set, &sets[*index]))
+        .min_by_key(|index| sets[*index].sources.len())
 }
 
 /// Whether `set` has the same content as `other`, and is made from all files of `other` plus some

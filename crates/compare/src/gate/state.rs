@@ -10,17 +10,14 @@
 
 use super::{
     digest::digest,
-    inputs::{self, FileDigests},
+    inputs::{self, FileDigests, RunInput},
     runbook,
     side::{ComparedSide, RenderedDeployment, render_variants},
     version::VersionCheckout,
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
-    applications::ApplicationAnalysis,
-    compose,
-    inventory::{CandidateKind, DeploymentCandidate},
-    operator, pointer,
+    applications::ApplicationAnalysis, compose, inventory::DeploymentCandidate, operator, pointer,
 };
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
@@ -45,8 +42,9 @@ type RenderedVariants = BTreeMap<String, Option<Arc<ManifestSet>>>;
 /// One version of a deployment or system.
 #[derive(Clone, Debug)]
 pub(super) struct DeploymentState {
-    /// Combines the digests of the objects and of their surroundings. It is equal in both versions
-    /// if nothing that Redis needs differs.
+    /// The digest of each thing that a run depends on. An edit has an effect if it changes one.
+    pub(super) run_inputs: BTreeMap<RunInput, String>,
+    /// A digest of all `run_inputs`.
     pub(super) content_digest: String,
     /// The key for cached results. It adds the features and all line numbers to the content,
     /// because cached findings point to lines.
@@ -59,7 +57,7 @@ pub(super) struct DeploymentState {
     /// The objects that an upgrade starts from: the needed ones, the clients with their variables,
     /// and the Secrets that a chart may look up.
     pub(super) objects_before_upgrade: ManifestSet,
-    /// The name to pass to `verify`.
+    /// The name of the system, or the last of the paths.
     pub(super) name: String,
     /// The paths that were read, as arguments of `verify`.
     pub(super) paths: Vec<String>,
@@ -80,8 +78,8 @@ pub(super) struct DeploymentState {
     pub(super) required_files: BTreeSet<PathBuf>,
     /// The objects of the variants that its scenarios use.
     pub(super) variants: BTreeMap<String, Arc<ManifestSet>>,
-    /// Whether `verify` needs the paths and [`Self::arguments`], because the name is not enough.
-    pub(super) needs_arguments: bool,
+    /// The files that the objects were rendered from. `None` for the guarantees of a system.
+    pub(super) candidate: Option<DeploymentCandidate>,
     /// A digest of the needed objects, both as an installation and as an upgrade applies them.
     pub(super) objects_digest: String,
     /// The workloads that run Redis.
@@ -139,7 +137,8 @@ impl DeploymentState {
         };
         let as_installed = comparable(&needed.set.with_lifecycle_annotations()).hashes();
         let as_upgraded = upgraded.as_ref().map(|set| comparable(set).hashes());
-        let objects_digest = digest((as_installed, as_upgraded));
+        let mut run_inputs = object_inputs(&as_installed, as_upgraded.as_ref());
+        let objects_digest = digest(&run_inputs);
 
         // The workers are those clients that a run starts.
         let client_fingerprint = ApplicationAnalysis::from_set(&comparable(all_objects))
@@ -150,17 +149,19 @@ impl DeploymentState {
         } else {
             FilesOfSteps::default()
         };
-        let surroundings_digest = digest((
-            side.settings_digest(),
-            client_fingerprint,
-            // The fingerprint leaves version labels out. But a network policy may select a client
-            // by such a label, and a new version then shows as one more failing connection.
-            failing_connection_count(&applications),
-            step_files.digest,
-            variant_hashes(&variants),
-        ));
+        // The fingerprint leaves version labels out. But a network policy may select a client by
+        // such a label, and a new version then shows as one more failing connection.
+        let clients = digest((client_fingerprint, failing_connection_count(&applications)));
+        let mut surroundings = step_files.inputs;
+        surroundings.push((RunInput::Settings, side.settings_digest()));
+        surroundings.push((RunInput::Clients, clients));
+        surroundings.extend(variant_inputs(&variants));
+        let surroundings_digest = digest(&surroundings);
 
-        let content_digest = digest((&objects_digest, &surroundings_digest));
+        for (input, part) in surroundings {
+            run_inputs.entry(input).or_default().push_str(&part);
+        }
+        let content_digest = digest(&run_inputs);
         let cache_digest = Self::digest_with_lines(
             &content_digest,
             rendered,
@@ -172,12 +173,13 @@ impl DeploymentState {
 
         let paths = verify_paths(subject, candidate);
         Some(Self {
+            run_inputs,
             content_digest,
             cache_digest,
             surroundings_digest,
             objects_digest,
             name: verify_name(subject, candidate, &paths),
-            needs_arguments: candidate.is_some_and(needs_arguments),
+            candidate: candidate_of_events(subject, candidate),
             paths,
             extra_files: candidate
                 .map(|candidate| candidate.supporting_files.clone())
@@ -271,7 +273,7 @@ impl DeploymentState {
 
     /// Marks this as the manifests of a system or its variant, which `verify` reads with `flags`.
     pub(super) fn into_system_manifests(self, name: &str, flags: Selection) -> Self {
-        Self { name: name.to_owned(), system_flags: Some(flags), needs_arguments: true, ..self }
+        Self { name: name.to_owned(), system_flags: Some(flags), ..self }
     }
 
     /// Returns the arguments of `verify` that add its files and values.
@@ -316,9 +318,8 @@ struct FilesOfSteps {
     readable: FileDigests,
     /// The files of the variants and of the shell steps, relative to the top of the repository.
     required: BTreeSet<PathBuf>,
-    /// A digest of all objects, files and settings that the steps can read. `None` for a plain
-    /// deployment.
-    digest: Option<String>,
+    /// The digests of all objects, files and settings that the steps can read.
+    inputs: Vec<(RunInput, String)>,
 }
 
 impl FilesOfSteps {
@@ -345,8 +346,11 @@ impl FilesOfSteps {
         // scenario by scenario.
         let objects = rendered.manifests.with_lifecycle_annotations().hashes();
         let settings = subject.config.step_settings_text(&subject.system.name);
-        let digest = Some(digest((objects, &readable, settings)));
-        Self { readable, required, digest }
+        let mut inputs = Vec::from_iter(object_inputs(&objects, None));
+        inputs
+            .extend(readable.clone().into_iter().map(|(file, hash)| (RunInput::File(file), hash)));
+        inputs.push((RunInput::Settings, digest(settings)));
+        Self { readable, required, inputs }
     }
 }
 
@@ -449,13 +453,25 @@ fn failing_connection_count(applications: &ApplicationAnalysis) -> usize {
     applications.connections.iter().filter(|connection| connection.fault.is_some()).count()
 }
 
-fn variant_hashes(variants: &RenderedVariants) -> Vec<(&String, Option<BTreeMap<String, String>>)> {
-    variants
-        .iter()
-        .map(|(name, set)| {
-            (name, set.as_ref().map(|set| set.with_lifecycle_annotations().hashes()))
-        })
+/// Returns a digest of each object, as an installation and as an upgrade apply it. Both maps hold
+/// hashes by the key of the object. `upgraded` is `None` if an upgrade applies the same objects.
+fn object_inputs(
+    installed: &BTreeMap<String, String>,
+    upgraded: Option<&BTreeMap<String, String>>,
+) -> BTreeMap<RunInput, String> {
+    let upgraded = upgraded.unwrap_or(installed);
+    installed
+        .keys()
+        .chain(upgraded.keys())
+        .map(|key| (RunInput::Object(key.clone()), digest((installed.get(key), upgraded.get(key)))))
         .collect()
+}
+
+fn variant_inputs(variants: &RenderedVariants) -> impl Iterator<Item = (RunInput, String)> {
+    variants.iter().map(|(name, set)| {
+        let hashes = set.as_ref().map(|set| set.with_lifecycle_annotations().hashes());
+        (RunInput::Variant(name.clone()), digest(hashes))
+    })
 }
 
 fn verify_paths(subject: &Subject, candidate: Option<&DeploymentCandidate>) -> Vec<String> {
@@ -475,11 +491,15 @@ fn verify_name(
     }
 }
 
-/// Whether the name alone is not enough for `verify` to read the candidate in the same way.
-fn needs_arguments(candidate: &DeploymentCandidate) -> bool {
-    !candidate.supporting_files.is_empty()
-        || candidate.kind == CandidateKind::Compose
-        || candidate.paths.len() > 1
+/// Returns the files of a deployment that is tested with events, or `None` for a system.
+fn candidate_of_events(
+    subject: &Subject,
+    surveyed: Option<&DeploymentCandidate>,
+) -> Option<DeploymentCandidate> {
+    if surveyed.is_some() || is_system(subject) {
+        return surveyed.cloned();
+    }
+    Some(DeploymentCandidate::from_paths(subject.paths(), &subject.options))
 }
 
 fn redis_names(roles: &Roles, resources: &[&Object]) -> BTreeSet<String> {

@@ -246,10 +246,8 @@ pub(super) async fn set_of_guarantees(
             Ok(rendered) => {
                 readability[which_side] = Readability::Readable;
                 let rendered = rendered.clone();
-                set.set_state(
-                    which_side,
-                    DeploymentState::from_rendered(side, &rendered, None).await,
-                );
+                set.states[which_side] =
+                    DeploymentState::from_rendered(side, &rendered, None).await;
                 // A gap is a part of the system that cannot be rendered or run.
                 set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
                 side.version

@@ -17,6 +17,7 @@ use crate::{
     },
 };
 use redis_conformance_base::{products::mentions_redis, root::BaseFolder};
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -24,7 +25,7 @@ use std::{
 };
 
 /// The format of a candidate's files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CandidateKind {
     Kustomization,
     Chart,
@@ -44,7 +45,7 @@ impl fmt::Display for CandidateKind {
 }
 
 /// The relation of a candidate to the others, which decides whether it is loaded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum CandidateRole {
     /// It stands alone, and is always loaded.
     Standalone,
@@ -58,7 +59,7 @@ pub(super) enum CandidateRole {
 }
 
 /// Files that are loaded together.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DeploymentCandidate {
     pub kind: CandidateKind,
     /// Usually one path. Compose files and plain manifests can have several, in the order of `-f`.

@@ -11,13 +11,14 @@ use redis_conformance_base::{
     products::mentions_any_server,
     root::{BaseFolder, Under as _},
 };
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
 /// The kustomizations, charts and plain files that make up one manifest set.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RenderPlan {
     /// The folders that kustomize renders, as the user would name them.
     pub(crate) kustomizations: Vec<PathBuf>,
@@ -26,6 +27,7 @@ pub(crate) struct RenderPlan {
     /// Files to be read as they are.
     pub(crate) files: Vec<PathBuf>,
     /// The objects of those `files` that an earlier scan has parsed already.
+    #[serde(skip)]
     pub(crate) parsed: BTreeMap<PathBuf, ManifestSet>,
 }
 

@@ -615,6 +615,7 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         "strict": compared.strict,
         "exit": exit(&changes.exit(compared.strict)),
         "changed": changes.manifest_differences,
+        "edits": changes.account(),
         "rules": changes.rule_edits,
         "changes": changes.changes,
         "findings": changes.findings,

@@ -78,6 +78,9 @@ pub struct CompareOptions {
     pub features: BTreeMap<String, PathBuf>,
     /// The fingerprints of the only scenarios to run. `None` means all.
     pub scenarios: Option<BTreeSet<String>>,
+    /// The file with the rendered objects to test. `None` for a system, which the config file
+    /// defines.
+    pub rendered_input: Option<PathBuf>,
 }
 
 impl RunRequest {

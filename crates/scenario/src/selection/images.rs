@@ -44,6 +44,7 @@ impl Selection {
             manifests: Vec::new(),
             names_come_from_config: false,
             is_one_deployment: false,
+            rendered_input: None,
             with: Vec::new(),
             guarantees: Vec::new(),
             values: Vec::new(),

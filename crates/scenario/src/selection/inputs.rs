@@ -46,7 +46,7 @@ impl Selection {
         related.extend(self.last_manifests_path().and_then(Dashboard::file_near));
         inputs.extend(related.into_iter().filter(|path| path.under(root).exists()));
 
-        inputs.extend(self.shared_files().cloned());
+        inputs.extend(self.shared_files().chain(&self.rendered_input).cloned());
         inputs
     }
 }

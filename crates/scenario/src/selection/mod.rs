@@ -14,6 +14,7 @@ mod choice;
 pub mod home;
 mod images;
 mod inputs;
+mod rendered_input;
 mod subjects;
 mod systems;
 
@@ -30,6 +31,7 @@ use redis_conformance_manifest::{
     LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
 };
 use redis_conformance_plan::config_file::{Config, mixed_manifests_problem};
+pub use rendered_input::RenderedInput;
 use std::path::{Path, PathBuf};
 pub use subjects::{Subjects, manifest_problem};
 
@@ -46,6 +48,8 @@ pub struct Selection {
     /// Whether all paths in `names` are applied together as one deployment. Otherwise only paths
     /// that need each other are applied together.
     pub is_one_deployment: bool,
+    /// A file with a [`RenderedInput`]. The run tests that deployment, and searches no path.
+    pub rendered_input: Option<PathBuf>,
     /// `--with`: further manifests that supply objects which the tested ones lack.
     pub with: Vec<PathBuf>,
     /// `--guarantee`: the ids to test. Empty means all.

@@ -12,7 +12,7 @@
 //! (`manifests`).
 
 use super::{
-    Selection,
+    RenderedInput, Selection,
     home::{is_checkout, locate_built_ins},
     similar_names,
 };
@@ -194,12 +194,7 @@ impl Selection {
         subjects: &mut Subjects,
     ) -> Result<(), CommandError> {
         let options = &self.load_options(config);
-        let inventory = if self.is_one_deployment {
-            Inventory::from_groups(&[paths.to_vec()], self.on_build_error, options).await
-        } else {
-            Inventory::load(paths, self.on_build_error, options).await
-        };
-        let inventory = inventory.map_err(manifest_problem)?;
+        let inventory = self.inventory(paths, options).await?;
 
         if self.old_manifests.is_some()
             && let [first, second, ..] = inventory.deployments.as_slice()
@@ -234,6 +229,25 @@ impl Selection {
         subjects.remarks.extend(inventory.remarks);
         subjects.without_redis.extend(inventory.no_redis_messages);
         Ok(())
+    }
+
+    /// Returns the deployment that the caller has rendered, or else searches the paths.
+    async fn inventory(
+        &self,
+        paths: &[PathBuf],
+        options: &LoadOptions,
+    ) -> Result<Inventory, CommandError> {
+        if let Some(file) = &self.rendered_input {
+            let deployment = RenderedInput::read(file)?.into_deployment(options).await;
+            return Ok(Inventory { deployments: vec![deployment], ..Inventory::default() });
+        }
+
+        let inventory = if self.is_one_deployment {
+            Inventory::from_groups(&[paths.to_vec()], self.on_build_error, options).await
+        } else {
+            Inventory::load(paths, self.on_build_error, options).await
+        };
+        inventory.map_err(manifest_problem)
     }
 
     /// Loads the manifests of `--from` into the subject's cache, if that path holds exactly one

@@ -119,6 +119,9 @@ impl Changes {
             return;
         }
 
+        for untested_reason in &why {
+            self.accept_edits(untested_reason);
+        }
         self.remarks.push(format!("{NOT_TESTED} is accepted: {reason}"));
         self.changes.push(Change {
             system: "the change".to_owned(),

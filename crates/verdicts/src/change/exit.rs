@@ -5,7 +5,7 @@
 //! in both versions. Its [`Turn`] says whether the result got better or worse, and its subject is
 //! the Redis workload or the guarantee.
 
-use super::{Change, Changes, Found, Turn};
+use super::{AccountedEdit, Change, Changes, Found, Turn};
 use crate::{Ending, Exit, finding::Severity, survival::Fate};
 
 impl Changes {
@@ -14,12 +14,16 @@ impl Changes {
         self.changes.iter().filter(|change| turns.contains(&change.turn))
     }
 
-    /// Lists the Redis workloads and guarantees that have one of these turns, each once. An
-    /// untested Redis is followed by its first reason.
     fn list_subjects(&self, turns: &[Turn]) -> String {
+        self.subjects_of(self.turned(turns))
+    }
+
+    /// Lists the Redis workloads and guarantees of these results, each once. An untested Redis is
+    /// followed by its first reason.
+    pub(super) fn subjects_of<'c>(&self, results: impl IntoIterator<Item = &'c Change>) -> String {
         let mut seen_names: Vec<String> = Vec::new();
         let mut entries: Vec<String> = Vec::new();
-        for change in self.turned(turns) {
+        for change in results {
             let name = self.in_input_terms(&change.system, &change.subject);
             if seen_names.contains(&name) {
                 continue;
@@ -70,11 +74,12 @@ impl Changes {
         let worse_subjects = self.list_subjects(&[Turn::Worse]);
         let bad_subjects = self.list_subjects(&Turn::BAD_BUT_NOT_WORSE);
 
-        // The undecided results come first, and then the manifests that have no results.
-        let mut untested = self.undecided.clone();
-        let undecided_subjects = self.list_subjects(&Turn::UNDECIDED);
-        if !undecided_subjects.is_empty() {
-            untested.insert(0, undecided_subjects);
+        let account = self.account();
+        let mut untested: Vec<&str> = Vec::new();
+        for reason in account.iter().filter_map(AccountedEdit::untested_reason) {
+            if !untested.contains(&reason.as_str()) {
+                untested.push(reason);
+            }
         }
 
         let (exit, reason) = if !worse_subjects.is_empty() {
@@ -84,7 +89,7 @@ impl Changes {
         } else if !untested.is_empty() {
             (Exit::Undecided, format!("not tested: {}", untested.join("; ")))
         } else {
-            (Exit::Conformant, self.reason_for_passing(&bad_subjects))
+            (Exit::Conformant, self.reason_for_passing(&account, &bad_subjects))
         };
 
         let edited_rule_ids = self.edited_rules();
@@ -102,8 +107,9 @@ impl Changes {
 
     /// Explains why the change passes. `bad_subjects` lists the subjects whose results are bad, but
     /// did not get worse.
-    fn reason_for_passing(&self, bad_subjects: &str) -> String {
-        if self.changes.is_empty() && self.findings.is_empty() && !self.is_partial {
+    fn reason_for_passing(&self, account: &[AccountedEdit], bad_subjects: &str) -> String {
+        let has_report = !self.changes.is_empty() || !self.findings.is_empty() || self.is_partial;
+        if !account.iter().any(AccountedEdit::has_effect) && !has_report {
             return "nothing that Redis needs has changed".into();
         }
         if self.turned(&[Turn::Accepted]).next().is_some() {

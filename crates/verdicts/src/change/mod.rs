@@ -6,6 +6,7 @@
 //! problem of the manifests that explains a result.
 
 mod accept;
+mod account;
 mod coverage;
 mod edits;
 mod event_result;
@@ -17,6 +18,7 @@ mod old;
 mod races;
 
 use super::{Ending, Reported, Standing, Verdict, finding::GuaranteeGap, survival};
+pub use account::{AccountedEdit, EditState};
 pub use coverage::NotRun;
 pub use edits::{EditKind, RuleEdit};
 pub use guarantees::GuaranteeRuns;
@@ -179,6 +181,8 @@ impl Change {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Changes {
+    /// The edits, each with the state that its runs gave it. See [`Self::account`].
+    pub edits: Vec<AccountedEdit>,
     /// The differences between the manifests, one line each.
     pub manifest_differences: Vec<String>,
     /// The Rules that the change adds, edits or removes.

@@ -1,0 +1,137 @@
+//! The last stage of `gate`: holds the results against the plan, and records what became of each
+//! edit that has an effect.
+//!
+//! A set is one deployment or system in both versions. Its edits are tested only if its runs gave
+//! every result that the plan expects. The exit code follows from [`Changes::account`].
+
+use super::{
+    jobs::GateJob,
+    judge::{ChangeJudge, accepted_reason},
+    plan::{GatePlan, PlannedSet, SkipReason},
+    request::GateRequest,
+    runs::SetResults,
+    set::ComparedSet,
+};
+use redis_conformance_verdicts::{
+    Outcome,
+    change::{AccountedEdit, Change, Changes, EditState},
+};
+
+/// The results of a set whose jobs have all ended.
+pub(super) struct FinishedSet {
+    pub(super) results: SetResults,
+    /// The name of the set that ran. It is another one if the two share a run.
+    pub(super) tested_as: String,
+}
+
+/// Records the state of each edit. `finished` has an entry for each set that the plan runs, which
+/// is `None` if the gate ended before its jobs did.
+pub(super) fn record(
+    judge: &ChangeJudge<'_>,
+    plan: &GatePlan<'_>,
+    finished: &[Option<FinishedSet>],
+    changes: &mut Changes,
+) {
+    for (planned, finished) in plan.to_run.iter().zip(finished) {
+        let state = match finished {
+            Some(finished) => state_after_runs(planned, finished, judge.request, changes),
+            None => EditState::NotTested { reason: "the gate ended early".into() },
+        };
+        record_edits(planned.set, &state, changes);
+    }
+
+    for (set, reason) in &plan.skipped {
+        let state = match reason {
+            SkipReason::CannotStart => {
+                EditState::NotTested { reason: format!("Redis in {} cannot start", set.name) }
+            }
+            SkipReason::Deselected => {
+                EditState::Accepted { reason: "--guarantee leaves out the events".into() }
+            }
+        };
+        record_edits(set, &state, changes);
+    }
+
+    for set in judge.sets {
+        record_losses(set, changes);
+    }
+    changes.accept(|id, path| accepted_reason(judge.configs, id, path));
+}
+
+/// Returns the state of the edits of a finished set. An untested one leaves the change undecided.
+fn state_after_runs(
+    planned: &PlannedSet<'_>,
+    finished: &FinishedSet,
+    request: &GateRequest<'_>,
+    changes: &mut Changes,
+) -> EditState {
+    if let Some(reason) = why_untested(planned, &finished.results, request, changes) {
+        changes.undecided.push(reason.clone());
+        return EditState::NotTested { reason };
+    }
+
+    let results = &finished.results;
+    let mut scenarios = results.change.scenarios.iter().chain(&results.replaced.scenarios);
+    let has_verdict =
+        scenarios.any(|result| matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }));
+    if has_verdict || planned.set.rules.is_none() {
+        EditState::Tested { by: finished.tested_as.clone() }
+    } else if request.names_single_events() {
+        EditState::Accepted { reason: "--event leaves out the Rules".into() }
+    } else {
+        // The events on the same manifests are another set, which has its own edits.
+        EditState::WithoutEffect { reason: "no selected scenario can run here".into() }
+    }
+}
+
+fn why_untested(
+    planned: &PlannedSet<'_>,
+    results: &SetResults,
+    request: &GateRequest<'_>,
+    changes: &Changes,
+) -> Option<String> {
+    let name = &planned.set.name;
+    if let Some(missing) = planned.missing_result(results, request) {
+        return Some(format!(
+            "the run of {name} gave no result for {missing}; please report this as a bug"
+        ));
+    }
+
+    let is_from_its_runs = |change: &Change| change.system == *name && !change.is_predicted_loss();
+    if planned.set.rules.is_some() || changes.changes.iter().any(is_from_its_runs) {
+        None
+    } else if planned.jobs.iter().all(GateJob::is_only_upgrade) {
+        Some(format!(
+            "{name} changed, and no upgrade could be tested on it; run gate without --event"
+        ))
+    } else {
+        Some(format!("{name} changed, and none of the selected events could be tested on it"))
+    }
+}
+
+fn record_edits(set: &ComparedSet, state: &EditState, changes: &mut Changes) {
+    for set in set.with_copies() {
+        for subject in set.edits_to_test() {
+            let system = Some(set.name.clone());
+            changes.edits.push(AccountedEdit {
+                system,
+                subject: Some(subject),
+                state: state.clone(),
+            });
+        }
+    }
+}
+
+/// Records the things that the change takes away. The files show them, so they need no run.
+fn record_losses(set: &ComparedSet, changes: &mut Changes) {
+    for loss in &set.losses {
+        changes.edits.push(AccountedEdit {
+            system: Some(set.name.clone()),
+            subject: Some(format!("what the base provides for {}", loss.finding.subject)),
+            state: EditState::Tested { by: set.name.clone() },
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

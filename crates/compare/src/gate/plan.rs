@@ -1,0 +1,196 @@
+//! The second stage of `gate`: plans the runs that test the edits, and the results that they owe.
+//!
+//! A set is one deployment or system in both versions. A job is a group of its events (disruptions
+//! such as a deleted pod) or Gherkin scenarios. A job runs on the base, on the change, and as an
+//! upgrade from one to the other.
+
+use super::{
+    jobs::GateJob,
+    judge::{accepted_reason, redis_pairs},
+    request::GateRequest,
+    rules::ScenarioKey,
+    runs::SetResults,
+    set::ComparedSet,
+    sharing,
+    state::DeploymentState,
+    version::Side,
+};
+use redis_conformance_manifest::{Object, Roles};
+use redis_conformance_observation::events::{Event, EventNeeds};
+use redis_conformance_plan::config_file::Config;
+use redis_conformance_scenario::protocol::RunResults;
+use std::collections::BTreeSet;
+
+/// Says for each set with an edit to test how it runs, or why it does not.
+#[derive(Default)]
+pub(super) struct GatePlan<'s> {
+    pub(super) to_run: Vec<PlannedSet<'s>>,
+    pub(super) skipped: Vec<(&'s ComparedSet, SkipReason)>,
+}
+
+pub(super) struct PlannedSet<'s> {
+    pub(super) set: &'s ComparedSet,
+    pub(super) jobs: Vec<GateJob>,
+    /// The index in [`GatePlan::to_run`] of an earlier set whose events give the same results.
+    pub(super) leader: Option<usize>,
+}
+
+pub(super) enum SkipReason {
+    /// The files show that the change takes away something that Redis needs to start, and no
+    /// `accept` entry excuses that.
+    CannotStart,
+    /// `--guarantee` selects Rules, and so leaves out the events on the manifests of a system.
+    Deselected,
+}
+
+/// One result that a run gives.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ResultKey {
+    /// A Redis workload and the name of an event.
+    Event(String, &'static str),
+    Scenario(ScenarioKey),
+}
+
+impl<'s> GatePlan<'s> {
+    pub(super) fn new(
+        sets: &'s [ComparedSet],
+        configs: &[Config; 2],
+        request: &GateRequest<'_>,
+    ) -> Self {
+        let mut plan = Self::default();
+        let mut sets_to_run = Vec::new();
+        for set in sets.iter().filter(|set| set.needs_run()) {
+            match reason_to_skip(set, configs, request) {
+                Some(reason) => plan.skipped.push((set, reason)),
+                None => sets_to_run.push(set),
+            }
+        }
+
+        let leaders = sharing::leaders(&sets_to_run, configs);
+        for (set, leader) in sets_to_run.into_iter().zip(leaders) {
+            plan.to_run.push(PlannedSet { set, jobs: GateJob::plan(set, request), leader });
+        }
+        plan
+    }
+}
+
+fn reason_to_skip(
+    set: &ComparedSet,
+    configs: &[Config; 2],
+    request: &GateRequest<'_>,
+) -> Option<SkipReason> {
+    let mut fatal_losses = set.losses.iter().filter(|loss| loss.stops_redis);
+    if fatal_losses
+        .any(|loss| accepted_reason(configs, &loss.finding.id, Some(&set.name)).is_none())
+    {
+        return Some(SkipReason::CannotStart);
+    }
+
+    let is_for_events_of_system =
+        set.states.iter().flatten().any(|state| state.system_flags.is_some());
+    if is_for_events_of_system && !request.selection.guarantees.is_empty() {
+        return Some(SkipReason::Deselected);
+    }
+    None
+}
+
+impl PlannedSet<'_> {
+    /// Describes the first result that the jobs owe and did not give.
+    pub(super) fn missing_result(
+        &self,
+        results: &SetResults,
+        request: &GateRequest<'_>,
+    ) -> Option<String> {
+        let runs = [
+            (self.owed_by_version(Side::Base, request), &results.base, "before the change"),
+            (self.owed_by_version(Side::Change, request), &results.change, "after the change"),
+            (self.owed_by_upgrade(request), &results.upgrade, "during the change"),
+        ];
+        for (owed, results, when) in runs {
+            match owed.difference(&keys_of(results)).next() {
+                Some(ResultKey::Event(redis, event)) => {
+                    return Some(format!("{event} on {redis} {when}"));
+                }
+                Some(ResultKey::Scenario(key)) => return Some(format!("{} {when}", key.guarantee)),
+                None => {}
+            }
+        }
+        None
+    }
+
+    /// Returns the results that any run of this version gives. Events that need a replica or a
+    /// backup may come on top.
+    fn owed_by_version(&self, side: Side, request: &GateRequest<'_>) -> BTreeSet<ResultKey> {
+        let Some(state) = &self.set.states[side] else { return BTreeSet::new() };
+        if state.has_guarantees {
+            return self.owed_scenarios(state, request);
+        }
+        // With `--guarantee`, the run chooses the events by the ids of their Rules.
+        if !request.selection.guarantees.is_empty() {
+            return BTreeSet::new();
+        }
+
+        let is_of_compose = state.needed_objects.objects.iter().any(Object::is_of_compose);
+        let mut events = Event::ALL.to_vec();
+        events.retain(|event| matches!(event.spec().needs, EventNeeds::Any | EventNeeds::Request));
+        events.retain(|event| !is_of_compose || event.in_compose().is_some());
+        events.retain(|event| self.jobs.iter().any(|job| job.runs_event(*event)));
+
+        let roles = Roles::of(&state.needed_objects);
+        let workloads = roles.redis.iter().map(|redis| redis.server.id.workload.to_string());
+        self.owed_events(workloads, &events)
+    }
+
+    fn owed_scenarios(
+        &self,
+        state: &DeploymentState,
+        request: &GateRequest<'_>,
+    ) -> BTreeSet<ResultKey> {
+        // `--event` leaves only the scenarios with the tag of that event.
+        if request.names_single_events() {
+            return BTreeSet::new();
+        }
+
+        let mut cases = state.cases();
+        cases.retain(|case| self.jobs.iter().any(|job| job.runs_case(case)));
+        let keys = cases.iter().map(|case| ScenarioKey::new(&case.guarantee, &case.scenario.place));
+        keys.map(ResultKey::Scenario).collect()
+    }
+
+    fn owed_by_upgrade(&self, request: &GateRequest<'_>) -> BTreeSet<ResultKey> {
+        let runs_upgrade = self.jobs.iter().any(|job| job.runs_upgrade(self.set));
+        if !runs_upgrade || !request.selection.guarantees.is_empty() {
+            return BTreeSet::new();
+        }
+        let pairs = redis_pairs(self.set);
+        let workloads = pairs.iter().map(|pair| pair.after.server.id.workload.to_string());
+        self.owed_events(workloads, &[Event::Upgrade])
+    }
+
+    /// Returns each event on each of these workloads that the change affects.
+    fn owed_events(
+        &self,
+        workloads: impl Iterator<Item = String>,
+        events: &[Event],
+    ) -> BTreeSet<ResultKey> {
+        let unchanged = self.set.unchanged_redis();
+        let mut owed = BTreeSet::new();
+        for workload in workloads.filter(|workload| !unchanged.contains(workload)) {
+            owed.extend(
+                events.iter().map(|event| ResultKey::Event(workload.clone(), event.name())),
+            );
+        }
+        owed
+    }
+}
+
+fn keys_of(results: &RunResults) -> BTreeSet<ResultKey> {
+    let mut keys = BTreeSet::new();
+    for result in &results.scenarios {
+        keys.insert(ResultKey::Scenario(ScenarioKey::new(&result.guarantee, &result.place)));
+        if let Some(survival) = &result.survival {
+            keys.insert(ResultKey::Event(survival.redis.clone(), survival.event.name()));
+        }
+    }
+    keys
+}

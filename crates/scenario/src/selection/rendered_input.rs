@@ -1,0 +1,54 @@
+//! Passes a deployment that `gate` has rendered on to a run, in a file.
+//!
+//! The run tests exactly these objects. A path would be searched again, and the search may find
+//! another deployment in the same folder.
+
+use anyhow::Context as _;
+use redis_conformance_manifest::{
+    LoadOptions, ManifestSet, Object, Place,
+    inventory::{DeploymentCandidate, DiscoveredDeployment},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::{collections::BTreeMap, fs, path::Path};
+
+/// The objects of one deployment, and the files that they were rendered from.
+#[derive(Serialize, Deserialize)]
+pub struct RenderedInput {
+    candidate: DeploymentCandidate,
+    /// The JSON of each object, the locations of its fields, and its own location.
+    objects: Vec<(Value, BTreeMap<String, Place>, Place)>,
+    remarks: Vec<(Place, String)>,
+}
+
+impl RenderedInput {
+    pub fn new(candidate: DeploymentCandidate, set: ManifestSet) -> Self {
+        let objects =
+            set.objects.into_iter().map(|Object { json, places, place }| (json, places, place));
+        Self { candidate, objects: objects.collect(), remarks: set.remarks }
+    }
+
+    pub fn write(&self, file: &Path) -> anyhow::Result<()> {
+        fs::write(file, serde_json::to_vec(self)?).context("the rendered objects cannot be written")
+    }
+
+    pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
+        let json = fs::read(file).context("the rendered objects cannot be read")?;
+        Ok(serde_json::from_slice(&json)?)
+    }
+
+    /// Returns the deployment with the given objects. Its files are loaded only for their releases,
+    /// which an upgrade and the advice render again.
+    pub(super) async fn into_deployment(self, options: &LoadOptions) -> DiscoveredDeployment {
+        let mut deployment = self.candidate.load(options).await;
+        if let Ok((set, _)) = &mut deployment.loaded {
+            let objects = self.objects.into_iter().map(|(json, places, place)| Object {
+                json,
+                places,
+                place,
+            });
+            *set = ManifestSet { objects: objects.collect(), remarks: self.remarks };
+        }
+        deployment
+    }
+}
