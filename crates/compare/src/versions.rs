@@ -205,6 +205,7 @@ impl Repository {
                     fs::remove_file(&copy)?;
                     left_out.push(LeftOut {
                         path,
+                        is_submodule: false,
                         reason: "is a link that leads out of the repository, and was not followed",
                     });
                 }
@@ -239,7 +240,7 @@ impl Repository {
         let has_commit = submodule.top.join(".git").exists() && submodule.commit(id).is_ok();
         if !has_commit {
             let reason = "is a submodule that is not here: get it by `git submodule update --init`";
-            return Ok(vec![LeftOut { path, reason }]);
+            return Ok(vec![LeftOut { path, is_submodule: true, reason }]);
         }
 
         let mut left_out = submodule.write(id, folder)?;
@@ -273,6 +274,7 @@ fn is_link_to_outside(link: &Path, folder: &Path) -> io::Result<bool> {
 pub struct LeftOut {
     /// Its path, relative to the top of the repository.
     pub path: PathBuf,
+    pub(crate) is_submodule: bool,
     /// The end of a sentence that begins with the path.
     reason: &'static str,
 }

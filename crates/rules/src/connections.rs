@@ -111,7 +111,7 @@ const BLOCKED: CauseRule = CauseRule {
 };
 
 const CANNOT_LOG_IN: CauseRule = CauseRule {
-    id: "client-cannot-log-in",
+    id: redis_conformance_verdicts::rule_ids::CLIENT_CANNOT_LOG_IN,
     title: "An application cannot log in to Redis",
     category: Category::Client,
     explanation: "Redis answers the application with `NOAUTH` or `WRONGPASS`.",

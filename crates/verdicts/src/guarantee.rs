@@ -6,6 +6,7 @@
 
 use super::{Outcome, ScenarioResult, Verdict, finding::GuaranteeGap};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// The status of a guarantee after a run, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -128,10 +129,6 @@ impl Outcome {
     }
 }
 
-fn have_same_guarantee(one: &ScenarioResult, other: &ScenarioResult) -> bool {
-    one.system == other.system && one.feature == other.feature && one.guarantee == other.guarantee
-}
-
 /// Returns the status of a guarantee with these scenarios.
 fn combined_standing(scenarios: &[&ScenarioResult]) -> Standing {
     // The gap of a scenario says why it did not try its whole guarantee.
@@ -155,10 +152,11 @@ impl Verdict {
     #[must_use]
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
         let mut groups: Vec<Vec<&ScenarioResult>> = Vec::new();
+        let mut positions = BTreeMap::new();
         for result in &self.scenarios {
-            let existing =
-                groups.iter_mut().rev().find(|group| have_same_guarantee(group[0], result));
-            match existing {
+            let key = (&result.system, &result.feature, &result.guarantee);
+            let position = *positions.entry(key).or_insert(groups.len());
+            match groups.get_mut(position) {
                 Some(group) => group.push(result),
                 None => groups.push(vec![result]),
             }

@@ -89,7 +89,7 @@ fn redact_survival(redactor: &Redactor, excerpts: &mut Excerpts, result: &mut Sc
 
 /// Redacts the texts of a finding. If one of this program's own checks made the finding, its title
 /// is left as it is. If a failed step made it, the title is redacted too.
-fn redact_texts(redactor: &Redactor, finding: &mut Finding) {
+pub fn redact_texts(redactor: &Redactor, finding: &mut Finding) {
     let is_from_built_in_check = finding.is_from_rule();
     redact_each(redactor, finding.evidence.iter_mut());
     finding.text = redactor.text(&finding.text);

@@ -7,6 +7,7 @@
 pub const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
 pub const APPENDFSYNC_NO: &str = "appendfsync-no";
 pub const CAUSE_UNKNOWN: &str = "cause-unknown";
+pub const CLIENT_CANNOT_LOG_IN: &str = "client-cannot-log-in";
 pub const CLIENT_LEAVES_DATA: &str = "client-leaves-data";
 pub const COMPOSE_NO_RESTART_POLICY: &str = "compose-no-restart-policy";
 pub const EMPTY_MASTER_WIPES_REPLICAS: &str = "empty-master-wipes-replicas";
@@ -15,6 +16,7 @@ pub const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
 pub const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
 pub const PODS_OVERLAP: &str = "pods-overlap";
 pub const REFERENCE_MISSING: &str = "reference-missing";
+pub const SETTING_WITHOUT_EFFECT: &str = "setting-without-effect";
 pub const VOLUME_REPLACED: &str = "volume-replaced";
 pub const ROUTE_CLOSED: &str = "way-closed";
 pub const WORKER_NOT_TESTED: &str = "worker-not-tested";

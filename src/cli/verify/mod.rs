@@ -244,6 +244,7 @@ impl VerifyArgs {
             is_old_supplied,
             releases: only_releases_to_render,
             rendered_input,
+            repairs_copy,
             ..
         } = self.compare_options();
         selection.old = self
@@ -253,8 +254,11 @@ impl VerifyArgs {
         selection.rendered = only_releases_to_render;
         selection.rendered_input = rendered_input;
         selection.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
-        selection.on_build_error =
-            if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
+        selection.on_build_error = if self.is_comparison() && !repairs_copy {
+            OnBuildError::Stop
+        } else {
+            OnBuildError::RepairCopy
+        };
         selection.applications.clone_from(&self.applications.workloads);
         selection
     }

@@ -43,6 +43,17 @@ fn each_command_takes_the_manifests_of_the_config_file(#[case] command: &str) {
         .is(1, &["BUS-9", "NodePort"]);
 }
 
+#[rstest]
+#[case::a_kustomization("kustomize-right", false)]
+#[case::plain_files("plain-create-right", true)]
+fn apply_k_gets_a_tick_only_with_a_kustomization(#[case] tree: &str, #[case] is_in_part: bool) {
+    let tree = format!("{}/fixtures/trees/{tree}", env!("CARGO_MANIFEST_DIR"));
+    let answer = Repository::of(&[])
+        .run(&format!("verify agentsmith --guarantee BUS-13 --manifests '{tree}'"));
+    answer.passes();
+    assert_eq!(answer.output.contains("apply -k was not tried"), is_in_part, "{}", answer.output);
+}
+
 #[test]
 fn any_other_system_needs_features() {
     let repository =
@@ -123,7 +134,7 @@ fn fail_fast_ends_at_the_first_guarantee_and_names_the_rest() {
     answer.is(
         1,
         &[
-            "worse than before: MCP-P2\n",
+            "worse than before: MCP-P2 (Redis mounts the claim, not an emptyDir, at its data directory)\n",
             "Not run, because of --fail-fast",
             "MCP-P5",
             "the events (default",

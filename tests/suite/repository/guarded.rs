@@ -412,8 +412,8 @@ append @JOB-3 'Rule: Time' 'Scenario: it passes' 'Given Redis runs' 'When 20 min
 const ALL_THREE: &str = "--guarantee JOB-1 --guarantee JOB-2 --guarantee JOB-3";
 
 #[rstest]
-#[case::at_the_files("", &["before: JOB-1\n", "scenarios of JOB-2, JOB-3 in depot"])]
-#[case::past_what_is_accepted("accept JOB-1", &["before: JOB-2\n", "scenarios of JOB-3 in depot"])]
+#[case::at_the_files("", &["before: JOB-1 (One claim)\n", "scenarios of JOB-2, JOB-3 in depot"])]
+#[case::past_what_is_accepted("accept JOB-1", &["before: JOB-2 (Scanners)\n", "scenarios of JOB-3 in depot"])]
 fn fail_fast_ends_at_the_first_regression(#[case] more: &str, #[case] words: &[&str]) {
     gate(
         QUICK_AND_ENDLESS,
@@ -432,7 +432,8 @@ fn fail_fast_does_not_wait_for_the_rest_of_a_group() {
         "redis s/900/100/",
         "--fail-fast --guarantee JOB-2 --guarantee JOB-4",
     );
-    answer.is(1, &["before: JOB-2\n", "holds → VIOLATED", "scenarios of JOB-4 in depot"]);
+    answer
+        .is(1, &["before: JOB-2 (Scanners)\n", "holds → VIOLATED", "scenarios of JOB-4 in depot"]);
 }
 
 #[test]
@@ -442,7 +443,10 @@ for id in 1 2; do
   append @JOB-$id "Rule: Scanners $id" 'Scenario: they connect' 'Given Redis runs' "Then the setting \"maxclients\" of each Redis is at least 50$id"
 done"#;
     let answer = gate(base, "redis s/900/100/", "--guarantee JOB-1 --guarantee JOB-2");
-    answer.is(1, &["worse than before: JOB-1, JOB-2", "worse in one run and not repeated"]);
+    answer.is(
+        1,
+        &["worse than before: JOB-1 (Scanners 1), JOB-2", "worse in one run and not repeated"],
+    );
     assert_eq!(answer.output.matches("because a race may have").count(), 1, "{}", answer.output);
 }
 
@@ -487,6 +491,51 @@ fn a_scenario_without_a_verdict_still_guards_its_subject(
 ) {
     let base = r#"rule 'the field "/spec/template/spec/containers/0/args/5" of the object "StatefulSet/jobs" is a success'"#;
     gate(base, change, "--guarantee JOB-1 --guarantee JOB-2").is(exit, &[words]);
+}
+
+const MISSPELT: &str = "redis s/--appendonly/--apendonly/";
+
+#[rstest]
+#[case::harm(MISSPELT, "redis s/900/450/", 1, "holds → VIOLATED")]
+#[case::no_harm(MISSPELT, "redis s/900/800/", 0, "ran on a repaired copy")]
+#[case::no_repair("redis s/10/fast/", "redis s/900/450/", 4, "not tested: BLOCKED")]
+fn a_guarantee_that_the_base_blocks_still_guards_its_subject(
+    #[case] base: &str,
+    #[case] change: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    gate(base, change, "--guarantee JOB-1").is(exit, &[words]);
+}
+
+#[rstest]
+#[case::with_all_events("", 1, "NEW ERROR")]
+#[case::with_one_event("--event container-killed", 4, "NEVER STARTS")]
+#[ignore = "slow: waits for a Redis that never starts"]
+fn a_base_that_never_starts_hides_no_new_error_of_check(
+    #[case] arguments: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let base = format!("{MISSPELT}; echo 'uses: {{jobs: store}}' >redis-conformance.yaml");
+    let change = "redis 's/64mb/&, --maxmemory-policy, allkeys-lru/'";
+    gate(&base, change, arguments).is(exit, &[words, "new error in k8s: A full Redis evicts"]);
+}
+
+#[test]
+fn a_gate_that_ends_at_a_guarantee_says_that_data_is_lost() {
+    let base = r#"append @JOB-2 'Rule: It has a claim' 'Scenario: it is read' \
+'Then the field "/spec/volumeClaimTemplates/0/metadata/name" of the object "StatefulSet/jobs" is "data"'
+feature '/^Background/,+2d; /Outline/a Given Redis runs'; feature '/Scenario: it is read/a Given the manifests'"#;
+    let change = r"redis '/volumeClaimTemplates/c\      volumes: [{name: data, emptyDir: {}}]'";
+    let answer = gate(base, change, "--fail-fast --format markdown");
+    answer.is(1, &["worse than before: JOB-2 It has a claim. ", "goes with the pod"]);
+}
+
+#[test]
+fn the_last_line_says_what_a_guarantee_is_about() {
+    let words = "JOB-1 (Scanners can connect) does not hold, which passes because";
+    gate("feature s/500/5000/", "redis s/900/800/", "--guarantee JOB-1").is(0, &[words]);
 }
 
 const OVERLAYS: &str = r#"rm redis-conformance.yaml; mkdir east west

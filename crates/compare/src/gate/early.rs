@@ -7,7 +7,11 @@
 //! A Rule is a Gherkin `Rule`, which states one guarantee. A case is one scenario under one Rule.
 
 use super::{
-    rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState, version::Side,
+    results::SetResults,
+    rules::{ScenarioKey, is_result_of},
+    set::ComparedSet,
+    state::DeploymentState,
+    version::Side,
 };
 use redis_conformance_scenario::case::Case;
 use redis_conformance_verdicts::{Outcome, ScenarioResult};
@@ -17,6 +21,8 @@ use std::collections::BTreeMap;
 pub(super) struct EarlyResults {
     /// By the fingerprint of the scenario.
     scenarios: BTreeMap<String, AwaitedScenario>,
+    /// For each side, the fingerprint of each case.
+    fingerprints: [BTreeMap<ScenarioKey, String>; 2],
 }
 
 /// One scenario in both versions. Several Rules may have it, so each version has a list of cases.
@@ -35,11 +41,14 @@ impl EarlyResults {
     /// Awaits the scenarios of a set, except those of the Rules that the change edits.
     pub(super) fn new(set: &ComparedSet) -> Self {
         let mut scenarios = BTreeMap::<String, AwaitedScenario>::new();
-        let Some(rules) = &set.rules else { return Self { scenarios } };
+        let mut fingerprints = [BTreeMap::new(), BTreeMap::new()];
+        let Some(rules) = &set.rules else { return Self { scenarios, fingerprints } };
 
         for side in Side::BOTH {
             for case in set.states[side].iter().flat_map(DeploymentState::cases) {
-                let scenario = scenarios.entry(case.scenario.fingerprint()).or_default();
+                let fingerprint = case.scenario.fingerprint();
+                fingerprints[side].insert(ScenarioKey::of_case(&case), fingerprint.clone());
+                let scenario = scenarios.entry(fingerprint).or_default();
                 scenario.by_side[side].push(AwaitedCase { case, result: None });
             }
         }
@@ -47,18 +56,14 @@ impl EarlyResults {
         // An edited Rule can be judged only with both versions of all its scenarios.
         let edited = rules.scenarios_of(&rules.changed_ids());
         scenarios.retain(|fingerprint, _| !edited.contains(fingerprint));
-        Self { scenarios }
+        Self { scenarios, fingerprints }
     }
 
     /// Records a result, and returns whether it completes a regression.
     pub(super) fn add(&mut self, side: Side, result: &ScenarioResult) -> bool {
-        let mut is_new_regression = false;
-        for scenario in self.scenarios.values_mut() {
-            if scenario.add(side, result) && scenario.is_regression() {
-                is_new_regression = true;
-            }
-        }
-        is_new_regression
+        let fingerprint = self.fingerprints[side].get(&ScenarioKey::of_result(result));
+        let scenario = fingerprint.and_then(|fingerprint| self.scenarios.get_mut(fingerprint));
+        scenario.is_some_and(|scenario| scenario.add(side, result) && scenario.is_regression())
     }
 
     /// Returns both results of each scenario that held before the change and is violated after it.

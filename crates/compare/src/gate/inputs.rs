@@ -66,7 +66,7 @@ pub(super) fn file_digests(
             let content = if is_manifest_name(&file) {
                 significant_content(&file)
             } else {
-                fs::read(&file).ok()
+                fs::read(&file).ok().map(without_blank_lines_if_text)
             };
             digests.insert(portable_path(&file), digest((content, is_executable(&file))));
         }
@@ -86,6 +86,24 @@ pub(super) fn file_digests(
         }
     }
     digests
+}
+
+fn without_blank_lines_if_text(content: Vec<u8>) -> Vec<u8> {
+    match String::from_utf8(content) {
+        Ok(text) => without_blank_lines(&text).into_bytes(),
+        Err(error) => error.into_bytes(),
+    }
+}
+
+/// Keeps a blank line only after a backslash, where it ends a shell command.
+pub(super) fn without_blank_lines(text: &str) -> String {
+    let mut kept = String::new();
+    for line in text.split_inclusive('\n') {
+        if !line.trim().is_empty() || kept.ends_with("\\\n") {
+            kept.push_str(line);
+        }
+    }
+    kept
 }
 
 fn is_executable(file: &Path) -> bool {

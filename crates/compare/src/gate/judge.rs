@@ -9,10 +9,11 @@
 //! change that adds it, so that it cannot hide a later regression.
 
 use super::{
+    blocked, lesser_loss,
     loss::PredictedLoss,
     request::GateRequest,
-    rules::{RuleVersions, is_result_of},
-    runs::SetResults,
+    results::SetResults,
+    rules::{RuleVersions, ScenarioKey},
     set::ComparedSet,
     state::DeploymentState,
     unguarded,
@@ -29,13 +30,18 @@ use redis_conformance_scenario::{
     run::mark_untried,
 };
 use redis_conformance_verdicts::{
-    Outcome, Reported, Standing, Verdict,
+    Outcome, Reported, ScenarioResult, Standing, Verdict,
     change::{Change, Changes, Found, GuaranteeRuns, Turn},
     finding::{Finding, GuaranteeGap, Severity},
-    rule_ids::{ROUTE_CLOSED, WORKLOAD_NOT_RESTARTED},
-    survival::Survival,
+    rule_ids::{
+        CLIENT_CANNOT_LOG_IN, ROUTE_CLOSED, SETTING_WITHOUT_EFFECT, WORKLOAD_NOT_RESTARTED,
+    },
+    survival::{Event, Survival},
 };
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 /// Turns results into [`Changes`]. It runs nothing.
 pub(super) struct ChangeJudge<'j> {
@@ -98,6 +104,7 @@ impl ChangeJudge<'_> {
         apply_new_names(&mut before, &pairs);
         for verdict in [&mut after, &mut upgrade] {
             verdict.accept(|id| accepted_reason(self.configs, id, Some(&set.name)));
+            lesser_loss::excuse(verdict, &before);
         }
 
         // A Compose service that never had a named volume is allowed to lose its data.
@@ -266,13 +273,18 @@ fn has_selected_guarantee(set: &ComparedSet, request: &GateRequest<'_>) -> bool 
 /// which only side checks ran, which a single job cannot know. A side check is a scenario that does
 /// less than the main one, such as reading the manifests instead of killing Redis.
 fn merge_job_results(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
+    let cases = Vec::from_iter(cases);
+    let mut by_case: BTreeMap<ScenarioKey, Vec<ScenarioResult>> =
+        cases.iter().map(|case| (ScenarioKey::of_case(case), Vec::new())).collect();
+    for result in std::mem::take(&mut verdict.scenarios) {
+        let of_case = by_case.get_mut(&ScenarioKey::of_result(&result));
+        of_case.unwrap_or(&mut verdict.scenarios).push(result);
+    }
+
     let mut results = Vec::new();
     let mut case_of_each_result = Vec::new();
     for case in cases {
-        let results_of_case = verdict
-            .scenarios
-            .extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario));
-        for mut result in results_of_case {
+        for mut result in by_case.remove(&ScenarioKey::of_case(&case)).unwrap_or_default() {
             // One job set this mark without the results of the others. `mark_untried` sets it again
             // below, if it still holds.
             if result.gap == Some(GuaranteeGap::OnlySideChecks) {
@@ -421,6 +433,9 @@ fn add_predicted_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut 
     let has_one_redis = redis_pairs(set).len() == 1;
 
     for PredictedLoss { finding: loss, .. } in &set.losses {
+        if loss.id == SETTING_WITHOUT_EFFECT {
+            blame_kept_config(loss, set, changes);
+        }
         if run_findings.iter().any(|run_finding| reports_loss(run_finding, loss, has_one_redis)) {
             continue;
         }
@@ -432,20 +447,46 @@ fn add_predicted_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut 
         }
         let accepted = accepted_reason(configs, &loss.id, Some(&set.name));
         let finding = Finding { accepted, ..loss.clone() };
-        changes.add_predicted_loss(Reported {
-            of_compose: is_of_compose(state),
-            names: state.applications.compose_names.clone(),
-            ..Reported::new(finding, &set.name, None)
-        });
+        changes.add_predicted_loss(reported_for(finding, set, state));
+    }
+}
+
+/// Gives the cause and the fix of `loss`, a config file that is written only once, to the findings
+/// that only the upgrade has. Their own advice would not help.
+fn blame_kept_config(loss: &Finding, set: &ComparedSet, changes: &mut Changes) {
+    changes.is_partial = true;
+    for reported in changes.findings.iter_mut().filter(|reported| is_of_set(reported, set)) {
+        let finding = &mut reported.finding;
+        let is_effect = finding.id == CLIENT_CANNOT_LOG_IN || finding.has_cause_of(loss);
+        if is_effect && finding.events == [Event::Upgrade] {
+            finding.text = format!("{} {}", finding.text, loss.text);
+            finding.fix.clone_from(&loss.fix);
+        }
+    }
+}
+
+fn is_of_set(reported: &Reported, set: &ComparedSet) -> bool {
+    normalize_path(reported.system.as_ref()) == normalize_path(set.name.as_ref())
+}
+
+/// Prepares a finding that comes from the files for the report.
+pub(super) fn reported_for(
+    finding: Finding,
+    set: &ComparedSet,
+    state: &DeploymentState,
+) -> Reported {
+    Reported {
+        of_compose: is_of_compose(state),
+        names: state.applications.compose_names.clone(),
+        ..Reported::new(finding, &set.name, None)
     }
 }
 
 /// Returns the findings of this set that the base does not have.
 fn new_findings(set: &ComparedSet, changes: &Changes) -> Vec<Finding> {
-    let set_path = normalize_path(set.name.as_ref());
     let mut findings = Vec::new();
     for (index, reported) in changes.findings.iter().enumerate() {
-        if !changes.is_old_finding(index) && normalize_path(reported.system.as_ref()) == set_path {
+        if !changes.is_old_finding(index) && is_of_set(reported, set) {
             findings.push(reported.finding.clone());
         }
     }
@@ -483,6 +524,13 @@ fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Change
         if let Some(remark) = remarks.iter().find(|remark| is_failed_pull_of(remark, image)) {
             changes.undecided.push(format!("the new image was not tested: {}", remark.text));
         }
+    }
+
+    if let Some(fault) = after.scenarios.iter().flat_map(blocked::repaired_faults).next() {
+        changes.note_untested(format!(
+            "{} blocks guarantees of {}, so they ran on a repaired copy of both versions",
+            fault.id, set.name
+        ));
     }
 
     for scenario in after.scenarios.iter().chain(&upgrade.scenarios) {

@@ -12,6 +12,7 @@
 mod account;
 mod applications;
 mod applied_objects;
+mod blocked;
 mod budget;
 mod charts;
 mod configs;
@@ -19,21 +20,27 @@ mod diff;
 mod digest;
 mod early;
 mod edits;
+mod flattened;
 mod forms;
 mod gaps;
 mod inputs;
 mod jobs;
 mod judge;
+mod left_out;
+mod lesser_loss;
 mod loss;
 mod moved;
 mod optional_events;
+mod order;
 mod plan;
+mod predictions;
 mod provides;
 mod races;
 mod recipes;
 mod releases;
 mod repaired;
 mod request;
+mod results;
 mod rules;
 mod runbook;
 mod runs;
@@ -285,6 +292,7 @@ async fn test_versions(
     // An error of the runs is returned last, so that the results so far are cached and reported.
     let runs = runs::GateRuns::new(versions, configs, request);
     let judge = ChangeJudge { configs, request, sets: &sets };
+    predictions::announce(&judge);
     let (finished, outcome) = schedule::run_plan(&runs, &judge, &plan, cancel, changes).await;
     runs.cache.save();
 
@@ -292,6 +300,7 @@ async fn test_versions(
     for set in &sets {
         values::point_at_edits(set, versions, changed_files, changes);
     }
+    order::sort_findings(changes);
     changes.remarks.sort();
     changes.remarks.dedup();
     outcome

@@ -5,7 +5,8 @@
 //! decides its outcome, for example the memory limit.
 
 use super::set::ComparedSet;
-use redis_conformance_manifest::{ManifestSet, Roles, roles::Redis};
+use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, roles::Redis};
+use redis_conformance_survival::run::full_data_size;
 use redis_conformance_verdicts::survival::Event;
 
 impl ComparedSet {
@@ -14,6 +15,25 @@ impl ComparedSet {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
         events_with_changed_settings(&old.needed_objects, &new.needed_objects)
     }
+
+    /// Returns the size of a full data set after the change, if the base has no bound from which a
+    /// run could take one. The base is filled as far, so that both versions run the same events.
+    pub(super) fn data_size_for_base(&self) -> Option<u64> {
+        let [Some(old), Some(new)] = &self.states else { return None };
+        let has_stated_size = old.rendered.subject.config.data_size.is_some();
+        if has_stated_size || largest_data_size(&old.needed_objects).is_some() {
+            return None;
+        }
+        largest_data_size(&new.needed_objects)
+    }
+}
+
+fn largest_data_size(set: &ManifestSet) -> Option<u64> {
+    let index = ObjectIndex::new(set);
+    let size_of = |redis: &Redis| {
+        full_data_size(None, redis.memory_limit(&index), redis.maxmemory().flatten())
+    };
+    Roles::of(set).redis.iter().filter_map(size_of).max()
 }
 
 fn events_with_changed_settings(old: &ManifestSet, new: &ManifestSet) -> Vec<Event> {

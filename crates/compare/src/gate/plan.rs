@@ -8,8 +8,8 @@ use super::{
     jobs::GateJob,
     judge::{accepted_reason, redis_pairs},
     request::GateRequest,
+    results::SetResults,
     rules::ScenarioKey,
-    runs::SetResults,
     set::ComparedSet,
     sharing,
     state::DeploymentState,
@@ -153,7 +153,7 @@ impl PlannedSet<'_> {
 
         let mut cases = state.cases();
         cases.retain(|case| self.jobs.iter().any(|job| job.runs_case(case)));
-        let keys = cases.iter().map(|case| ScenarioKey::new(&case.guarantee, &case.scenario.place));
+        let keys = cases.iter().map(ScenarioKey::of_case);
         keys.map(ResultKey::Scenario).collect()
     }
 
@@ -187,7 +187,7 @@ impl PlannedSet<'_> {
 fn keys_of(results: &RunResults) -> BTreeSet<ResultKey> {
     let mut keys = BTreeSet::new();
     for result in &results.scenarios {
-        keys.insert(ResultKey::Scenario(ScenarioKey::new(&result.guarantee, &result.place)));
+        keys.insert(ResultKey::Scenario(ScenarioKey::of_result(result)));
         if let Some(survival) = &result.survival {
             keys.insert(ResultKey::Event(survival.redis.clone(), survival.event.name()));
         }

@@ -10,8 +10,9 @@
 use super::{
     jobs::{GateJob, JobKind},
     judge::ChangeJudge,
+    results::SetResults,
     rules::{RuleVersions, is_result_of},
-    runs::{GateRuns, JobRun, SetResults},
+    runs::{GateRuns, JobRun},
     set::ComparedSet,
     state::DeploymentState,
     version::Side,

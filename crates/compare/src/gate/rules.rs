@@ -9,11 +9,16 @@ use super::version::Side;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::{Document, Scenario};
+use redis_conformance_scenario::case::Case;
 use redis_conformance_verdicts::{
     ScenarioResult, Verdict,
     change::{EditKind, RuleEdit},
 };
-use std::{collections::BTreeSet, ffi::OsString, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
+    sync::Arc,
+};
 
 /// One scenario of a Rule. A draft Rule has a placeholder without steps.
 #[derive(Debug)]
@@ -46,18 +51,112 @@ impl RuleScenario {
         self.scenario.steps.is_empty()
     }
 
-    /// Whether the list has the same scenario in a Rule with the same id.
-    fn is_in(&self, others: &[Self]) -> bool {
-        others.iter().any(|other| other.id == self.id && other.fingerprint == self.fingerprint)
-    }
-
-    fn produced(&self, result: &ScenarioResult) -> bool {
-        is_result_of(result, &self.id, &self.scenario)
+    fn key(&self) -> ScenarioKey {
+        ScenarioKey::new(&self.id, &self.scenario.place)
     }
 
     fn rule_heading(&self) -> String {
         format!("@{} Rule: {}", self.id, self.title)
     }
+}
+
+/// The scenarios of one version, in the order of their files, with indices into that list.
+#[derive(Debug, Default)]
+struct ScenarioList {
+    all: Vec<RuleScenario>,
+    by_id: BTreeMap<String, Vec<usize>>,
+    by_key: BTreeMap<ScenarioKey, usize>,
+    /// The first scenario with each id and fingerprint.
+    by_id_and_steps: BTreeMap<(String, String), usize>,
+}
+
+impl ScenarioList {
+    fn new(all: Vec<RuleScenario>) -> Self {
+        let mut list = Self::default();
+        for (index, scenario) in all.iter().enumerate() {
+            list.by_id.entry(scenario.id.clone()).or_default().push(index);
+            list.by_key.entry(scenario.key()).or_insert(index);
+            let id_and_steps = (scenario.id.clone(), scenario.fingerprint.clone());
+            list.by_id_and_steps.entry(id_and_steps).or_insert(index);
+        }
+        Self { all, ..list }
+    }
+
+    fn has_id(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    fn indices_of(&self, id: &str) -> impl Iterator<Item = usize> {
+        self.by_id.get(id).into_iter().flatten().copied()
+    }
+
+    /// Whether it has the same scenario in a Rule with the same id.
+    fn contains(&self, scenario: &RuleScenario) -> bool {
+        self.by_id_and_steps.contains_key(&(scenario.id.clone(), scenario.fingerprint.clone()))
+    }
+
+    fn index_of_result(&self, result: &ScenarioResult) -> Option<usize> {
+        self.by_key.get(&ScenarioKey::of_result(result)).copied()
+    }
+}
+
+/// What becomes of a scenario of the base.
+#[derive(Debug)]
+struct ScenarioFuture {
+    /// Whether the change edits or removes it.
+    is_replaced: bool,
+    /// The id of its Rule after the change. `None` if that Rule has no scenario left.
+    rule_id: Option<String>,
+    /// The id under which the report lists it. That is the Rule that has the scenario after the
+    /// change. A replaced scenario stays with its own Rule, under the new id if there is one.
+    reported_id: String,
+}
+
+/// Follows each scenario of `old` into `new`.
+///
+/// A scenario is found in its Rule, or else in a Rule that did not have it before. A Rule is
+/// recognised by its id, or else by its title under a new id, or else by the Rule to which one of
+/// its scenarios has moved.
+fn follow_scenarios(old: &ScenarioList, new: &ScenarioList) -> Vec<ScenarioFuture> {
+    let mut gaining_ids = BTreeMap::new();
+    let mut new_ids_by_title = BTreeMap::new();
+    for scenario in &new.all {
+        if !old.contains(scenario) {
+            gaining_ids.entry(&scenario.fingerprint).or_insert(&scenario.id);
+        }
+        if !old.has_id(&scenario.id) {
+            new_ids_by_title.entry(&scenario.title).or_insert(&scenario.id);
+        }
+    }
+
+    let mut successor_ids = Vec::new();
+    for scenario in &old.all {
+        let in_same_rule = new.contains(scenario).then_some(&scenario.id);
+        successor_ids.push(in_same_rule.or(gaining_ids.get(&scenario.fingerprint).copied()));
+    }
+
+    let mut futures = Vec::new();
+    for (scenario, successor_id) in old.all.iter().zip(&successor_ids) {
+        let same_id = new.has_id(&scenario.id).then_some(&scenario.id);
+        let rule_id = same_id
+            .or(new_ids_by_title.get(&scenario.title).copied())
+            .or_else(|| old.indices_of(&scenario.id).find_map(|sibling| successor_ids[sibling]));
+        futures.push(ScenarioFuture {
+            is_replaced: successor_id.is_none(),
+            rule_id: rule_id.cloned(),
+            reported_id: successor_id.or(rule_id).unwrap_or(&scenario.id).clone(),
+        });
+    }
+    futures
+}
+
+/// The scenarios that make up one Rule of the report.
+#[derive(Default)]
+struct RuleHistory<'r> {
+    /// The scenarios of the base whose Rule has become this one.
+    predecessors: Vec<&'r RuleScenario>,
+    lost: Vec<&'r RuleScenario>,
+    gained: Vec<&'r RuleScenario>,
 }
 
 /// Whether the result is that of this scenario of the guarantee.
@@ -84,6 +183,14 @@ impl ScenarioKey {
         let file_name = place.file.file_name().map(ToOwned::to_owned);
         Self { guarantee: guarantee.to_owned(), file_name, line: place.line }
     }
+
+    pub(super) fn of_case(case: &Case) -> Self {
+        Self::new(&case.guarantee, &case.scenario.place)
+    }
+
+    pub(super) fn of_result(result: &ScenarioResult) -> Self {
+        Self::new(&result.guarantee, &result.place)
+    }
 }
 
 /// How the change edits one Rule.
@@ -104,12 +211,14 @@ impl RuleDifference {
 /// The Rules of a system in both versions.
 #[derive(Debug)]
 pub(super) struct RuleVersions {
-    old: Vec<RuleScenario>,
-    new: Vec<RuleScenario>,
+    old: ScenarioList,
+    new: ScenarioList,
+    /// One entry for each scenario of `old`.
+    futures: Vec<ScenarioFuture>,
     /// The drafts of each version.
-    drafts: [Vec<RuleScenario>; 2],
+    drafts: [ScenarioList; 2],
     /// The scenarios that other systems with the same manifests have after the change.
-    in_other_systems: Vec<RuleScenario>,
+    in_other_systems: ScenarioList,
 }
 
 impl RuleVersions {
@@ -120,96 +229,68 @@ impl RuleVersions {
             RuleScenario::all_in(old).into_iter().partition(RuleScenario::is_draft);
         let (new_drafts, new) =
             RuleScenario::all_in(new).into_iter().partition(RuleScenario::is_draft);
-        let in_other_systems = RuleScenario::all_in(other_systems);
-        Self { old, new, drafts: [old_drafts, new_drafts], in_other_systems }
+        let [old, new] = [old, new].map(ScenarioList::new);
+        Self {
+            futures: follow_scenarios(&old, &new),
+            old,
+            new,
+            drafts: [old_drafts, new_drafts].map(ScenarioList::new),
+            in_other_systems: ScenarioList::new(RuleScenario::all_in(other_systems)),
+        }
     }
 
-    /// Finds the same scenario after the change: in its Rule, or else in a Rule that did not have
-    /// it before.
-    fn successor(&self, old: &RuleScenario) -> Option<&RuleScenario> {
-        let with_same_steps = || self.new.iter().filter(|new| new.fingerprint == old.fingerprint);
-        let in_same_rule = with_same_steps().find(|new| new.id == old.id);
-        in_same_rule.or_else(|| with_same_steps().find(|new| !new.is_in(&self.old)))
-    }
-
-    /// Returns the id that the Rule of this scenario has after the change, or `None` if the Rule
-    /// has no scenario left.
-    ///
-    /// A Rule is recognised by its id, or else by its title under a new id, or else by the Rule to
-    /// which one of its scenarios has moved.
-    fn rule_id_after_change(&self, old: &RuleScenario) -> Option<&String> {
-        if let Some(same_id) = self.new.iter().find(|new| new.id == old.id) {
-            return Some(&same_id.id);
-        }
-
-        let mut with_new_ids = self.new.iter().filter(|new| !has_id(&self.old, &new.id));
-        if let Some(same_title) = with_new_ids.find(|new| new.title == old.title) {
-            return Some(&same_title.id);
-        }
-
-        let mut siblings = self.old.iter().filter(|sibling| sibling.id == old.id);
-        let moved = siblings.find_map(|sibling| self.successor(sibling))?;
-        Some(&moved.id)
-    }
-
-    /// Returns the id under which the report lists a scenario of the base. That is the Rule that
-    /// has the scenario after the change. An edited or removed scenario stays with its own Rule,
-    /// under the new id if there is one.
-    fn reported_id<'r>(&'r self, old: &'r RuleScenario) -> &'r String {
-        match self.successor(old) {
-            Some(new) => &new.id,
-            None => self.rule_id_after_change(old).unwrap_or(&old.id),
-        }
+    fn old_with_futures(&self) -> impl Iterator<Item = (&RuleScenario, &ScenarioFuture)> {
+        self.old.all.iter().zip(&self.futures)
     }
 
     /// Returns the scenarios of the base that the change edits or removes.
-    fn edited_or_removed(&self) -> impl Iterator<Item = &RuleScenario> {
-        self.old.iter().filter(|old| self.successor(old).is_none())
+    fn edited_or_removed(&self) -> impl Iterator<Item = (&RuleScenario, &ScenarioFuture)> {
+        self.old_with_futures().filter(|(_, future)| future.is_replaced)
     }
 
     /// Returns the scenarios of the change that are new or edited.
     fn new_or_edited(&self) -> impl Iterator<Item = &RuleScenario> {
-        self.new.iter().filter(|new| !self.has_predecessor(new))
-    }
-
-    fn has_predecessor(&self, new: &RuleScenario) -> bool {
-        self.old
-            .iter()
-            .any(|old| old.fingerprint == new.fingerprint && *self.reported_id(old) == new.id)
+        let kept: BTreeSet<(&String, &String)> = self
+            .old_with_futures()
+            .map(|(old, future)| (&future.reported_id, &old.fingerprint))
+            .collect();
+        self.new.all.iter().filter(move |new| !kept.contains(&(&new.id, &new.fingerprint)))
     }
 
     /// Returns the fingerprints of the scenarios that the change edits or removes.
     pub(super) fn replaced_scenarios(&self) -> BTreeSet<String> {
-        self.edited_or_removed().map(|old| old.fingerprint.clone()).collect()
+        self.edited_or_removed().map(|(old, _)| old.fingerprint.clone()).collect()
     }
 
     /// Returns the ids of the Rules that gain or lose a scenario.
     pub(super) fn changed_ids(&self) -> Vec<String> {
-        let losing = self.edited_or_removed().map(|old| self.reported_id(old));
+        let losing = self.edited_or_removed().map(|(_, future)| &future.reported_id);
         let gaining = self.new_or_edited().map(|new| &new.id);
         losing.chain(gaining).cloned().collect()
     }
 
     /// Returns the fingerprints of the scenarios of these Rules, in both versions.
     pub(super) fn scenarios_of(&self, ids: &[String]) -> BTreeSet<String> {
-        let old = self.old.iter().filter(|old| ids.contains(self.reported_id(old)));
-        let new = self.new.iter().filter(|new| ids.contains(&new.id));
-        old.chain(new).map(|scenario| scenario.fingerprint.clone()).collect()
+        let ids = BTreeSet::from_iter(ids);
+        let old = self.old_with_futures().filter(|(_, future)| ids.contains(&future.reported_id));
+        let new = self.new.all.iter().filter(|new| ids.contains(&new.id));
+        old.map(|(old, _)| old).chain(new).map(|scenario| scenario.fingerprint.clone()).collect()
     }
 
     /// Whether the result is that of a scenario that the change edits or removes.
     pub(super) fn is_of_replaced(&self, result: &ScenarioResult) -> bool {
-        self.old.iter().any(|old| old.produced(result) && self.successor(old).is_none())
+        self.old.index_of_result(result).is_some_and(|index| self.futures[index].is_replaced)
     }
 
     /// Whether the result is that of a scenario that another system has after the change.
     fn is_of_moved(&self, result: &ScenarioResult) -> bool {
-        self.old.iter().any(|old| old.produced(result) && old.is_in(&self.in_other_systems))
+        let index = self.old.index_of_result(result);
+        index.is_some_and(|index| self.in_other_systems.contains(&self.old.all[index]))
     }
 
     /// Returns the number of drafts after the change.
     pub(super) fn draft_count(&self) -> usize {
-        self.drafts[Side::Change].len()
+        self.drafts[Side::Change].all.len()
     }
 
     /// Gives each scenario the same name in the verdicts of all three runs, so that its results can
@@ -229,27 +310,26 @@ impl RuleVersions {
         let mut moved: Vec<ScenarioResult> =
             old_on_changed.scenarios.extract_if(.., |result| self.is_of_moved(result)).collect();
 
-        for new in &self.new {
-            rename_results(&mut after.scenarios, new, &new.id);
-        }
+        rename_results(&mut after.scenarios, &self.new, |index| &self.new.all[index].id);
         for results in [&mut before.scenarios, &mut old_on_changed.scenarios, &mut moved] {
-            for old in &self.old {
-                rename_results(results, old, self.reported_id(old));
-            }
+            rename_results(results, &self.old, |index| &self.futures[index].reported_id);
         }
         after.scenarios.append(&mut moved);
     }
 
     /// Returns one edit for each Rule that differs, with its secrets redacted.
     pub(super) fn edits(&self, system: &str, redactor: &Redactor) -> Vec<RuleEdit> {
+        let mut histories = self.histories();
         let mut seen_ids = BTreeSet::new();
         let mut edits = Vec::new();
-        for rule in self.new.iter().chain(&self.old).chain(self.drafts.iter().flatten()) {
+        let lists = [&self.new, &self.old].into_iter().chain(&self.drafts);
+        for rule in lists.flat_map(|list| &list.all) {
             // The first scenario of a Rule stands for the whole Rule.
             if !seen_ids.insert(&rule.id) {
                 continue;
             }
-            let Some(difference) = self.difference_of(rule) else { continue };
+            let history = histories.remove(&rule.id).unwrap_or_default();
+            let Some(difference) = self.difference_of(rule, &history) else { continue };
 
             let before =
                 difference.before.iter().map(|line| redactor.redact_source(line)).collect();
@@ -266,20 +346,39 @@ impl RuleVersions {
         edits
     }
 
+    /// Groups the scenarios by the id under which the report lists them.
+    fn histories(&self) -> BTreeMap<&String, RuleHistory<'_>> {
+        let mut histories = BTreeMap::<_, RuleHistory<'_>>::new();
+        for (old, future) in self.old_with_futures() {
+            if let Some(id) = &future.rule_id {
+                histories.entry(id).or_default().predecessors.push(old);
+            }
+            // A scenario that has moved to another system is not lost.
+            if future.is_replaced && !self.in_other_systems.contains(old) {
+                histories.entry(&future.reported_id).or_default().lost.push(old);
+            }
+        }
+        for new in self.new_or_edited() {
+            histories.entry(&new.id).or_default().gained.push(new);
+        }
+        histories
+    }
+
     /// Describes how the change edits the Rule of this scenario. Returns `None` if there is nothing
     /// to report under its id.
-    fn difference_of(&self, rule: &RuleScenario) -> Option<RuleDifference> {
+    fn difference_of(
+        &self,
+        rule: &RuleScenario,
+        history: &RuleHistory<'_>,
+    ) -> Option<RuleDifference> {
         let id = &rule.id;
-        let replaced = self.edited_or_removed().filter(|old| self.reported_id(old) == id);
-        // A scenario that has moved to another system is not lost.
-        let lost_lines = text_of(replaced.filter(|old| !old.is_in(&self.in_other_systems)));
-        let gained_lines = text_of(self.new_or_edited().filter(|new| new.id == *id));
+        let lost_lines = text_of(&history.lost);
+        let gained_lines = text_of(&history.gained);
 
         // Several old Rules may have become this one. Prefer the one with the same id.
-        let predecessors = self.old.iter().filter(|old| self.rule_id_after_change(old) == Some(id));
-        let Some(old) = predecessors.min_by_key(|old| old.id != *id) else {
+        let Some(old) = history.predecessors.iter().min_by_key(|old| old.id != *id) else {
             // No old Rule has become this one. So it is new, or it is gone, or it is a draft.
-            if has_id(&self.new, id) {
+            if self.new.has_id(id) {
                 return Some(RuleDifference::without_text(EditKind::Added));
             }
             if !lost_lines.is_empty() {
@@ -315,13 +414,15 @@ impl RuleVersions {
     /// Either its scenarios have moved to another Rule or system, or it is a draft.
     fn move_or_draft_edit(&self, rule: &RuleScenario) -> Option<EditKind> {
         // A Rule that only got a new id is reported under that id.
-        if self.rule_id_after_change(rule).is_some_and(|new_id| !has_id(&self.old, new_id)) {
+        let first_scenario = self.old.indices_of(&rule.id).next();
+        let new_id = first_scenario.and_then(|index| self.futures[index].rule_id.as_ref());
+        if new_id.is_some_and(|new_id| !self.old.has_id(new_id)) {
             return None;
         }
 
-        let had_scenarios = has_id(&self.old, &rule.id);
-        let was_draft = has_id(&self.drafts[Side::Base], &rule.id);
-        let is_draft = has_id(&self.drafts[Side::Change], &rule.id);
+        let had_scenarios = self.old.has_id(&rule.id);
+        let was_draft = self.drafts[Side::Base].has_id(&rule.id);
+        let is_draft = self.drafts[Side::Change].has_id(&rule.id);
         if had_scenarios {
             Some(EditKind::Moved)
         } else if !was_draft {
@@ -334,23 +435,26 @@ impl RuleVersions {
     }
 }
 
-fn has_id(scenarios: &[RuleScenario], id: &str) -> bool {
-    scenarios.iter().any(|scenario| scenario.id == id)
+fn text_of(scenarios: &[&RuleScenario]) -> Vec<String> {
+    scenarios.iter().flat_map(|rule_scenario| rule_scenario.scenario.expanded_text()).collect()
 }
 
-fn text_of<'e>(scenarios: impl Iterator<Item = &'e RuleScenario>) -> Vec<String> {
-    scenarios.flat_map(|rule_scenario| rule_scenario.scenario.expanded_text()).collect()
-}
-
-/// Names the results of a scenario after its fingerprint, and moves them to the guarantee `id`. The
-/// name of the feature is cleared, because a scenario that moves to another feature stays the same.
+/// Names the results of each scenario after its fingerprint, and moves them to the guarantee that
+/// `id_at` gives for its index. The name of the feature is cleared, because a scenario that moves
+/// to another feature stays the same.
 ///
 /// The results are numbered, because a scenario may have one for each Redis.
-fn rename_results(results: &mut [ScenarioResult], scenario: &RuleScenario, id: &str) {
-    let own_results = results.iter_mut().filter(|result| scenario.produced(result));
-    for (number, result) in own_results.enumerate() {
-        id.clone_into(&mut result.guarantee);
+fn rename_results<'r>(
+    results: &mut [ScenarioResult],
+    scenarios: &ScenarioList,
+    id_at: impl Fn(usize) -> &'r String,
+) {
+    let mut counts = vec![0_usize; scenarios.all.len()];
+    for result in results {
+        let Some(index) = scenarios.index_of_result(result) else { continue };
+        result.guarantee.clone_from(id_at(index));
         result.feature.clear();
-        result.scenario = format!("{} {number}", scenario.fingerprint);
+        result.scenario = format!("{} {}", scenarios.all[index].fingerprint, counts[index]);
+        counts[index] += 1;
     }
 }

@@ -4,13 +4,16 @@
 //! and a job is a group of its events (disruptions such as a deleted pod) or Gherkin scenarios.
 //!
 //! A job consists of up to four runs: the base, the change, the upgrade from one to the other, and
-//! the base's edited or removed scenarios on the changed manifests.
+//! the base's edited or removed scenarios on the changed manifests. Scenarios that a fault of the
+//! base blocks then run again, on repaired copies.
 
 use super::{
+    blocked,
     budget::PodBudget,
     digest::digest,
     jobs::GateJob,
     request::GateRequest,
+    results::SetResults,
     set::ComparedSet,
     state::DeploymentState,
     uses::JudgedUses,
@@ -71,6 +74,13 @@ pub(super) struct JobRun<'r> {
     pub(super) on_scenario: &'r dyn Fn(Side, ScenarioResult),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ManifestForm {
+    AsWritten,
+    /// A copy in which the run repairs the faults that keep Redis from starting.
+    Repaired,
+}
+
 /// The input of a run apart from the manifests.
 #[derive(Hash)]
 struct VerifyOptions {
@@ -95,46 +105,6 @@ struct VersionVerdict {
     results: RunResults,
     /// The key under which to cache the results. `None` unless they come from a new run.
     key_to_cache: Option<String>,
-}
-
-/// The results of a set. Those of a run that was not needed are empty.
-#[derive(Clone, Default)]
-pub(super) struct SetResults {
-    /// The results of the manifests before the change.
-    pub(super) base: RunResults,
-    /// The results of the manifests after the change.
-    pub(super) change: RunResults,
-    /// The results of applying the changed manifests over the running base.
-    pub(super) upgrade: RunResults,
-    /// The results of the base's scenarios that the change edits or removes, run on the changed
-    /// manifests.
-    pub(super) replaced: RunResults,
-}
-
-impl SetResults {
-    pub(super) fn of_side(&self, side: Side) -> &RunResults {
-        match side {
-            Side::Base => &self.base,
-            Side::Change => &self.change,
-        }
-    }
-
-    /// Adds the results of another job of the same set.
-    pub(super) fn extend(&mut self, other: &Self) {
-        merge_results(&mut self.base, &other.base);
-        merge_results(&mut self.change, &other.change);
-        merge_results(&mut self.upgrade, &other.upgrade);
-        merge_results(&mut self.replaced, &other.replaced);
-    }
-}
-
-fn merge_results(results: &mut RunResults, more: &RunResults) {
-    results.scenarios.extend_from_slice(&more.scenarios);
-    for remark in &more.remarks {
-        if !results.remarks.contains(remark) {
-            results.remarks.push(remark.clone());
-        }
-    }
 }
 
 impl<'r> GateRuns<'r> {
@@ -170,8 +140,11 @@ impl JobRun<'_> {
     /// A run was interrupted, or gave no report.
     pub(super) async fn run(self) -> Result<SetResults, CommandError> {
         let [base, change] = self.runs.versions;
-        let (before, after, upgrade) =
-            futures::join!(self.run_version(base), self.run_version(change), self.run_upgrade());
+        let (before, after, upgrade) = futures::join!(
+            self.run_version(base, ManifestForm::AsWritten),
+            self.run_version(change, ManifestForm::AsWritten),
+            self.run_upgrade()
+        );
         // Cache first, so that the results of one version survive a failure of another run.
         self.cache_if_new(&before, &after);
         self.cache_if_new(&after, &before);
@@ -184,16 +157,45 @@ impl JobRun<'_> {
                 replaced: RunResults::default(),
             },
             (before, after, upgrade) => {
-                // A run that fails interrupts the others, so report its error and not theirs.
-                let mut problems = [before.err(), after.err(), upgrade.err()].into_iter().flatten();
-                let failure = problems.find(|problem| !problem.is_interrupt());
-                return Err(failure.unwrap_or_else(CommandError::interrupted));
+                return Err(first_failure([before.err(), after.err(), upgrade.err()]));
             }
         };
 
         results.replaced = self.run_replaced(&results.base).await?;
+        self.repeat_blocked_scenarios(&mut results).await?;
         drop_unchanged_redis(&mut results, self.set);
         Ok(results)
+    }
+
+    /// Runs the scenarios that a fault of the base blocks on repaired copies of both versions.
+    async fn repeat_blocked_scenarios(&self, results: &mut SetResults) -> Result<(), CommandError> {
+        let scenarios = blocked::scenarios_to_repeat(self.set, results);
+        if scenarios.is_empty() {
+            return Ok(());
+        }
+
+        let job = GateJob { scenarios: Some(scenarios), ..self.job.clone() };
+        let run = JobRun { job: &job, on_scenario: &|_, _| {}, ..*self };
+        let [base, change] = self.runs.versions;
+        let (before, after) = futures::join!(
+            run.run_version(base, ManifestForm::Repaired),
+            run.run_version(change, ManifestForm::Repaired)
+        );
+        self.cache_if_new(&before, &after);
+        self.cache_if_new(&after, &before);
+
+        match (before, after) {
+            (Ok(before), Ok(after)) => {
+                let repaired = SetResults {
+                    base: before.results,
+                    change: after.results,
+                    ..SetResults::default()
+                };
+                blocked::adopt_results(self.set, results, repaired);
+                Ok(())
+            }
+            (before, after) => Err(first_failure([before.err(), after.err()])),
+        }
     }
 
     /// Caches the `verdict` of one version if it comes from a new run. The verdict of the `other`
@@ -224,7 +226,11 @@ impl JobRun<'_> {
     }
 
     /// Runs the job on one version, or takes its results from the cache.
-    async fn run_version(&self, version: &VersionCheckout) -> Result<VersionVerdict, CommandError> {
+    async fn run_version(
+        &self,
+        version: &VersionCheckout,
+        form: ManifestForm,
+    ) -> Result<VersionVerdict, CommandError> {
         let Some(state) = &self.set.states[version.side] else {
             return Ok(VersionVerdict::default());
         };
@@ -232,7 +238,8 @@ impl JobRun<'_> {
             return Ok(VersionVerdict::default());
         }
 
-        let options = self.options_with_events(version);
+        let mut options = self.options_with_events(version);
+        options.comparison.repairs_copy = form == ManifestForm::Repaired;
         let key_content =
             (&state.name, &state.cache_digest, self.runs.docker_images.ids_for(state));
         let key = self.cache_key(version.side, key_content, &options);
@@ -410,6 +417,14 @@ impl JobRun<'_> {
                 options.flags.extend(["--event".to_owned(), event.to_string()]);
             }
         }
+
+        if version.side == Side::Base
+            && self.job.scenarios.is_none()
+            && self.job.runs_event(Event::RestartAtCapacity)
+            && let Some(bytes) = self.set.data_size_for_base()
+        {
+            options.flags.push(format!("--data-size={bytes}"));
+        }
         options
     }
 
@@ -500,6 +515,12 @@ impl JobRun<'_> {
         results.scenarios.retain(|scenario| !is_of_untested(scenario, version));
         Ok(results)
     }
+}
+
+/// A run that fails interrupts the others, so this returns its error and not theirs.
+fn first_failure(problems: impl IntoIterator<Item = Option<CommandError>>) -> CommandError {
+    let failure = problems.into_iter().flatten().find(|problem| !problem.is_interrupt());
+    failure.unwrap_or_else(CommandError::interrupted)
 }
 
 impl VerifyCall<'_> {

@@ -13,7 +13,9 @@ use super::{
     version::Side,
 };
 use redis_conformance_manifest::ObjectKey;
+use redis_conformance_observation::events::Event;
 use redis_conformance_scenario::case::Case;
+use redis_conformance_verdicts::finding::Finding;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -43,6 +45,8 @@ pub(super) struct ComparedSet {
     /// The things that the change takes away, such as a volume or a route, as the files alone show
     /// them. There may be losses even if the rendered objects are equal.
     pub(super) losses: Vec<PredictedLoss>,
+    /// The findings that `check` has only after the change: errors, and warnings about lost data.
+    pub(super) predictions: Vec<Finding>,
     /// `Some` only for the set of a system's guarantees. The system's events are other sets.
     pub(super) rules: Option<RuleVersions>,
     /// The overlays that add nothing for Redis, and are tested as this set.
@@ -129,16 +133,17 @@ impl ComparedSet {
     }
 
     /// Returns the workloads that are caches in both versions, as their settings and their clients
-    /// show, and whose volume claims or snapshots the change alters.
+    /// show, and whose volume claims, snapshots or memory bound the change alters.
     pub(super) fn caches_with_changed_storage(&self) -> Vec<ObjectKey> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
 
+        let has_other_bound = self.affected_optional_events().contains(&Event::MemoryFull);
         let mut caches = Vec::new();
         for (key, had_snapshots) in &old.evident_caches {
             let Some(has_snapshots) = new.evident_caches.get(key) else { continue };
             let has_other_claims =
                 claims(&old.needed_objects, key) != claims(&new.needed_objects, key);
-            if had_snapshots != has_snapshots || has_other_claims {
+            if had_snapshots != has_snapshots || has_other_claims || has_other_bound {
                 caches.push(key.clone());
             }
         }

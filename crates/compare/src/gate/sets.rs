@@ -10,10 +10,11 @@
 use super::{
     charts,
     diff::Diff,
-    forms,
+    flattened, forms,
     gaps::{self, CoverageGap},
+    left_out,
     moved::{merge_moved_sets, pair_overlays},
-    provides, releases, repaired,
+    predictions, provides, releases, repaired,
     request::GateRequest,
     set::ComparedSet,
     sharing,
@@ -45,8 +46,6 @@ pub(super) async fn build_sets(
     diff: &Diff,
     changes: &mut Changes,
 ) -> Result<Vec<ComparedSet>, CommandError> {
-    report_left_out_files(versions, diff, changes);
-
     let [before, after] = versions;
     let mut sides = [ComparedSide::new(before, request)?, ComparedSide::new(after, request)?];
     check_given_names(request, &sides)?;
@@ -70,6 +69,7 @@ pub(super) async fn build_sets(
     // Pair up what was moved or repaired, and find what the change takes away.
     let mut sets =
         merge_moved_sets(sets, &sides[Side::Base].version.working_folder, &mut changes.undecided);
+    flattened::merge(&mut sets, &sides);
     pair_overlays(&mut sets, &sides);
     sets.retain(|set| !is_only_regrouped(set, diff));
     add_systems(&mut sets, system_sets);
@@ -78,24 +78,17 @@ pub(super) async fn build_sets(
 
     // Report the edits that no run can test, before the sets that cannot run are dropped.
     report_untested_edits(&sets, &sides, diff, changes);
+    left_out::report(&sides, diff, changes);
     unread::report(&sides, diff, &files_read, changes);
     add_rendering_remarks(&sides[Side::Change], changes);
     changes.undecided.sort();
     changes.undecided.dedup();
 
     sets.retain(ComparedSet::has_runnable_redis);
-    let sets = sharing::without_copies(sets, changes);
+    let mut sets = sharing::without_copies(sets, changes);
+    predictions::compare(&mut sets, &sides);
     changes.manifest_differences.extend(summary::summarise(&sides, &sets));
     Ok(sets)
-}
-
-/// Reports the changed submodules and links that could not be copied out of git.
-fn report_left_out_files(versions: &[VersionCheckout; 2], diff: &Diff, changes: &mut Changes) {
-    for left_out in versions.iter().flat_map(|version| &version.left_out) {
-        if diff.changes(&left_out.path) {
-            changes.undecided.push(left_out.to_string());
-        }
-    }
 }
 
 /// Fails with the error of `verify` if a name on the command line is neither a path nor a system in

@@ -10,7 +10,7 @@
 
 use super::{
     digest::digest,
-    runs::SetResults,
+    results::SetResults,
     set::ComparedSet,
     state::{DeploymentState, strip_image_tags},
     uses::JudgedUses,

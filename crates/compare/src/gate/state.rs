@@ -135,8 +135,8 @@ impl DeploymentState {
         let comparable = |set: &ManifestSet| {
             if must_compare_all_fields { set.clone() } else { without_versions(set, &applications) }
         };
-        let as_installed = comparable(&needed.set.with_lifecycle_annotations()).hashes();
-        let as_upgraded = upgraded.as_ref().map(|set| comparable(set).hashes());
+        let as_installed = significant_hashes(comparable(&needed.set.with_lifecycle_annotations()));
+        let as_upgraded = upgraded.as_ref().map(|set| significant_hashes(comparable(set)));
         let mut run_inputs = object_inputs(&as_installed, as_upgraded.as_ref());
         let objects_digest = digest(&run_inputs);
 
@@ -235,6 +235,7 @@ impl DeploymentState {
         digest(CacheKey {
             content: content_digest,
             features: &features,
+            config_maps: objects_read.of_kind("ConfigMap").map(Object::hash).collect(),
             fields: needed.iter().map(|object| object.places.keys().collect()).collect(),
             connections: connections
                 .iter()
@@ -344,7 +345,7 @@ impl FilesOfSteps {
 
         // Steps may read any object. The features are left out here, because they are compared
         // scenario by scenario.
-        let objects = rendered.manifests.with_lifecycle_annotations().hashes();
+        let objects = significant_hashes(rendered.manifests.with_lifecycle_annotations());
         let settings = subject.config.step_settings_text(&subject.system.name);
         let mut inputs = Vec::from_iter(object_inputs(&objects, None));
         inputs
@@ -360,6 +361,8 @@ impl FilesOfSteps {
 struct CacheKey<'a> {
     content: &'a str,
     features: &'a [String],
+    /// The hash of each ConfigMap with its blank lines, which move the lines of its settings.
+    config_maps: Vec<String>,
     /// The JSON pointers of the fields of each needed object.
     fields: Vec<Vec<&'a String>>,
     /// The clients and the setting of each connection.
@@ -453,6 +456,21 @@ fn failing_connection_count(applications: &ApplicationAnalysis) -> usize {
     applications.connections.iter().filter(|connection| connection.fault.is_some()).count()
 }
 
+/// Returns the hash of each object, without the blank lines of the config files in ConfigMaps.
+fn significant_hashes(mut set: ManifestSet) -> BTreeMap<String, String> {
+    for object in set.objects.iter_mut().filter(|object| object.kind() == "ConfigMap") {
+        let entries = object.json.get_mut("data").and_then(Value::as_object_mut);
+        for (name, content) in entries.into_iter().flatten() {
+            if Path::new(name).extension().is_some_and(|extension| extension == "conf")
+                && let Value::String(text) = content
+            {
+                *text = inputs::without_blank_lines(text);
+            }
+        }
+    }
+    set.hashes()
+}
+
 /// Returns a digest of each object, as an installation and as an upgrade apply it. Both maps hold
 /// hashes by the key of the object. `upgraded` is `None` if an upgrade applies the same objects.
 fn object_inputs(
@@ -469,7 +487,7 @@ fn object_inputs(
 
 fn variant_inputs(variants: &RenderedVariants) -> impl Iterator<Item = (RunInput, String)> {
     variants.iter().map(|(name, set)| {
-        let hashes = set.as_ref().map(|set| set.with_lifecycle_annotations().hashes());
+        let hashes = set.as_ref().map(|set| significant_hashes(set.with_lifecycle_annotations()));
         (RunInput::Variant(name.clone()), digest(hashes))
     })
 }

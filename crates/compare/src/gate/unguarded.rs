@@ -1,13 +1,13 @@
 //! Finds the scenarios that `gate` could run neither before nor after a change, although the change
 //! edits what they check. Such an edit is unguarded.
 //!
-//! A scenario counts only if installing a tool or rewording its steps would let it run. A scenario
-//! that the target (the environment that runs the manifests) cannot run at all does not block the
-//! change.
+//! A scenario counts only if it could run with a tool, with other wording, or without a fault that
+//! blocks it. A scenario that the target (the environment that runs the manifests) cannot run at
+//! all does not block the change.
 
 use super::{
     digest::digest,
-    rules::is_result_of,
+    rules::ScenarioKey,
     set::ComparedSet,
     state::{DeploymentState, without_tag},
 };
@@ -22,7 +22,7 @@ use redis_conformance_scenario::{
 };
 use redis_conformance_target::Capability;
 use redis_conformance_verdicts::{Outcome, ScenarioResult};
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 /// A part of the manifests that a scenario checks.
 enum CheckedPart {
@@ -51,18 +51,16 @@ pub(super) fn find_results<'r>(
     after: &'r [ScenarioResult],
 ) -> Vec<&'r ScenarioResult> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
+    let cases: BTreeMap<ScenarioKey, Case> =
+        new.cases().into_iter().map(|case| (ScenarioKey::of_case(&case), case)).collect();
+
     let mut unguarded = Vec::new();
-    for case in new.cases() {
-        for result in
-            after.iter().filter(|result| is_result_of(result, &case.guarantee, &case.scenario))
+    for result in after {
+        let Some(case) = cases.get(&ScenarioKey::of_result(result)) else { continue };
+        let unchecked = left_unchecked(case, result);
+        if unchecked.iter().any(|part| part.fingerprints(old, case) != part.fingerprints(new, case))
         {
-            let unchecked = left_unchecked(&case, result);
-            if unchecked
-                .iter()
-                .any(|part| part.fingerprints(old, &case) != part.fingerprints(new, &case))
-            {
-                unguarded.push(result);
-            }
+            unguarded.push(result);
         }
     }
     unguarded
@@ -87,6 +85,7 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
             vec![CheckedPart::NetworkPolicies]
         }
         Outcome::Broken { .. } => checked_by_steps(case, result),
+        Outcome::Failed { .. } if result.is_blocked() => checked_by_steps(case, result),
         // Rewording could make a skipped scenario run, but users cannot reword a built-in one.
         Outcome::Skipped { .. } if !manifests_lack_topic && !case.is_built_in() => {
             checked_by_steps(case, result)

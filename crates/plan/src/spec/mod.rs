@@ -32,7 +32,7 @@ pub use properties::{Declaration, Property, StepWording, declare, has_step_funct
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::Place;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -247,9 +247,11 @@ impl Document {
         }
 
         let mut guarantees: Vec<Guarantee> = Vec::new();
+        let families = ids_by_family(&feature.rules);
+        let mut used_ids = BTreeSet::new();
         for rule in &feature.rules {
-            let id = single_id(rule, feature, &file)?;
-            if guarantees.iter().any(|guarantee| guarantee.id == id) {
+            let id = single_id(rule, &families, &file)?;
+            if !used_ids.insert(id.clone()) {
                 let problem = format!("the id {id} is used twice");
                 return Err(form_error(&file, rule.position, problem));
             }
@@ -430,10 +432,10 @@ fn has_check(steps: &StepList) -> bool {
 /// Returns the id of a Rule, which must have exactly one.
 fn single_id(
     rule: &gherkin::Rule,
-    feature: &gherkin::Feature,
+    families: &IdFamilies<'_>,
     file: &Arc<PathBuf>,
 ) -> Result<String, SpecError> {
-    let ids = ids_of(rule, &feature.rules);
+    let ids = ids_of(rule, families);
     let [id] = ids[..] else {
         let problem = format!(
             "the Rule {:?} needs exactly one id as its tag, such as @SHOP-1; it has {}",
@@ -449,29 +451,34 @@ fn single_id(
 ///
 /// Ticket numbers look like ids. If the tags are of several families, such as `SHOP` and `JIRA`,
 /// the family that most Rules have is taken for the ids.
-fn ids_of<'r>(rule: &'r gherkin::Rule, all_rules: &[gherkin::Rule]) -> Vec<&'r String> {
+fn ids_of<'r>(rule: &'r gherkin::Rule, families: &IdFamilies<'_>) -> Vec<&'r String> {
     let ids = rule.tags.iter().filter(|tag| is_guarantee_id(tag));
     // `max_by_key` returns the last of equal elements, so reversing lets the first tag win a tie.
-    let most_common = ids.clone().rev().max_by_key(|id| family_size(id, all_rules));
+    let most_common =
+        ids.clone().rev().max_by_key(|id| families.get(family_of(id)).map(BTreeSet::len));
     let Some(most_common) = most_common else { return Vec::new() };
-    ids.filter(|id| is_same_family(id, most_common)).collect()
+    ids.filter(|id| family_of(id) == family_of(most_common)).collect()
 }
 
-/// Counts the different ids in the family of `id`, taking at most one from each Rule.
-fn family_size(id: &str, rules: &[gherkin::Rule]) -> usize {
-    let mut members = BTreeSet::new();
+/// The different ids of each family, such as `SHOP`.
+type IdFamilies<'r> = BTreeMap<&'r str, BTreeSet<&'r String>>;
+
+/// Takes at most one id of each family from each Rule.
+fn ids_by_family(rules: &[gherkin::Rule]) -> IdFamilies<'_> {
+    let mut families = IdFamilies::new();
     for rule in rules {
-        if let Some(member) =
-            rule.tags.iter().find(|tag| is_guarantee_id(tag) && is_same_family(tag, id))
-        {
-            members.insert(member);
+        let mut seen_families = BTreeSet::new();
+        for id in rule.tags.iter().filter(|tag| is_guarantee_id(tag)) {
+            if seen_families.insert(family_of(id)) {
+                families.entry(family_of(id)).or_default().insert(id);
+            }
         }
     }
-    members.len()
+    families
 }
 
-fn is_same_family(id: &str, other: &str) -> bool {
-    id.split('-').next() == other.split('-').next()
+fn family_of(id: &str) -> &str {
+    id.split('-').next().unwrap_or(id)
 }
 
 /// Numbers the rows of an outline if some of them have the same name.

@@ -9,7 +9,6 @@ use crate::style::plural;
 use redis_conformance_verdicts::{
     Ending, Exit,
     change::{Change, Changes, Found, Turn},
-    finding::Severity,
     survival::Fate,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +21,8 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     let first_unblocked = guarantees.iter().find(|change| !changes.is_blocked(change));
     let regression = if let Some(first) = first_unblocked.or(guarantees.first()) {
         let others = guarantees.len() - 1;
-        row_label(changes, first) + &and_more(others, &plural(others, "more guarantee"))
+        let more = and_more(others, &plural(others, "more guarantee"));
+        format!("{}{more}{}", row_label(changes, first), leading_cause(changes))
     } else if let Some(first) = events.iter().min_by_key(|change| !change.fate_got_worse()) {
         // An event whose effect on the data got worse is preferred to one with only a new finding.
         let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
@@ -38,6 +38,17 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
         format!("unfinished, and worse so far: {regression}")
     } else {
         format!("worse than before: {regression}")
+    }
+}
+
+/// Returns the title of the first finding as a second sentence, if that is a rule's new cause. The
+/// text of a guarantee says what should hold, and not what the edit does.
+fn leading_cause(changes: &Changes) -> String {
+    match changes.findings.first() {
+        Some(first) if first.finding.is_from_rule() && !changes.has_old_cause(0) => {
+            format!(". {}", first.finding.title())
+        }
+        _ => String::new(),
     }
 }
 
@@ -62,13 +73,9 @@ fn describe_harm(changes: &Changes, change: &Change) -> String {
         return format!("{redis} loses writes ({event})");
     }
 
-    let new_findings = change
-        .findings
-        .iter()
-        .filter(|index| !changes.is_old_finding(**index))
-        .map(|index| &changes.findings[*index].finding);
-    // The first error is preferred, or else the first finding.
-    match new_findings.min_by_key(|finding| finding.severity != Severity::Error) {
+    // The findings that the edit has caused come first.
+    let first_new = change.findings.iter().find(|index| !changes.is_old_finding(**index));
+    match first_new.map(|index| &changes.findings[*index].finding) {
         Some(finding) => format!("{redis}: {}", finding.title()),
         None => format!("{redis}: {} ({event})", describe_change(changes, change)),
     }

@@ -139,9 +139,8 @@ impl ChangeRow {
     fn new(changes: &Changes, change: &Change, shown: &[usize], numbers: &FindingNumbers) -> Self {
         let mut findings: Vec<usize> =
             change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
-        // A test that could not be compared gives its own reason instead of citing findings. A
-        // predicted loss has no test and comes from its finding, so it still cites that.
-        if change.turn == Turn::Unknown && !change.is_predicted_loss() {
+        // A test that could not be compared gives its own reason instead of citing findings.
+        if change.turn == Turn::Unknown && !change.is_explained_by_findings() {
             findings.clear();
         }
         let why = match change.turn {
@@ -238,12 +237,15 @@ pub(crate) fn describe_change(changes: &Changes, change: &Change) -> String {
     let before = result_label(change, change.before);
     let after = if changes.is_blocked(change) {
         "BLOCKED".into()
+    } else if keeps_only_earlier_writes(changes, change) {
+        "keeps earlier writes".into()
     } else {
         result_label(change, change.after)
     };
 
     match change.turn {
         Turn::Worse => describe_worse(change, &before, after),
+        Turn::Unknown if changes.is_blocked(change) => format!("not tested: {after}"),
         Turn::Unknown => describe_unknown(change, &before, after),
         Turn::Better => transition(&before, after),
 
@@ -270,6 +272,11 @@ pub(crate) fn describe_change(changes: &Changes, change: &Change) -> String {
         Turn::Same if !is_unchanged(changes, change) => format!("{after}, as edited"),
         Turn::Same => after,
     }
+}
+
+fn keeps_only_earlier_writes(changes: &Changes, change: &Change) -> bool {
+    let is_shown = matches!(change.turn, Turn::Worse | Turn::Better | Turn::Accepted);
+    is_shown && change.after == Some(Found::Fate(Fate::Keeps)) && changes.loses_in_flight(change)
 }
 
 /// Describes the result of one version. The text is empty if that version has no result.

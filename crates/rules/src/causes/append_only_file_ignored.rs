@@ -1,6 +1,7 @@
 //! Rule: a change turns off the append-only file, which has the only copy of the data.
 
 use crate::{Category, CauseRule, context::SymptomContext, explanation::Explanation, logs};
+use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "append-only-file-ignored",
@@ -15,22 +16,30 @@ pub(super) const RULE: CauseRule = CauseRule {
 };
 
 /// Explains writes that were lost when a test run rolled out the change, if it turns `appendonly`
-/// off and the old Redis saved no snapshot at shutdown.
+/// off and the old Redis saved no snapshot before the new one started.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old, new) = context.shard_with_loss_at_upgrade()?;
     let is_turned_off = old.persistence.append_only && !new.persistence.append_only;
     if !is_turned_off {
         return None;
     }
-    let saved_at_shutdown = context.log_before_event().and_then(logs::final_save).is_some();
-    if saved_at_shutdown {
-        return None;
-    }
 
-    let why = "the change turns off appendonly, so Redis ignores the append-only file, and the \
-               old Redis saved no snapshot";
     let server = context.server_after_event();
     let setting_place = context.facts.place_of_setting_or_mention(server, "appendonly");
     let place = setting_place.or_else(|| context.facts.place_of_field(server, "args"));
-    Some(context.explain(why).at(place))
+
+    let cause = "the change turns off appendonly, so Redis ignores the append-only file";
+    let Some(save_line) = context.log_before_event().and_then(logs::final_save) else {
+        let why = format!("{cause}, and the old Redis saved no snapshot");
+        return Some(context.explain(why).at(place));
+    };
+
+    let start_line = context.log_after_event()?.find(Logged::Initialized)?;
+    if !logs::in_order(start_line, save_line) {
+        return None;
+    }
+    let why = format!("{cause}, and it starts before the old Redis has saved a snapshot");
+    let fix =
+        "Keep `appendonly yes`. Or stop the old pod first: set `strategy.type` to `Recreate`.";
+    Some(context.explain(why).at(place).fix(fix))
 }

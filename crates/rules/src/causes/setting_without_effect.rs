@@ -9,12 +9,14 @@ use redis_conformance_manifest::{
     roles::{Server, Setting},
 };
 use redis_conformance_observation::observation::EventObservation;
+use redis_conformance_verdicts::rule_ids;
 
 pub(super) const RULE: CauseRule = CauseRule {
-    id: "setting-without-effect",
+    id: rule_ids::SETTING_WITHOUT_EFFECT,
     title: "Redis runs with another value than the manifests declare",
     explanation: "A later line, an argument or a `CONFIG SET` overrides a setting for \
-                  persistence, memory or replication.",
+                  persistence, memory or replication. Or a start script keeps the config file \
+                  of an earlier version.",
     fix: "Keep one value for the setting.",
     inspect,
     ..CauseRule::FALLBACK

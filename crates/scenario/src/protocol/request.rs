@@ -25,8 +25,8 @@ const MAX_NAME_BYTES: usize = 64 * 1024;
 /// The task that the child process is to perform.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RunRequest {
-    /// Test the manifests as they are: do not try a repaired copy of them, and do not check the
-    /// documents that state their guarantees. The reply ends with the results.
+    /// Test the manifests as they are: try a repaired copy of them only if the options ask for one,
+    /// and do not check the documents that state their guarantees. The reply ends with the results.
     Compare(CompareOptions),
     /// Test everything that the config file names. The outcome of each test is sent when it ends.
     Tests(TestFilter),
@@ -81,6 +81,8 @@ pub struct CompareOptions {
     /// The file with the rendered objects to test. `None` for a system, which the config file
     /// defines.
     pub rendered_input: Option<PathBuf>,
+    /// Whether a fault that blocks scenarios is repaired in a copy, as in a plain `verify`.
+    pub repairs_copy: bool,
 }
 
 impl RunRequest {

@@ -57,18 +57,27 @@ fn affordable_bytes(full_bytes: u64, cost_per_byte: u64, budget_bytes: u64) -> O
     }
 }
 
+/// Returns the size of a full data set: the `configured` one, or else 70% of the memory limit,
+/// which leaves room for a fork. It is at most 90% of `maxmemory`, so that no key is evicted.
+/// Returns `None` if none of the three is set.
+pub fn full_data_size(
+    configured: Option<u64>,
+    memory_limit: Option<u64>,
+    maxmemory: Option<u64>,
+) -> Option<u64> {
+    // `scale(bytes, 7, 10)` is 7/10 of `bytes`.
+    let below_memory_limit = memory_limit.map(|bytes| scale(bytes, 7, 10));
+    let below_maxmemory = maxmemory.map(|bytes| scale(bytes, 9, 10));
+
+    let wanted = configured.or(below_memory_limit);
+    [wanted, below_maxmemory].into_iter().flatten().min()
+}
+
 impl SurvivalRun {
-    /// Returns the size of a full data set: `--data-size`, or else 70% of the memory limit, which
-    /// leaves room for a fork. It is at most 90% of `maxmemory`, so that no key is evicted. Returns
-    /// `None` if none of the three is set.
+    /// Returns the [`full_data_size`] under these limits and `--data-size`.
     pub(crate) fn data_size(&self, limits: &Capacity) -> Option<u64> {
         let configured = self.plan.config.data_size.map(|size| size.as_u64());
-        // `scale(bytes, 7, 10)` is 7/10 of `bytes`.
-        let below_memory_limit = limits.memory_limit_bytes.map(|bytes| scale(bytes, 7, 10));
-        let below_maxmemory = limits.maxmemory_bytes.map(|bytes| scale(bytes, 9, 10));
-
-        let wanted = configured.or(below_memory_limit);
-        [wanted, below_maxmemory].into_iter().flatten().min()
+        full_data_size(configured, limits.memory_limit_bytes, limits.maxmemory_bytes)
     }
 
     /// Waits for a share of the budget, and returns how much to write: `full_bytes`, or a sample.

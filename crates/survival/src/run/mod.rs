@@ -51,6 +51,7 @@ use super::{
     deadline::{Timeouts, WaitProgress},
     deployment::{DeployedServer, LiveDeployment},
 };
+pub use budget::full_data_size;
 pub use cluster::cluster_has_replicas;
 pub use command_stats::CommandStats;
 pub(super) use fill::{FillOutcome, SaveKind};

@@ -37,8 +37,7 @@ impl Changes {
             // The result is that of a guarantee, whose id is the subject.
             (_, Some(Found::Standing(_))) => vec![&change.subject],
             (Turn::Gone, _) => vec![REDIS_REMOVED],
-            // A loss that is predicted from the files is accepted by its causes, further down.
-            (Turn::Unknown, _) if !change.is_predicted_loss() => vec![NOT_TESTED],
+            (Turn::Unknown, _) if !change.is_explained_by_findings() => vec![NOT_TESTED],
             // Without causes, the id is the name of the event: `pod deleted` becomes `pod-deleted`.
             _ if causes.is_empty() => vec![
                 Event::from_words(&change.what).map_or(change.what.as_str(), |event| event.name()),

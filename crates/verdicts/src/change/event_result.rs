@@ -66,6 +66,8 @@ pub(super) struct ComparedEvent {
     has_race: bool,
     /// Whether all writes from before the event were lost.
     lost_everything: bool,
+    /// Whether writes that were made during the event are lost.
+    pub(super) loses_in_flight: bool,
     /// Whether Redis did not start at all, so that no event was tried.
     pub(super) never_started: bool,
     /// Whether the user has accepted every finding that the run proved, and no error is left.
@@ -84,6 +86,29 @@ impl ComparedEvent {
     /// Whether the event replaces the pods by the workload's update strategy.
     pub(super) fn is_rollout(&self) -> bool {
         self.event.traits().replacement == Some(PodReplacement::ByStrategy)
+    }
+
+    fn fills_memory(&self) -> bool {
+        self.event.traits().fills == Some(FilledResource::Memory)
+    }
+
+    /// Corrects the `turn` of an event that only the change brings up. `old_results` are the other
+    /// results of the base.
+    ///
+    /// A base without a memory bound is never full, and evicts nothing. If it keeps its data when
+    /// its pod is deleted, eviction is a new harm in place of unbounded growth.
+    pub(super) fn adjust_for_new_event(&self, turn: Turn, old_results: &[Self]) -> Turn {
+        let of_same_redis = || old_results.iter().filter(|old| old.key.redis == self.key.redis);
+        let was_temporary =
+            of_same_redis().any(|old| old.event == Event::PodDeleted && old.lost_everything);
+        let starts_to_evict = turn == Turn::NewAndBad
+            && self.fills_memory()
+            && self.result == Found::Fate(survival::Fate::Loses);
+        if starts_to_evict && of_same_redis().next().is_some() && !was_temporary {
+            Turn::Unknown
+        } else {
+            turn
+        }
     }
 
     /// Returns `result`, except that a declared cache that loses writes counts as keeping them.
@@ -158,11 +183,10 @@ impl ComparedEvent {
         }
 
         // Suppose that the base is OOM-killed when its memory fills, and the change makes Redis
-        // evict keys instead. The change then loses keys, but it has fixed the error, and so is
-        // better.
+        // evict keys instead. One harm then replaces another, and only the user can rank them.
         let errors_are_fixed = self.error_ids.is_empty() && !old.error_ids.is_empty();
-        if turn == Turn::Worse && traits.fills == Some(FilledResource::Memory) && errors_are_fixed {
-            turn = Turn::Better;
+        if turn == Turn::Worse && self.fills_memory() && errors_are_fixed {
+            turn = Turn::Unknown;
         }
 
         // Both versions lose writes, but `appendfsync no` puts more at risk than `everysec`.
@@ -378,6 +402,7 @@ fn summarize(
         doubt,
         has_race: findings.iter().copied().any(is_race),
         lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
+        loses_in_flight: result.worst.lost_in_flight().is_some(),
         never_started: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
         is_accepted,
         is_declared_cache: purpose.is_some_and(|purpose| {

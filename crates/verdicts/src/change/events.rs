@@ -10,7 +10,10 @@ use super::{
     event_result::{ComparedEvent, EventKey, event_results},
 };
 use crate::{Reported, Verdict, finding::Finding, rule_ids};
-use redis_conformance_observation::result::{Fate, OLD_MANIFESTS_DO_NOT_RUN};
+use redis_conformance_observation::{
+    events::Event,
+    result::{Fate, OLD_MANIFESTS_DO_NOT_RUN},
+};
 use std::collections::BTreeMap;
 
 /// The Redis workloads that each version has results for.
@@ -52,6 +55,21 @@ fn redis_names(results: &[ComparedEvent]) -> Vec<String> {
     names
 }
 
+impl Change {
+    fn key(&self) -> [String; 3] {
+        [self.system.clone(), self.subject.clone(), self.what.clone()]
+    }
+
+    /// Whether a full Redis starts to lose keys, where the base was killed or grew without a bound.
+    /// The two harms are not ranked, so the result is undecided.
+    pub fn replaces_a_harm(&self) -> bool {
+        let is_new_loss = self.after == Some(Found::Fate(Fate::Loses))
+            && matches!(self.before, None | Some(Found::Fate(Fate::Keeps)));
+        let is_of_full_memory = Event::from_words(&self.what) == Some(Event::MemoryFull);
+        self.turn == Turn::Unknown && is_new_loss && is_of_full_memory
+    }
+}
+
 impl Changes {
     /// Compares the events and findings of two verdicts. `add_guarantees` compares their
     /// guarantees.
@@ -77,6 +95,7 @@ impl Changes {
             if !new.is_inapplicable {
                 let old = unmatched_old.remove(&new.key);
                 let turn = new.compare_with(old, names.has_new_error(&new, &old_results));
+                let turn = new.adjust_for_new_event(turn, &old_results);
                 self.add_compared_event(system, old, new, turn, &finding_indices);
                 continue;
             }
@@ -123,7 +142,28 @@ impl Changes {
         }
 
         let before = old.map(|old| old.result);
-        self.changes.push(new.into_change(system, before, turn, findings));
+        self.add_event_result(system, new, before, turn, findings);
+    }
+
+    fn add_event_result(
+        &mut self,
+        system: &str,
+        new: ComparedEvent,
+        before: Option<Found>,
+        turn: Turn,
+        findings: Vec<usize>,
+    ) {
+        let loses_in_flight = new.loses_in_flight;
+        let change = new.into_change(system, before, turn, findings);
+        if loses_in_flight {
+            self.losing_in_flight.insert(change.key());
+        }
+        self.changes.push(change);
+    }
+
+    /// Whether the change loses writes that were made during the event of this result.
+    pub fn loses_in_flight(&self, change: &Change) -> bool {
+        self.losing_in_flight.contains(&change.key())
     }
 
     /// Records an event that only the base has a result for.
@@ -198,7 +238,7 @@ impl Changes {
             };
             let findings =
                 new.finding_indices.iter().map(|index| finding_indices[*index]).collect();
-            self.changes.push(new.clone().into_change(system, Some(before), turn, findings));
+            self.add_event_result(system, new.clone(), Some(before), turn, findings);
         }
     }
 

@@ -19,7 +19,7 @@ impl Changes {
     }
 
     /// Lists the Redis workloads and guarantees of these results, each once. An untested Redis is
-    /// followed by its first reason.
+    /// followed by its first reason, and a guarantee that begins the list by its text.
     pub(super) fn subjects_of<'c>(&self, results: impl IntoIterator<Item = &'c Change>) -> String {
         let mut seen_names: Vec<String> = Vec::new();
         let mut entries: Vec<String> = Vec::new();
@@ -31,6 +31,12 @@ impl Changes {
 
             let reason = match self.undecided_reason(change) {
                 Some(reason) => format!(" ({})", self.in_input_terms(&change.system, reason)),
+                None if change.is_of_guarantee()
+                    && entries.is_empty()
+                    && !change.what.is_empty() =>
+                {
+                    format!(" ({})", change.what)
+                }
                 None => String::new(),
             };
             entries.push(format!("{name}{reason}"));
@@ -47,6 +53,9 @@ impl Changes {
             .find(|finding| finding.severity == Severity::Untested)
             .map(|finding| finding.text.as_str());
         let reason = match (change.turn, change.before, change.after) {
+            _ if change.replaces_a_harm() => {
+                "it starts to lose keys when it is full; accept that, or state that it is a cache"
+            }
             (Turn::Gone, Some(Found::Fate(_)), _) => "no longer in the manifests",
             (Turn::Gone, ..) => "its Rule is no longer tested",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NeverStarts))) => "it does not start",
@@ -125,8 +134,14 @@ impl Changes {
         } else {
             "the change did not cause it"
         };
+        let mut bad_results = self.turned(&Turn::BAD_BUT_NOT_WORSE);
+        let harm = if bad_results.all(Change::is_of_guarantee) {
+            "does not hold"
+        } else {
+            "loses writes or fails"
+        };
         format!(
-            "nothing got worse; {bad_subjects} loses writes or fails, which passes because {why} \
+            "nothing got worse; {bad_subjects} {harm}, which passes because {why} \
              (to fail on it, add --strict)"
         )
     }

@@ -13,7 +13,7 @@ use crate::{
     BLOCKED_PREFIX, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict,
     finding::Finding, mask_numbered_words,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The runs of one system's guarantees. A scenario has the same guarantee, feature and name in all
 /// of these runs.
@@ -25,6 +25,58 @@ pub struct GuaranteeRuns<'v> {
     pub replaced: &'v Verdict,
     /// Whether a failure counts as worse even if the base does not have its guarantee.
     pub new_guarantees_must_hold: bool,
+}
+
+/// [`GuaranteeRuns`] with the results of each run grouped by guarantee.
+struct IndexedRuns<'v> {
+    before: IndexedRun<'v>,
+    after: IndexedRun<'v>,
+    replaced: IndexedRun<'v>,
+    new_guarantees_must_hold: bool,
+}
+
+#[derive(Default)]
+struct IndexedRun<'v> {
+    scenarios: BTreeMap<&'v str, Vec<&'v ScenarioResult>>,
+    standings: BTreeMap<String, Standing>,
+    /// The scenario that passed only because a crashing container was left out.
+    bypassing: Option<&'v ScenarioResult>,
+}
+
+impl<'v> IndexedRun<'v> {
+    fn new(verdict: &'v Verdict) -> Self {
+        let bypassing = verdict.bypassed_crash().map(|(result, _)| result);
+        let mut run = Self { bypassing, ..Self::default() };
+        for result in &verdict.scenarios {
+            run.scenarios.entry(&result.guarantee).or_default().push(result);
+        }
+        for guarantee in verdict.guarantees() {
+            let worst = run.standings.entry(guarantee.id).or_insert(guarantee.standing);
+            *worst = guarantee.standing.max(*worst);
+        }
+        if let Some(result) = bypassing {
+            run.standings.insert(result.guarantee.clone(), Standing::Violated);
+        }
+        run
+    }
+
+    fn scenarios_of(&self, id: &str) -> Vec<&'v ScenarioResult> {
+        self.scenarios.get(id).cloned().unwrap_or_default()
+    }
+
+    /// Finds the same scenario and repetition as that of a result of another run.
+    fn counterpart(&self, result: &ScenarioResult) -> Option<&'v ScenarioResult> {
+        self.scenarios.get(result.guarantee.as_str())?.iter().copied().find(|other| {
+            other.feature == result.feature
+                && other.scenario == result.scenario
+                && other.repetition == result.repetition
+        })
+    }
+
+    /// Returns the status of a guarantee, or `None` if the run does not have it.
+    fn standing(&self, id: &str) -> Option<Standing> {
+        self.standings.get(id).copied()
+    }
 }
 
 /// The result of one scenario on the new manifests, and how it compares with the base.
@@ -59,6 +111,13 @@ impl Change {
 impl Changes {
     /// Adds one result for each guarantee that any of the runs has.
     pub fn add_guarantees(&mut self, system: &str, runs: &GuaranteeRuns<'_>) {
+        let indexed = IndexedRuns {
+            before: IndexedRun::new(runs.before),
+            after: IndexedRun::new(runs.after),
+            replaced: IndexedRun::new(runs.replaced),
+            new_guarantees_must_hold: runs.new_guarantees_must_hold,
+        };
+
         let mut seen_ids = BTreeSet::new();
         for result in [runs.after, runs.before, runs.replaced]
             .into_iter()
@@ -67,7 +126,7 @@ impl Changes {
             // `add_events` compares the scenarios that test an event.
             let tests_event = result.survival.is_some();
             if !tests_event && seen_ids.insert(&result.guarantee) {
-                self.add_guarantee(system, result, runs);
+                self.add_guarantee(system, result, &indexed);
             }
         }
     }
@@ -77,11 +136,11 @@ impl Changes {
         &mut self,
         system: &str,
         first_scenario: &ScenarioResult,
-        runs: &GuaranteeRuns<'_>,
+        runs: &IndexedRuns<'_>,
     ) {
         let id = first_scenario.guarantee.as_str();
-        let before = guarantee_standing(runs.before, id).map(Found::Standing);
-        let after = guarantee_standing(runs.after, id).map(Found::Standing);
+        let before = runs.before.standing(id).map(Found::Standing);
+        let after = runs.after.standing(id).map(Found::Standing);
 
         // The guarantee counts as removed, unless a scenario gives it another turn below.
         let mut change = Change {
@@ -96,7 +155,7 @@ impl Changes {
         if let Some(worst) = worst
             && (after.is_some() || worst.turn == Turn::Worse)
         {
-            self.apply_worst_scenario(&mut change, &worst, runs.after);
+            self.apply_worst_scenario(&mut change, &worst, &runs.after);
         }
         self.changes.push(change);
 
@@ -114,7 +173,7 @@ impl Changes {
         &mut self,
         change: &mut Change,
         worst: &ComparedScenario<'_>,
-        after: &Verdict,
+        after: &IndexedRun<'_>,
     ) {
         let result = worst.result;
         change.turn = worst.turn;
@@ -126,7 +185,7 @@ impl Changes {
         // A scenario that passed only because a crashing container was left out counts as blocked
         // by that crash.
         let passed_by_bypass =
-            || after.bypassed_crash().is_some_and(|(bypassing, _)| std::ptr::eq(bypassing, result));
+            || after.bypassing.is_some_and(|bypassing| std::ptr::eq(bypassing, result));
         let is_blocked = result.is_blocked() || passed_by_bypass();
         if is_blocked {
             let blocker =
@@ -153,22 +212,22 @@ impl Changes {
     }
 }
 
-impl<'v> GuaranteeRuns<'v> {
+impl<'v> IndexedRuns<'v> {
     /// Compares each scenario of the guarantee with its counterpart in the base.
     fn compare_scenarios(&self, id: &str) -> Vec<ComparedScenario<'v>> {
         let mut compared = Vec::new();
 
-        let mut unmatched_old: Vec<&ScenarioResult> = scenarios_of_guarantee(self.before, id);
-        unmatched_old.retain(|old| counterpart(self.after, old).is_none());
-        for result in scenarios_of_guarantee(self.after, id) {
-            let turn = match counterpart(self.before, result) {
+        let mut unmatched_old: Vec<&ScenarioResult> = self.before.scenarios_of(id);
+        unmatched_old.retain(|old| self.after.counterpart(old).is_none());
+        for result in self.after.scenarios_of(id) {
+            let turn = match self.before.counterpart(result) {
                 Some(old) => turn_of_scenario(old, result),
                 None => self.turn_of_new(result, &mut unmatched_old),
             };
             compared.push(ComparedScenario { turn, result, is_replaced: false });
         }
 
-        for result in scenarios_of_guarantee(self.replaced, id) {
+        for result in self.replaced.scenarios_of(id) {
             if let Some(turn) = self.turn_of_replaced(result) {
                 compared.push(ComparedScenario { turn, result, is_replaced: true });
             }
@@ -176,11 +235,11 @@ impl<'v> GuaranteeRuns<'v> {
 
         // A scenario that passed only because a crashing container was left out counts as a
         // failure.
-        if let Some((result, _)) = self.after.bypassed_crash()
+        if let Some(result) = self.after.bypassing
             && result.guarantee == id
         {
-            let was_bad = self.before.bypassed_crash().is_some()
-                || guarantee_standing(self.before, id) == Some(Standing::Violated);
+            let was_bad = self.before.bypassing.is_some()
+                || self.before.standing(id) == Some(Standing::Violated);
             let turn = if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) };
             compared.push(ComparedScenario { turn, result, is_replaced: false });
         }
@@ -194,7 +253,7 @@ impl<'v> GuaranteeRuns<'v> {
         if result.outcome == Outcome::Passed {
             return None;
         }
-        let Some(old) = counterpart(self.before, result) else { return Some(Turn::Unknown) };
+        let Some(old) = self.before.counterpart(result) else { return Some(Turn::Unknown) };
 
         if old.outcome == Outcome::Passed || fails_earlier(old, result) {
             Some(turn_of_scenario(old, result))
@@ -213,12 +272,12 @@ impl<'v> GuaranteeRuns<'v> {
     /// `nothing restarted`.
     fn new_caveats(&self, id: &str) -> BTreeSet<String> {
         let mut summaries = BTreeSet::new();
-        for new in scenarios_of_guarantee(self.after, id) {
+        for new in self.after.scenarios_of(id) {
             // If a scenario had to run twice, its caveats are due to the machine, not the change.
             if new.outcome != Outcome::Passed || new.retried.is_some() {
                 continue;
             }
-            let Some(old) = counterpart(self.before, new) else { continue };
+            let Some(old) = self.before.counterpart(new) else { continue };
             if old.outcome != Outcome::Passed {
                 continue;
             }
@@ -242,7 +301,7 @@ impl<'v> GuaranteeRuns<'v> {
     /// form, and the old one is taken off the list.
     fn turn_of_new(&self, new: &ScenarioResult, unmatched_old: &mut Vec<&ScenarioResult>) -> Turn {
         let id = &new.guarantee;
-        let base_standing = guarantee_standing(self.before, id);
+        let base_standing = self.before.standing(id);
         let has_failed = new.outcome.standing() == Standing::Violated;
         let ends_alike =
             |old: &&ScenarioResult| fails_alike(old, new) || are_untested_alike(old, new);
@@ -262,14 +321,14 @@ impl<'v> GuaranteeRuns<'v> {
                 Turn::Unknown
             }
             // The guarantee as a whole has improved: standings sort with the best first.
-            _ if guarantee_standing(self.after, id) < base_standing => Turn::Better,
+            _ if self.after.standing(id) < base_standing => Turn::Better,
             _ => Turn::Same,
         }
     }
 
     /// Judges a failure that has no counterpart in the base.
     fn turn_of_new_failure(&self, id: &str) -> Turn {
-        if self.new_guarantees_must_hold || guarantee_standing(self.before, id).is_some() {
+        if self.new_guarantees_must_hold || self.before.standing(id).is_some() {
             Turn::Worse
         } else {
             Turn::NewAndBad
@@ -322,30 +381,4 @@ fn are_untested_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
         }
         _ => false,
     }
-}
-
-fn scenarios_of_guarantee<'v>(verdict: &'v Verdict, id: &str) -> Vec<&'v ScenarioResult> {
-    verdict.scenarios.iter().filter(|result| result.guarantee == id).collect()
-}
-
-/// Finds the same scenario and repetition in another verdict.
-fn counterpart<'v>(verdict: &'v Verdict, result: &ScenarioResult) -> Option<&'v ScenarioResult> {
-    scenarios_of_guarantee(verdict, &result.guarantee).into_iter().find(|other| {
-        other.feature == result.feature
-            && other.scenario == result.scenario
-            && other.repetition == result.repetition
-    })
-}
-
-/// Returns the status of a guarantee, or `None` if the verdict does not have it.
-fn guarantee_standing(verdict: &Verdict, id: &str) -> Option<Standing> {
-    if verdict.bypassed_crash().is_some_and(|(result, _)| result.guarantee == id) {
-        return Some(Standing::Violated);
-    }
-    verdict
-        .guarantees()
-        .iter()
-        .filter(|guarantee| guarantee.id == id)
-        .map(|guarantee| guarantee.standing)
-        .max()
 }

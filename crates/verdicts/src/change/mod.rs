@@ -171,6 +171,12 @@ pub struct Change {
 }
 
 impl Change {
+    /// Whether its findings say why an undecided result is undecided. For any other one, a test is
+    /// missing.
+    pub fn is_explained_by_findings(&self) -> bool {
+        self.is_predicted_loss() || self.replaces_a_harm()
+    }
+
     /// Whether the two results alone show a regression, without regard to the findings.
     pub fn fate_got_worse(&self) -> bool {
         Turn::between(self.before, self.after) == Turn::Worse
@@ -205,6 +211,10 @@ pub struct Changes {
     pub of_compose: BTreeSet<String>,
     /// The indices of the findings that the base has too.
     pub(crate) old_finding_indices: BTreeSet<usize>,
+    /// The indices of the findings whose cause the base has too, of any severity.
+    pub(crate) old_cause_indices: BTreeSet<usize>,
+    /// The system, Redis and event of each result that loses writes made during the event.
+    pub(crate) losing_in_flight: BTreeSet<[String; 3]>,
     /// The tests that had not run when the gate ended early.
     pub not_run: Vec<NotRun>,
     /// For each deployment that ran, the other deployments that share its results.
@@ -262,6 +272,25 @@ impl Changes {
 
         self.findings.push(new);
         self.findings.len() - 1
+    }
+
+    /// Sorts the findings by the key of their present index. Equal ones keep their order.
+    pub fn sort_findings_by_key<K: Ord>(&mut self, key: impl Fn(usize) -> K) {
+        let mut findings = Vec::from_iter(self.findings.drain(..).enumerate());
+        findings.sort_by_key(|(index, _)| key(*index));
+
+        let mut new_indices = vec![0; findings.len()];
+        for (old_index, finding) in findings {
+            new_indices[old_index] = self.findings.len();
+            self.findings.push(finding);
+        }
+        for change in &mut self.changes {
+            change.findings = change.findings.iter().map(|index| new_indices[*index]).collect();
+            change.findings.sort_unstable();
+        }
+        for indices in [&mut self.old_finding_indices, &mut self.old_cause_indices] {
+            *indices = indices.iter().map(|index| new_indices[*index]).collect();
+        }
     }
 
     /// Whether an unrelated fault of the changed manifests, such as a crashing container, keeps

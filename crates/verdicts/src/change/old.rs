@@ -17,6 +17,7 @@ impl Changes {
     /// severity.
     pub(super) fn mark_old_findings(&mut self, indices: &[usize], base: &Verdict) {
         let base_findings = base.findings();
+        let base_hints = base.hints();
         for index in indices {
             let new = &self.findings[*index].finding;
             let is_in_base =
@@ -31,6 +32,11 @@ impl Changes {
             if is_in_base || is_usual_restart_loss {
                 self.old_finding_indices.insert(*index);
             }
+
+            let mut old_causes = base_findings.iter().chain(&base_hints);
+            if new.is_from_rule() && old_causes.any(|old| old.finding.has_cause_of(new)) {
+                self.old_cause_indices.insert(*index);
+            }
         }
     }
 
@@ -39,12 +45,28 @@ impl Changes {
         self.old_finding_indices.contains(&index)
     }
 
+    /// Whether the base has the cause of this finding too, even if it does less harm there.
+    pub fn has_old_cause(&self, index: usize) -> bool {
+        self.is_old_finding(index) || self.old_cause_indices.contains(&index)
+    }
+
+    /// Whether the finding can explain a result. A warning that is only predicted cannot.
+    fn is_cause(&self, index: usize) -> bool {
+        let finding = &self.findings[index].finding;
+        finding.basis == Basis::Observed || finding.severity > Severity::Warning
+    }
+
     /// Returns the indices of the findings that a report shows: those that are new or accepted, and
-    /// those that explain a failing, undecided or accepted result. With `strict`, every bad result
-    /// fails.
+    /// those that explain a failing, undecided or accepted result. A regression with a new cause
+    /// needs no old one. With `strict`, every bad result fails.
     pub fn findings_to_show(&self, strict: bool) -> Vec<usize> {
         let mut of_deciding_results: BTreeSet<usize> = BTreeSet::new();
         for change in &self.changes {
+            let is_new_cause =
+                |index: &usize| self.is_cause(*index) && !self.is_old_finding(*index);
+            if change.turn == Turn::Worse && !strict && change.findings.iter().any(is_new_cause) {
+                continue;
+            }
             if change.turn.fails(strict) || change.turn.is_open() || change.turn == Turn::Accepted {
                 of_deciding_results.extend(&change.findings);
             }
@@ -53,9 +75,7 @@ impl Changes {
         let mut shown = Vec::new();
         for (index, reported) in self.findings.iter().enumerate() {
             let finding = &reported.finding;
-            // A warning that is only predicted does not explain a result.
-            let is_cause = finding.basis == Basis::Observed || finding.severity > Severity::Warning;
-            let explains_result = is_cause && of_deciding_results.contains(&index);
+            let explains_result = self.is_cause(index) && of_deciding_results.contains(&index);
             if !self.is_old_finding(index) || finding.accepted.is_some() || explains_result {
                 shown.push(index);
             }

@@ -3,7 +3,7 @@
 use super::{
     super::{
         Exit, Outcome, ScenarioResult,
-        finding::Severity,
+        finding::{Basis, Finding, Severity},
         survival::{Event, Fate, Survival},
     },
     *,
@@ -359,4 +359,49 @@ fn every_block_names_the_entry_that_accepts_it() {
             "{changes:?}"
         );
     }
+}
+
+#[rstest]
+#[case::in_place_of_a_kill(Event::MemoryFull, Fate::Keeps, Exit::Undecided)]
+#[case::in_place_of_growth(Event::PodDeleted, Fate::Keeps, Exit::Undecided)]
+#[case::of_temporary_data(Event::PodDeleted, Fate::Loses, Exit::Conformant)]
+fn eviction_is_not_ranked_against_another_harm(
+    #[case] event: Event,
+    #[case] fate: Fate,
+    #[case] exit: Exit,
+) {
+    let evicts = Survival { lost: 256, ..Survival::sample(Event::MemoryFull, Fate::Loses, None) };
+    let mut after = vec![evicts.with("eviction-drops-data", Severity::Warning, "It evicts.")];
+    let mut old = Survival::sample(event, fate, None);
+    if event == Event::MemoryFull {
+        old = old.with("out-of-memory", Severity::Error, "It is killed.");
+    } else {
+        after.push(old.clone());
+    }
+
+    let changes = compared(&Verdict::of_events([old]), &Verdict::of_events(after));
+    assert_eq!(changes.exit(false).exit, exit);
+    let entries = changes.suggested_accept_entries(false);
+    assert_eq!(entries.contains(&("eviction-drops-data", Some("k8s"))), exit == Exit::Undecided);
+}
+
+#[rstest]
+#[case::no_run_has_it(None, Exit::Violated)]
+#[case::a_run_only_predicts_it(Some(Basis::Predicted), Exit::Violated)]
+#[case::a_run_shows_a_lesser_harm(Some(Basis::Observed), Exit::Conformant)]
+fn a_new_error_of_check_blocks_unless_a_run_has_judged_it(
+    #[case] in_run: Option<Basis>,
+    #[case] exit: Exit,
+) {
+    let broken = Survival::sample(Event::Failover, Fate::Loses, None);
+    let broken = broken.with("old", Severity::Error, "It fails.");
+    let mut after = broken.clone().with("new", Severity::Warning, "It would fail.");
+    let mut error = after.details.findings.remove(1);
+    after.details.findings.extend(in_run.map(|basis| Finding { basis, ..error.clone() }));
+
+    let mut changes = compared(&Verdict::of_events([broken]), &Verdict::of_events([after]));
+    (error.severity, error.basis) = (Severity::Error, Basis::Predicted);
+    let system = changes.findings[0].system.clone();
+    changes.add_prediction(Reported::new(error, &system, None));
+    assert_eq!((changes.exit(false).exit, changes.findings.len()), (exit, 2));
 }

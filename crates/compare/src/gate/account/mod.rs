@@ -8,8 +8,9 @@ use super::{
     jobs::GateJob,
     judge::{ChangeJudge, accepted_reason},
     plan::{GatePlan, PlannedSet, SkipReason},
+    predictions,
     request::GateRequest,
-    runs::SetResults,
+    results::SetResults,
     set::ComparedSet,
 };
 use redis_conformance_verdicts::{
@@ -38,6 +39,8 @@ pub(super) fn record(
             None => EditState::NotTested { reason: "the gate ended early".into() },
         };
         record_edits(planned.set, &state, changes);
+        let results = finished.as_ref().map(|finished| &finished.results);
+        predictions::record(judge, planned.set, results, changes);
     }
 
     for (set, reason) in &plan.skipped {

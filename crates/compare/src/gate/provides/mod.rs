@@ -7,6 +7,8 @@
 mod clients;
 mod data;
 mod effect;
+mod kept_config;
+mod passwords;
 mod peers;
 mod policies;
 mod references;
@@ -65,6 +67,9 @@ fn distinct_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     losses.extend(references::losses(pair));
     losses.extend(access_losses(pair));
     losses.extend(effect::losses(pair));
+    for (old, new) in pair.redis_in_both() {
+        losses.extend(kept_config::loss(pair, old, new));
+    }
 
     let mut seen_texts = BTreeSet::new();
     losses.retain(|loss| seen_texts.insert(loss.finding.text.clone()));
@@ -80,6 +85,7 @@ fn access_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     for (old, new) in pair.redis_in_both() {
         let redis = ComparedRedis { pair, old, new, usage: pair.old.usage(old) };
         losses.extend(clients::losses(&redis));
+        losses.extend(passwords::losses(&redis));
         losses.extend(redis.unpublished_ports());
 
         if pair.old.is_of_compose(old) {

@@ -72,7 +72,7 @@ pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> 
 }
 
 /// Returns a redactor that knows the secrets of these sets in both versions.
-fn redactor_for(sides: &[ComparedSide<'_>; 2], sets: &[&ComparedSet]) -> Redactor {
+pub(super) fn redactor_for(sides: &[ComparedSide<'_>; 2], sets: &[&ComparedSet]) -> Redactor {
     let redactor = Redactor::default();
     for side in sides {
         for (_, releases) in side.releases() {

@@ -4,9 +4,13 @@
 //! The step comes either from a user's own feature or from a built-in system. The "document" is the
 //! text from which the guarantees of a built-in system are taken.
 
-use crate::steps::{Failure, StepResult, World, phrase::table_rows};
+use crate::{
+    case::Subject,
+    steps::{Failure, StepResult, World, phrase::table_rows},
+};
 use cucumber::{gherkin, then};
-use redis_conformance_manifest::{ManifestSet, Place};
+use redis_conformance_base::assumption::Assumption;
+use redis_conformance_manifest::{ManifestSet, Place, inputs::files_below, is_kustomization_file};
 
 /// Compares `resources` in the `kustomization.yaml` of this folder with the table below the step.
 #[then(expr = "the kustomization {string} lists")]
@@ -116,7 +120,16 @@ fn check_resources_by_role(world: &mut World, expected_count: usize) -> StepResu
     world.stage.note(
         "the tree has another layout: the document's nine resources were found by what they are",
     );
+    if !has_kustomization(&world.stage.case.subject) {
+        let why = "was not tried: the manifests have no kustomization";
+        world.stage.assumptions.add(Assumption::left_out("apply -k".into(), why));
+    }
     Ok(())
+}
+
+fn has_kustomization(subject: &Subject) -> bool {
+    let root = subject.options.root();
+    files_below(&subject.system.tree, root).iter().any(|file| is_kustomization_file(file))
 }
 
 /// Counts the objects of a kind that are in the namespace or, like the Namespace, have its name.

@@ -1,0 +1,93 @@
+//! What counts as worse, what the gate cannot see, and which finding comes first.
+
+use super::{between, expect, gate, history, layers::REDIS};
+use rstest::rstest;
+
+const APPEND_ONLY: &str = "--appendonly, 'yes'";
+const RECREATE: &str = "  strategy: {type: Recreate}\n";
+const SERVICE: &str = "{apiVersion: v1, kind: Service, metadata: {name: jobs}, spec: {selector: {app: jobs}, ports: [{port: 6379}]}}\n";
+
+fn edit(before: &str, after: &str, arguments: &[&str]) -> (Option<i32>, String) {
+    let shop = history(&[("a/r.yaml", before), ("a/s.yaml", SERVICE)], &[("a/r.yaml", after)]);
+    gate(shop.path(), &[&["--base", "main"], arguments].concat())
+}
+
+#[rstest]
+#[case::with_a_memory_bound(REDIS.replace(APPEND_ONLY, "--maxmemory, 48mb"), "pod-deleted,restart-at-capacity")]
+#[case::whose_pods_overlap(REDIS.replace(RECREATE, ""), "rollout,upgrade")]
+#[ignore = "slow: fills Redis, or upgrades it"]
+fn a_first_claim_is_no_regression(#[case] after: String, #[case] events: &str) {
+    let before = REDIS
+        .replace(RECREATE, "")
+        .replace(APPEND_ONLY, "")
+        .replace("persistentVolumeClaim: {claimName: jobs}", "emptyDir: {}");
+    expect(&edit(&before, &after, &["--event", events]), 0, "nothing got worse");
+}
+
+#[rstest]
+#[case::in_place_of_a_kill("resources: {limits: {memory: 128Mi}}, args")]
+#[case::in_place_of_growth("args")]
+#[ignore = "slow: fills Redis"]
+fn a_store_that_starts_to_evict_does_not_pass(#[case] limit: &str) {
+    let before = REDIS.replace("args", limit);
+    let after =
+        before.replace("'yes'", "'yes', --maxmemory, 32mb, --maxmemory-policy, allkeys-lru");
+    let output = edit(&before, &after, &["--event", "pod-deleted,memory-full"]);
+    expect(&output, 4, "starts to lose keys");
+    expect(&output, 4, "finding: eviction-drops-data");
+}
+
+#[test]
+fn the_first_finding_names_the_edit_and_not_an_old_fault() {
+    let before = REDIS.replace(RECREATE, "");
+    let after = before.replace("'yes'", "'no'");
+    let output = edit(&before, &after, &["--event", "rollout,container-killed,upgrade"]);
+    expect(&output, 1, "LOSES writes");
+
+    let from_first = output.1.split_once("\n[1] ").expect(&output.1).1;
+    let first = from_first.split("\n[2] ").next().unwrap_or_default();
+    assert!(first.contains("appendonly") && !output.1.contains("cause-unknown"), "{}", output.1);
+}
+
+const CLIENT: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: courier}\nspec:
+  containers: [{name: app, image: example.invalid/courier, env: [{name: REDIS_URL, valueFrom: {secretKeyRef: {name: by-hand, key: url}}}]}]\n";
+
+#[rstest]
+#[case::first(
+    "",
+    ", --requirepass, made-up-1",
+    4,
+    "its first password. No file holds the value of REDIS_URL"
+)]
+#[case::changed(", --requirepass, made-up-1", ", --requirepass, made-up-2", 4, "another password")]
+#[case::kept(
+    ", --requirepass, made-up-1",
+    ", --requirepass, made-up-1, --hz, '20'",
+    0,
+    "nothing got worse"
+)]
+fn a_password_beside_a_client_of_unknown_address(
+    #[case] old: &str,
+    #[case] new: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let [old, new] = [old, new].map(|more| REDIS.replace("'yes'", &format!("'yes'{more}")));
+    let output = between(&[("a/r.yaml", &old), ("a/c.yaml", CLIENT)], &[("a/r.yaml", &new)], &[]);
+    expect(&output, exit, words);
+    assert!(!output.1.contains("made-up"), "{}", output.1);
+}
+
+#[rstest]
+#[case::once("[ -f /data/r.conf ] || ", true)]
+#[case::always("", false)]
+fn a_config_file_that_is_written_once_is_named(#[case] guard: &str, #[case] is_named: bool) {
+    let script = format!(
+        r#"command: [sh, -c, '{guard}printf "appendonly yes\nhz 10\n" > /data/r.conf; exec redis-server /data/r.conf']"#
+    );
+    let before = REDIS.replace("args: [--appendonly, 'yes']", &script);
+    let output =
+        between(&[("a/r.yaml", &before)], &[("a/r.yaml", &before.replace("hz 10", "hz 20"))], &[]);
+    expect(&output, 0, "nothing got worse");
+    assert_eq!(output.1.contains("the edit of hz has no effect"), is_named, "{}", output.1);
+}

@@ -1,0 +1,73 @@
+//! Changes that leave the objects of Redis as they are need no pod and no `accept`.
+
+use super::{CLAIM, CONFIG, Files, between, expect, gate, git, history, layers::NOTHING, quick};
+use rstest::rstest;
+
+const KUSTOMIZATION: &str = "resources: [r.yaml]\n";
+const OVERLAY: &str = "{namespace: work, resources: [../../base]}\n";
+const OVERLAYS: [(&str, &str); 4] = [
+    ("k/base/r.yaml", CLAIM),
+    ("k/base/kustomization.yaml", KUSTOMIZATION),
+    ("k/overlays/east/kustomization.yaml", OVERLAY),
+    ("k/overlays/west/kustomization.yaml", OVERLAY),
+];
+
+#[track_caller]
+fn expect_no_run(output: &(Option<i32>, String)) {
+    expect(output, 0, NOTHING);
+    assert!(!output.1.contains("before and after the change"), "{}", output.1);
+}
+
+#[rstest]
+#[case::into_plain_files(&[("k/r.yaml", &*CLAIM.replace("{name: jobs}", "{name: jobs, namespace: work}"))])]
+#[case::into_one_kustomization(&[("k/r.yaml", CLAIM), ("k/kustomization.yaml", "{namespace: work, resources: [r.yaml]}")])]
+#[case::into_their_base(&[("k/base/r.yaml", CLAIM), ("k/base/kustomization.yaml", "{namespace: work, resources: [r.yaml]}")])]
+fn overlays_are_flattened(#[case] flat: Files<'_>) {
+    let removed = OVERLAYS.map(|(name, _)| (name, ""));
+    let output = between(&OVERLAYS, &[&removed, flat].concat(), &[]);
+    expect(&output, 0, "conformant");
+}
+
+#[test]
+fn a_kustomization_gives_way_to_its_folder() {
+    let before = [("k/a/r.yaml", CLAIM), ("k/kustomization.yaml", "resources: [a/r.yaml]\n")];
+    expect_no_run(&between(&before, &[("k/kustomization.yaml", "")], &[]));
+}
+
+#[rstest]
+#[case::one_of_two(&[("k/overlays/east/kustomization.yaml", "")])]
+#[case::with_their_namespace(&[("k/overlays/east/kustomization.yaml", ""), ("k/overlays/west/kustomization.yaml", "")])]
+fn a_removed_overlay_is_gone(#[case] after: Files<'_>) {
+    expect(&between(&OVERLAYS, after, &[]), 4, "no longer in the manifests");
+}
+
+#[test]
+fn blank_lines_start_no_pod() {
+    let redis = CLAIM
+        .replace("--appendonly, 'yes'", "/c/r.conf")
+        .replace("volumeMounts: [", "volumeMounts: [{name: c, mountPath: /c}, ")
+        .replace(
+            "      containers:",
+            "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:",
+        );
+    let config = CONFIG.replace("'appendonly yes'", r#""appendonly yes\nhz 10\n""#);
+    let spaced = [redis.replace('\n', "\n\n"), config.replace(r"\nhz", r"\n\nhz")];
+    expect_no_run(&between(
+        &[("a/r.yaml", &redis), ("a/c.yaml", &config)],
+        &[("a/r.yaml", &spaced[0]), ("a/c.yaml", &spaced[1])],
+        &[],
+    ));
+}
+
+#[rstest]
+#[case::unrelated("docs/theme", 0)]
+#[case::in_a_folder_of_manifests("deploy/queue/theme", 4)]
+#[case::named_by_a_kustomization("vendor/shared", 4)]
+#[case::named_after_redis("vendor/redis-chart", 4)]
+fn a_submodule_that_is_not_checked_out(#[case] path: &str, #[case] exit: i32) {
+    let shop = history(&[("k/kustomization.yaml", "resources: [../vendor/shared]\n")], &[]);
+    let entry = format!("160000,{},{path}", "1".repeat(40));
+    git(shop.path(), &["update-index", "--add", "--cacheinfo", &entry]);
+    git(shop.path(), &["commit", "--quiet", "--message", "Add a submodule"]);
+    expect(&gate(shop.path(), &quick(&[])), exit, "is a submodule that is not here");
+}
