@@ -1,7 +1,7 @@
 # The rights that `redis-conformance verify --target cluster` needs, for a user or service account of its own:
 #   kubectl apply -f docs/cluster-role.yaml
 #   kubectl create clusterrolebinding redis-conformance --clusterrole redis-conformance --serviceaccount NAMESPACE:NAME
-# A run makes namespaces of its own, whose names nobody knows beforehand; it writes nowhere else.
+# A run makes namespaces of its own, whose names nobody knows beforehand; docs/targets/cluster.md says what it creates.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

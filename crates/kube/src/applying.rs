@@ -9,7 +9,8 @@
 
 use super::{
     cluster::{DELETION_TIMEOUT, ImageAvailability},
-    error::{classify_request_error, cluster_failure},
+    error::{classify_request_error, cluster_failure, is_denied_by_rbac},
+    guest::without_permission,
     helper_pod::wait_for_namespace_setup,
     images::built_image,
     kinds::ServedKind,
@@ -39,8 +40,9 @@ const FIELD_MANAGER: &str = "redis-conformance";
 impl ClusterScenario {
     /// Applies the objects, and waits for the workloads that an operator creates from them.
     pub(super) async fn apply_all(&self, objects: &[Object]) -> Result<Applied, TargetError> {
-        self.check_fits_existing_namespace(objects)?;
         let mut applied = Applied::default();
+        let objects = &self.confine(objects, &mut applied).await?;
+        self.check_fits_existing_namespace(objects)?;
         self.remember_earlier_events().await?;
 
         self.declare_names(objects);
@@ -69,15 +71,9 @@ impl ClusterScenario {
     fn check_fits_existing_namespace(&self, objects: &[Object]) -> Result<(), Unsupported> {
         let Some(existing_namespace) = &self.cluster.info.lent else { return Ok(()) };
 
-        for object in objects {
-            let problem = if !self.is_namespaced(object) && object.kind() != "Namespace" {
-                "is in no namespace"
-            } else if exists_in_every_namespace(object) {
-                "exists in every namespace"
-            } else {
-                continue;
-            };
-            let unsupported_part = format!("{} at {}, which {problem}", object.key(), object.place);
+        if let Some(object) = objects.iter().find(|object| exists_in_every_namespace(object)) {
+            let unsupported_part =
+                format!("{} at {}, which exists in every namespace", object.key(), object.place);
             return Err(unsupported_in_namespace(unsupported_part, existing_namespace));
         }
 
@@ -304,6 +300,14 @@ impl ClusterScenario {
 
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
         let response = kind.api(namespace).patch(name, &parameters, &Patch::Apply(&manifest)).await;
+        if let Err(error) = &response
+            && self.cluster.is_existing()
+            && is_denied_by_rbac(error)
+            && let Some(assumptions) = without_permission(object)
+        {
+            assumptions.into_iter().for_each(|record| applied.add_reported_assumption(record));
+            return Ok(());
+        }
         let stored = response.map_err(classify_request_error(&key, &object.place, &self.names))?;
         self.watches
             .wait_for_version(kind, namespace, stored.metadata.resource_version.as_deref())
@@ -352,8 +356,7 @@ impl ClusterScenario {
 
         if let Some(workload) = Workload::of(object) {
             let programs = &self.cluster.programs;
-            let run_created_cluster = self.cluster.info.nodes.is_some();
-            if run_created_cluster {
+            if !self.cluster.is_existing() {
                 use_imported_images(&mut manifest, &workload);
                 applied.assumed.extend(programs.replace_commands(object, &mut manifest));
             }

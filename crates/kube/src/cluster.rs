@@ -31,7 +31,10 @@ use redis_conformance_target::TargetError;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicUsize},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicUsize},
+    },
     time::Duration,
 };
 use tokio::sync::{OnceCell, RwLock};
@@ -165,6 +168,10 @@ pub struct Cluster {
     pub(super) sharing_lock: Arc<RwLock<()>>,
     /// The number that the next scenario gets.
     pub(super) next_scenario_number: AtomicUsize,
+    /// Whether a scenario has private folders on the nodes.
+    pub(super) has_host_folders: AtomicBool,
+    /// The sentences for the report that concern no single deployment.
+    remarks: Mutex<BTreeSet<String>>,
     /// The users of each cluster-scoped object, by kind and name.
     user_counts: Mutex<BTreeMap<(String, String), UserCount>>,
     /// The id of the journal entry that says to delete the run's objects.
@@ -224,6 +231,8 @@ pub async fn reach(
         disruption_budget_check: OnceCell::new(),
         sharing_lock: Arc::default(),
         next_scenario_number: AtomicUsize::new(1),
+        has_host_folders: AtomicBool::new(false),
+        remarks: Mutex::default(),
         user_counts: Mutex::default(),
         cleanup_id,
         deleted_namespaces: Mutex::default(),
@@ -242,6 +251,21 @@ async fn has_observer_node(kinds: &ServedKinds) -> anyhow::Result<bool> {
 }
 
 impl Cluster {
+    /// Whether others use the cluster, so that the run has no control over its nodes.
+    pub(super) fn is_existing(&self) -> bool {
+        self.info.nodes.is_none()
+    }
+
+    pub(super) fn remark(&self, remark: String) {
+        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).insert(remark);
+    }
+
+    /// Returns the sentences for the report, such as the names of volumes that stay.
+    #[doc(hidden)]
+    pub fn remarks(&self) -> Vec<String> {
+        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
     /// Returns the namespace of `--namespace`, or `None` if the run creates its own.
     pub(super) fn existing_namespace(&self) -> Option<ExistingNamespace<'_>> {
         let namespace = self.info.lent.as_deref()?;
@@ -385,7 +409,8 @@ impl Cluster {
             .and(cluster_cleared)
             .map_err(|error| cluster_failure("clearing the cluster", error))?;
 
-        self.wait_for_deleted_namespaces().await
+        self.wait_for_deleted_namespaces().await?;
+        self.delete_host_folders().await
     }
 
     async fn wait_for_deleted_namespaces(&self) -> Result<(), TargetError> {

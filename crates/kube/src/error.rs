@@ -94,6 +94,15 @@ fn is_object_missing(status: &Status) -> bool {
     status.is_not_found() && !status.message.contains("namespaces")
 }
 
+/// Whether the user lacks the right to a request. The API server also hides behind "not found" that
+/// the user may not bind a role which does not exist.
+pub(super) fn is_denied_by_rbac(error: &kube::Error) -> bool {
+    let kube::Error::Api(status) = error else { return false };
+    let lacks_right = status.message.to_lowercase().contains("is forbidden: user ");
+    let lacks_role = status.is_not_found() && status.message.contains("rbac.authorization.k8s.io");
+    lacks_right || lacks_role
+}
+
 fn violates_cluster_policy(status: &Status) -> bool {
     CLUSTER_POLICY_MESSAGES.iter().any(|part| status.message.contains(part))
 }

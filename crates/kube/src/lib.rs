@@ -3,6 +3,7 @@
 //!
 //! A target is the environment in which a test scenario runs. `source` provides the cluster,
 //! `cluster` holds what all scenarios of a run share, and `scenario` implements the `Target` trait.
+//! `guest` lists what may be applied to a cluster that others use.
 //! `journal` records how to undo each change, so that `repair` can clean up after a killed run.
 //!
 //! `Given`, `Healing`, `Mended` and `mend_all` are earlier names that stay for compatibility.
@@ -13,13 +14,17 @@ mod client_pod;
 mod cluster;
 mod cluster_faults;
 mod compose;
+mod confinement;
 mod disposable;
 mod error;
 mod existing_namespace;
+mod guest;
 mod helper_pod;
+mod host_folders;
 mod images;
 mod journal;
 mod kinds;
+mod leftovers;
 mod names;
 mod nodes;
 mod operator;

@@ -160,6 +160,12 @@ impl Nodes {
         Ok(())
     }
 
+    /// Deletes the folders whose paths begin with `prefix`.
+    pub(super) async fn delete_folders(&self, node: &str, prefix: &str) -> Result<(), TargetError> {
+        self.run_on_node(node, &["sh", "-c", r#"rm -rf "$1"*"#, "sh", prefix]).await?;
+        Ok(())
+    }
+
     async fn processes(
         &self,
         node: &str,

@@ -11,6 +11,8 @@ use super::{
     access::Access,
     cluster::Cluster,
     error::{classify_eviction_error, classify_request_error, cluster_failure},
+    guest::DeclaredStorage,
+    host_folders::HostFolders,
     images::unreachable_image,
     journal::{Debt, RepairAction},
     kinds::ServedKind,
@@ -50,6 +52,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct ClusterScenario {
     pub(super) cluster: Arc<Cluster>,
     pub(super) names: NameTranslator,
+    pub(super) host_folders: HostFolders,
     pub(super) watches: Watches,
     state: Mutex<ClusterScenarioState>,
     /// The network links between pods that the scenario has made to drop packets. The lock is held
@@ -69,6 +72,12 @@ pub(super) struct ClusterScenarioState {
     /// The UIDs of the events that the namespace of `--namespace` had before this scenario. They
     /// are about earlier objects of the same names.
     pub(super) earlier_event_uids: BTreeSet<String>,
+    /// The storage classes and volumes of the manifests. An existing cluster gets none of them.
+    pub(super) declared_storage: DeclaredStorage,
+    /// The workloads that run a Redis or a Sentinel on an existing cluster.
+    pub(super) servers: BTreeSet<ObjectKey>,
+    /// The names of the scenario's volumes that their class would keep.
+    pub(super) retained_volumes: BTreeSet<String>,
     /// The changes to the cluster that must be undone, oldest first, each with its id in the run's
     /// journal.
     pub(super) pending_repairs: Vec<(Debt, RepairAction)>,
@@ -124,6 +133,7 @@ impl Cluster {
         Arc::new(ClusterScenario {
             cluster: Arc::clone(self),
             names: NameTranslator::new(&self.run_id, number).with_fixed_namespace(fixed_namespace),
+            host_folders: HostFolders::new(&self.run_id, number),
             watches: Watches::default(),
             state: Mutex::default(),
             cuts: sync::Mutex::default(),
@@ -304,7 +314,7 @@ impl Target for ClusterScenario {
             Capability::Partition => self.check_partition_support().await?,
             Capability::StorageClasses if self.cluster.info.nodes.is_some() => Ok(()),
             Capability::StorageClasses => {
-                Err("others use this cluster and its storage classes".into())
+                Err("others use this cluster and its storage classes; use --target kind".into())
             }
             Capability::VolumeExpansion => self.check_volume_expansion().await?,
             Capability::SharedStorage => Err("whether a volume follows its pod is known only of \
@@ -402,6 +412,9 @@ impl Target for ClusterScenario {
             return Err(not_owned_error(key));
         }
         self.ensure_may_change(kind, key, &namespace).await?;
+        if ["Namespace", "PersistentVolumeClaim", "StatefulSet"].contains(&key.kind.as_str()) {
+            self.note_retained_volumes().await?;
+        }
 
         let mut parameters = DeleteParams::background();
         parameters.grace_period_seconds =
@@ -465,6 +478,7 @@ impl Target for ClusterScenario {
         }
         self.ensure_may_change(kind, key, &namespace).await?;
 
+        let patch = self.confine_patch(kind, key, patch).await?;
         let response =
             kind.api(&namespace).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
         let patched =
@@ -618,11 +632,12 @@ impl Target for ClusterScenario {
         if let Err(error) = self.retain_volumes().await {
             tracing::debug!("the volumes go with their claims: {error:#}");
         }
+        let released = self.release_retained_volumes().await;
         let namespaces = take(&mut self.state().namespaces);
         let objects = take(&mut self.state().cluster_scoped_objects);
 
         // Every stage runs even if an earlier one fails. The first error is returned.
-        let mut result = self.undo_all_faults().await;
+        let mut result = self.undo_all_faults().await.and(released);
         result = result.and(self.clean_up_namespaces(&namespaces).await);
         for (kind, name) in objects {
             result = result.and(self.cluster.release_shared_object(&kind, &name).await);

@@ -51,7 +51,7 @@ pub use redis::{
         references::WorkloadReference, secret_generators::SecretGenerator, values::words,
     },
     tags::FileCompatibility,
-    untested::{Untested, describe_partly_unknown, unanalyzable_servers},
+    untested::{Untested, describe_partly_unknown, is_operator_resource, unanalyzable_servers},
 };
 pub use render::{
     build_repair::BuildRepair,

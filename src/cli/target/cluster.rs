@@ -188,7 +188,8 @@ impl Provider for SharedCluster {
     }
 
     fn remarks(&self) -> Vec<String> {
-        self.replacements().into_iter().map(|replacement| replacement.remark).collect()
+        let of_images = self.replacements().into_iter().map(|replacement| replacement.remark);
+        of_images.chain(self.cluster().into_iter().flat_map(|cluster| cluster.remarks())).collect()
     }
 
     fn replacements(&self) -> Vec<Replacement> {

@@ -27,6 +27,8 @@ pub(super) enum NameField {
     Secret,
     /// Like `Secret`, but encoded as base64.
     Base64,
+    /// The path of a `hostPath` volume. It is only translated back to the path in the manifests.
+    HostPath,
     /// A message from the cluster. It is only translated back to the names in the manifests.
     Message,
 }
@@ -58,6 +60,7 @@ pub(super) const FIELDS: &[(&str, &str, NameField)] = &[
     ("NetworkPolicy", "/spec/ingress/*/from/*/namespaceSelector", SELECTOR),
     ("PersistentVolume", "", CLAIM),
     ("PersistentVolume", "/spec/claimRef", NameField::Reference),
+    ("PersistentVolume", "/spec/hostPath/path", NameField::HostPath),
     ("PersistentVolume", "/status/message", NameField::Message),
     ("PersistentVolumeClaim", "", CLAIM),
     ("Pod", "/status/*/*/lastState/*/message", NameField::Message),
@@ -66,6 +69,7 @@ pub(super) const FIELDS: &[(&str, &str, NameField)] = &[
     ("RoleBinding", "", BINDING),
     ("Secret", "/data/*", NameField::Base64),
     ("Secret", "/stringData/*", NameField::Secret),
+    ("Service", "/spec/externalName", NameField::Text),
     ("StatefulSet", "/spec/volumeClaimTemplates/*", CLAIM),
     (
         "ValidatingAdmissionPolicyBinding",
@@ -84,6 +88,7 @@ pub(super) const POD: &[(&str, NameField)] = &[
     ("/priorityClassName", NameField::Name("PriorityClass")),
     ("/runtimeClassName", NameField::Name("RuntimeClass")),
     ("/volumes/*/ephemeral/volumeClaimTemplate", CLAIM),
+    ("/volumes/*/hostPath/path", NameField::HostPath),
 ];
 
 const CONTAINER: NameField = NameField::Nested(&[

@@ -11,12 +11,13 @@ mod fields;
 #[cfg(test)]
 mod tests;
 
+use crate::host_folders::written_path;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use fields::{FIELDS, METADATA_NAME, NAMESPACE, NameField, POD};
 use redis_conformance_manifest::{Object, ObjectKey, Place, Workload, json, pointer};
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{PoisonError, RwLock, RwLockReadGuard},
 };
 
@@ -140,6 +141,11 @@ impl NameTranslator {
             ReferenceHandling::Rewritten
         };
         self.register(kind, name, references);
+
+        if key.kind == "Service" {
+            let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+            table.short_hosts.insert(format!("{}.{}", key.name, key.namespace));
+        }
     }
 
     /// Returns the name of a cluster-scoped object on the cluster. Apart from namespaces, only
@@ -332,6 +338,8 @@ enum ReferenceHandling {
 struct NameTable {
     /// The entries by kind, and then by name in the manifests.
     by_kind: BTreeMap<String, BTreeMap<String, NameEntry>>,
+    /// The declared Services, each as `<service>.<namespace>` in the manifests.
+    short_hosts: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -378,7 +386,17 @@ impl NameTable {
         Some(format!("{service}.{namespace}"))
     }
 
-    /// Translates the namespace of each `.<namespace>.svc` in a text. Returns `None` if that
+    /// Whether the DNS label `namespace` between `before` and `after` ends the short host name of a
+    /// declared Service, as in `redis.mcp:6379`. Unchanged, it would lead to the real deployment.
+    fn ends_short_host(&self, before: &str, namespace: &str, after: &str) -> bool {
+        let Some(before) = before.strip_suffix('.') else { return false };
+        let service = &before[before.trim_end_matches(is_dns_label_char).len()..];
+        let continues =
+            after.strip_prefix('.').is_some_and(|rest| rest.starts_with(is_dns_label_char));
+        !continues && self.short_hosts.contains(&format!("{service}.{namespace}"))
+    }
+
+    /// Translates the namespace in the host names of Services in a text. Returns `None` if that
     /// changes nothing.
     fn translate_hosts(&self, direction: NameDirection, text: &str) -> Option<String> {
         let mut translated = String::new();
@@ -392,13 +410,19 @@ impl NameTable {
             position = end;
 
             let label = &text[start..end];
-            if is_namespace_of_host(&text[..start], &text[end..])
-                && let Some(namespace) = self.translate_name(direction, NAMESPACE, label)
-                && namespace != label
-            {
-                translated.push_str(&text[copied_until..start]);
-                translated.push_str(&namespace);
-                copied_until = end;
+            let (before, after) = (&text[..start], &text[end..]);
+            let Some(namespace) = self.translate_name(direction, NAMESPACE, label) else { continue };
+            let written = if direction == NameDirection::ToCluster { label } else { &namespace };
+            let is_long_host = is_namespace_of_host(before, after);
+            let is_host = is_long_host || self.ends_short_host(before, written, after);
+            if !is_host || namespace == label {
+                continue;
+            }
+
+            translated.push_str(&text[copied_until..start]);
+            translated.push_str(&namespace);
+            copied_until = end;
+            if is_long_host {
                 // Skip the `.svc`. In `a.mcp.svc.svc`, the first `svc` would otherwise be renamed
                 // too, if the manifests have a namespace called `svc`.
                 position = end + SERVICE_DOMAIN.len();
@@ -548,6 +572,11 @@ impl<'a> Translation<'a> {
                     && let Some(translated) = table.translate_hosts(direction, &text)
                 {
                     *value = STANDARD.encode(translated).into();
+                }
+            }
+            NameField::HostPath => {
+                if direction == NameDirection::ToManifest {
+                    rewrite(Some(value), written_path);
                 }
             }
             NameField::Message => {

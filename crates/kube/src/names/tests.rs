@@ -67,6 +67,23 @@ fn manifest_namespace(names: &NameTranslator, cluster_name: &str) -> Option<Stri
     names.table().translate_name(NameDirection::ToManifest, NAMESPACE, cluster_name)
 }
 
+#[rstest]
+#[case("replicaof redis.mcp 6379", "replicaof redis.mcp-121f-7 6379")]
+#[case("redis://redis-0.redis.mcp:6379", "redis://redis-0.redis.mcp-121f-7:6379")]
+#[case("redis.mcp.example.com", "redis.mcp.example.com")]
+#[case("other.mcp my-redis.mcp redis.mcp-dev", "other.mcp my-redis.mcp redis.mcp-dev")]
+fn the_short_host_of_a_declared_service_stays_in_the_scenario(
+    #[case] written: &str,
+    #[case] applied: &str,
+) {
+    let names = names();
+    declare(&names, &[object("Service", "mcp", "redis")]);
+    for (kind, field) in [("ConfigMap", "/data/a"), ("Service", "/spec/externalName")] {
+        let outgoing = sent(&names, &with(object(kind, "mcp", "a"), field, written.into()));
+        assert_eq!(json::text(&outgoing.object, field), applied);
+    }
+}
+
 #[test]
 fn a_namespace_bears_the_run_and_the_scenario() {
     let names = NameTranslator::new(RUN, 7);

@@ -122,7 +122,7 @@ fn is_image_of_server(object: &Object, field_pointer: &str) -> bool {
 }
 
 /// Whether the object is a custom resource for which an operator creates a Redis.
-pub(crate) fn is_operator_resource(object: &Object) -> bool {
+pub fn is_operator_resource(object: &Object) -> bool {
     if is_built_in(object.api_version()) {
         return false;
     }

@@ -1,0 +1,155 @@
+//! Chooses among the storage classes and priority classes of an existing cluster, because a run
+//! creates none there.
+
+use redis_conformance_manifest::{Object, Workload, json, pointer};
+use redis_conformance_target::{Capability, DEFAULT_CLASS, Unsupported};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The provisioner of a class that creates no volumes. Its claims take volumes that exist.
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+
+/// The classes that the cluster has, and those that the manifests would bring.
+#[derive(Debug, Default)]
+pub(crate) struct Classes {
+    /// The cluster's StorageClass objects.
+    pub(crate) storage: Vec<Value>,
+    /// The priority classes that the manifests name and the cluster has.
+    pub(crate) priority: BTreeSet<String>,
+    /// The storage that the manifests would bring.
+    pub(crate) declared: DeclaredStorage,
+}
+
+/// The storage classes that manifests define, by name. The empty name stands for claims without a
+/// class.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DeclaredStorage {
+    of_classes: BTreeSet<String>,
+    of_volumes: BTreeSet<String>,
+}
+
+impl DeclaredStorage {
+    pub(crate) fn add(&mut self, objects: &[Object]) {
+        for object in objects {
+            if object.kind() == "PersistentVolume" {
+                self.of_volumes.insert(json::text(&object.json, "/spec/storageClassName").into());
+            } else if object.kind() == "StorageClass" {
+                self.of_classes.insert(object.name().to_owned());
+                self.of_classes.extend(is_default(&object.json).then(String::new));
+            }
+        }
+    }
+}
+
+/// The class that one claim gets.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ClassChoice {
+    AsWritten,
+    /// The claim gets a class of the cluster. With `had_volume`, it was meant for a volume that
+    /// exists.
+    Replaced { class: String, had_volume: bool },
+    /// Neither the cluster nor the manifests have the class of this name, so the claim must stay
+    /// pending.
+    Missing(String),
+}
+
+impl Classes {
+    /// Gives the spec of a claim a class that creates a new volume.
+    ///
+    /// # Errors
+    /// The cluster has no such class for the claim.
+    pub(super) fn fit_claim(&self, claim: &mut Value) -> Result<ClassChoice, String> {
+        let written = claim["storageClassName"].as_str();
+        let name = written.unwrap_or_default();
+        let default = self.storage.iter().find(|class| is_default(class));
+        let live = match written {
+            Some(name) => self.storage.iter().find(|class| name_of(class) == name),
+            None => default,
+        };
+        if live.is_some_and(creates_volumes) {
+            return Ok(ClassChoice::AsWritten);
+        }
+
+        let had_volume = self.declared.of_volumes.contains(name) || written == Some("");
+        let is_provided = had_volume || live.is_some() || self.declared.of_classes.contains(name);
+        if !is_provided && written.is_some() {
+            return Ok(ClassChoice::Missing(name.to_owned()));
+        }
+
+        let mut usable = default.into_iter().chain(&self.storage).filter(|c| creates_volumes(c));
+        let Some(class) = usable.next().map(name_of) else {
+            return Err("none of the cluster's storage classes creates volumes; add one".into());
+        };
+        if !is_provided {
+            return Err(format!(
+                "the cluster has no default storage class; mark one as the default, or add \
+                 `storageClassName: {class}`"
+            ));
+        }
+
+        claim["storageClassName"] = class.into();
+        // A folder on a node accepts every access mode. Most classes accept only this one.
+        if had_volume && claim["accessModes"] != json!(["ReadWriteOncePod"]) {
+            claim["accessModes"] = json!(["ReadWriteOnce"]);
+        }
+        Ok(ClassChoice::Replaced { class: class.to_owned(), had_volume })
+    }
+
+    /// Keeps the priority of a pod spec if the cluster has its class, and removes it otherwise.
+    /// Returns what to report, or `None` if the pod names no class.
+    pub(super) fn fit_priority(&self, pod: &mut Value) -> Option<String> {
+        let name = pod["priorityClassName"].as_str().filter(|name| !name.is_empty())?.to_owned();
+        // Pods of these classes would displace every other pod, and the kubelet never evicts them.
+        let is_for_system = name.starts_with("system-");
+        if !is_for_system && self.priority.contains(&name) {
+            return Some(format!(
+                "the cluster's class {name} is used, so these pods can preempt those of a lower \
+                 priority"
+            ));
+        }
+
+        for field in ["/preemptionPolicy", "/priority", "/priorityClassName"] {
+            pointer::remove(pod, field);
+        }
+        let reason = if is_for_system { "is for the system's pods" } else { "is not on the cluster" };
+        Some(format!("left out, because the class {name} {reason}"))
+    }
+}
+
+/// Returns the error for a claim that the cluster cannot serve.
+pub(super) fn no_class_error(object: &Object, claim_spec: &str, reason: &str) -> Unsupported {
+    let claim = format!("a storage class for {} at {}", object.key(), object.place_of(claim_spec));
+    Unsupported { capability: Capability::Field(claim), reason: reason.to_owned() }
+}
+
+/// Returns the JSON pointers to the specs of an object's claims and claim templates.
+pub(super) fn claim_specs(object: &Object) -> Vec<String> {
+    let mut specs = Vec::new();
+    if object.kind() == "PersistentVolumeClaim" {
+        specs.push("/spec".to_owned());
+    }
+    if let Some(workload) = Workload::of(object) {
+        for (at, _) in object.items_at("/spec/volumeClaimTemplates") {
+            specs.push(format!("{at}/spec"));
+        }
+        for (at, _) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+            specs.push(format!("{at}/ephemeral/volumeClaimTemplate/spec"));
+        }
+    }
+    specs.retain(|spec| object.at(spec).is_some_and(Value::is_object));
+    specs
+}
+
+fn name_of(class: &Value) -> &str {
+    json::text(class, "/metadata/name")
+}
+
+fn is_default(class: &Value) -> bool {
+    let annotations = &class["metadata"]["annotations"];
+    annotations[DEFAULT_CLASS] == "true"
+        || annotations["storageclass.beta.kubernetes.io/is-default-class"] == "true"
+}
+
+fn creates_volumes(class: &Value) -> bool {
+    class["provisioner"] != NO_PROVISIONER
+}

@@ -1,0 +1,206 @@
+//! Limits the effect of the manifests to the run's own namespaces on an existing cluster.
+//!
+//! `allowed` lists the kinds and fields that may be applied. Anything else is replaced by a private
+//! equivalent, left out, or refused. Each change becomes an [`Assumption`]. Only the copy that goes
+//! to the cluster changes, so checks of the files still see them as written. This module does no
+//! I/O.
+
+mod allowed;
+mod classes;
+mod fields;
+#[cfg(test)]
+mod tests;
+
+use crate::host_folders::HostFolders;
+use allowed::{
+    Change, Effects, Field, HARMLESS, IS_MILDER, MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, PLAIN, Treatment,
+    treatment_of,
+};
+use classes::{ClassChoice, claim_specs, no_class_error};
+pub(super) use classes::{Classes, DeclaredStorage};
+use fields::Review;
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_manifest::{Object, ObjectKey, Workload, is_operator_resource, pointer};
+use redis_conformance_target::{Capability, TargetError, Unsupported};
+use std::collections::BTreeSet;
+
+/// The end of each remark about a change that can cost a verdict.
+const REMEDY: &str = "; --target kind runs it as written";
+
+/// Prepares the objects of one scenario for an existing cluster.
+pub(super) struct Guest<'a> {
+    folders: &'a HostFolders,
+    classes: Classes,
+    /// The workloads that run a Redis or a Sentinel.
+    servers: BTreeSet<ObjectKey>,
+    /// The differences between the admitted objects and the manifests.
+    pub(super) assumed: Vec<Assumption>,
+    /// The storage classes that claims name and that do not exist. The caller must give them names
+    /// of the scenario, because the cluster may have volumes of such a class.
+    pub(super) missing_classes: BTreeSet<String>,
+}
+
+impl<'a> Guest<'a> {
+    pub(super) fn new(
+        folders: &'a HostFolders,
+        classes: Classes,
+        servers: BTreeSet<ObjectKey>,
+    ) -> Self {
+        Self { folders, classes, servers, assumed: Vec::new(), missing_classes: BTreeSet::new() }
+    }
+
+    /// Returns the copy of an object that may be applied, or `None` if it is left out.
+    ///
+    /// # Errors
+    /// The object has a field without a private equivalent, or needs a class that the cluster lacks.
+    pub(super) fn admit(&mut self, written: &Object) -> Result<Option<Object>, TargetError> {
+        let Some(mut copy) = self.admit_fields(written)? else { return Ok(None) };
+        self.choose_storage_classes(&mut copy)?;
+        self.choose_priority_class(&mut copy);
+
+        // A change must not hide that the object is invalid, as a headless LoadBalancer is.
+        if copy.json != written.json
+            && let Some(refusal) = written.refusals().into_iter().next()
+        {
+            let key = written.key();
+            return Err(TargetError::Refused { key, place: refusal.place, reason: refusal.reason });
+        }
+        Ok(Some(copy))
+    }
+
+    /// Like [`Self::admit`], for a merge patch with the `apiVersion` and `kind` of its object.
+    pub(super) fn admit_patch(&mut self, patch: &Object) -> Result<Option<Object>, TargetError> {
+        let Some(mut copy) = self.admit_fields(patch)? else { return Ok(None) };
+        self.choose_priority_class(&mut copy);
+        Ok(Some(copy))
+    }
+
+    fn admit_fields(&mut self, written: &Object) -> Result<Option<Object>, Unsupported> {
+        let fields = match treatment_of(written.group(), written.kind()) {
+            Some(Treatment::Applied(fields)) => fields,
+            Some(Treatment::Optional(_)) => PLAIN,
+            Some(Treatment::LeftOut(effects)) => return Ok(self.leave_out(written, effects)),
+            None if is_operator_resource(written) => {
+                require_no_refusal(written, &Review::of_operator_resource(&written.json))?;
+                return Ok(Some(written.clone()));
+            }
+            None if written.is_custom_workload() => {
+                return Ok(self.leave_out(written, MAY_STOP_APPLICATIONS));
+            }
+            None => return Ok(self.leave_out(written, HARMLESS)),
+        };
+        self.review(written, fields).map(Some)
+    }
+
+    fn leave_out(&mut self, object: &Object, effects: Effects) -> Option<Object> {
+        let reason = "not created on an existing cluster, where it could affect other namespaces";
+        self.assumed.extend(left_out(object, reason, effects));
+        None
+    }
+
+    fn review(&mut self, written: &Object, fields: &'static [Field]) -> Result<Object, Unsupported> {
+        let mut copy = written.clone();
+        let pod_spec = Workload::of(written).map(|workload| workload.pod_spec());
+        let review = Review::of(&mut copy.json, fields, pod_spec.as_deref(), self.folders);
+        require_no_refusal(written, &review)?;
+
+        // The fields with the same change share one remark.
+        let mut groups: Vec<(Change, Vec<&str>)> = Vec::new();
+        for (at, change) in &review.changed {
+            match groups.iter_mut().find(|(other, _)| other == change) {
+                Some((_, pointers)) => pointers.push(at),
+                None => groups.push((*change, vec![at])),
+            }
+        }
+        for (change, pointers) in groups {
+            self.record(written, &pointers, change.instead, change.effects);
+        }
+        Ok(copy)
+    }
+
+    fn choose_storage_classes(&mut self, object: &mut Object) -> Result<(), Unsupported> {
+        for spec in claim_specs(object) {
+            let Some(claim) = object.json.pointer_mut(&spec) else { continue };
+            let choice = self.classes.fit_claim(claim);
+            match choice.map_err(|reason| no_class_error(object, &spec, &reason))? {
+                ClassChoice::AsWritten => {}
+                ClassChoice::Missing(class) => self.missing_classes.extend([class]),
+                ClassChoice::Replaced { class, had_volume } => {
+                    // A new volume may outlast more than the manifests' own, such as a folder.
+                    let effects = if had_volume { IS_MILDER } else { HARMLESS };
+                    let instead = format!("the cluster's class {class} stands in for it");
+                    self.record(object, &[&format!("{spec}/storageClassName")], &instead, effects);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_priority_class(&mut self, object: &mut Object) {
+        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { return };
+        if let Some(pod) = object.json.pointer_mut(&spec)
+            && let Some(instead) = self.classes.fit_priority(pod)
+        {
+            self.record(object, &[&format!("{spec}/priorityClassName")], &instead, HARMLESS);
+        }
+    }
+
+    /// Records one change to the fields at these JSON pointers.
+    fn record(&mut self, object: &Object, pointers: &[&str], instead: &str, effects: Effects) {
+        let mut names: Vec<String> = pointers.iter().map(|at| field_name(at)).collect();
+        names.sort();
+        names.dedup();
+        let names = names.join(", ");
+        let place = object.place_of(pointers.first().copied().unwrap_or_default());
+        let text = format!("{} at {place}: {names}: {instead}", object.key());
+
+        // A change to an application cannot explain what a running Redis does.
+        let is_application = Workload::of(object).is_some() && !self.servers.contains(&object.key());
+        let effects = if is_application && hinders(effects) { MAY_STOP_CLIENTS } else { effects };
+        let subject = format!("{names} of {}", object.report_name());
+        self.assumed.extend(assumptions(&subject, &text, effects));
+    }
+}
+
+/// Returns the records for an object that the user's role may not create, or `None` if the run
+/// cannot go on without it.
+pub(super) fn without_permission(object: &Object) -> Option<Vec<Assumption>> {
+    let Some(Treatment::Optional(effects)) = treatment_of(object.group(), object.kind()) else {
+        return None;
+    };
+    Some(left_out(object, "left out, because this user may not create it", effects))
+}
+
+fn left_out(object: &Object, reason: &str, effects: Effects) -> Vec<Assumption> {
+    let text = format!("{} at {}: {reason}", object.key(), object.place);
+    assumptions(&object.report_name(), &text, effects)
+}
+
+fn hinders(effects: Effects) -> bool {
+    effects.iter().any(|(effect, _)| *effect == VerdictEffect::Hinders)
+}
+
+fn assumptions(subject: &str, text: &str, effects: Effects) -> Vec<Assumption> {
+    let text = format!("{text}{}", if hinders(effects) { REMEDY } else { "" });
+    let record = |&(effect, topic): &(VerdictEffect, VerdictTopic)| {
+        Assumption::new(AssumptionKind::Ignored, effect, subject, &text).about(topic)
+    };
+    effects.iter().map(record).collect()
+}
+
+fn require_no_refusal(object: &Object, review: &Review) -> Result<(), Unsupported> {
+    let Some(at) = review.refused.first() else { return Ok(()) };
+    let field = format!("{} of {} at {}", field_name(at), object.key(), object.place_of(at));
+    let reason = "an existing cluster gets only the fields that are known to stay inside the run's \
+                  namespaces; test a copy without it, or use --target kind";
+    Err(Unsupported { capability: Capability::Field(field), reason: reason.into() })
+}
+
+/// Returns the last field of a JSON pointer, with its index if it is a list: `initContainers[0]`.
+fn field_name(at: &str) -> String {
+    let (parent, last) = at.rsplit_once('/').unwrap_or_default();
+    if last.parse::<usize>().is_ok() {
+        return format!("{}[{last}]", field_name(parent));
+    }
+    pointer::unescape(last)
+}
