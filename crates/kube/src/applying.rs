@@ -283,6 +283,7 @@ impl ClusterScenario {
         }
 
         let key = object.key();
+        self.state().api_versions.insert(key.kind.clone(), object.api_version().to_owned());
         let is_namespace = key.kind == "Namespace";
         if is_namespace && self.cluster.info.lent.is_some() {
             self.substitute_existing_namespace(object, name, applied);

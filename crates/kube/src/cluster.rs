@@ -9,7 +9,7 @@
 
 use super::{
     access::Access,
-    error::{cluster_failure, ignore_if_gone, rules_out_our_objects},
+    error::{cluster_failure, ignore_if_gone, readable, rules_out_our_objects},
     existing_namespace::ExistingNamespace,
     journal::{Debt, Journal, RepairAction},
     kinds::{ServedKind, ServedKinds},
@@ -144,6 +144,8 @@ pub struct Cluster {
     pub(super) info: ClusterInfo,
     pub(super) source: Arc<dyn Source>,
     pub(super) client: Client,
+    /// A client that repeats no request.
+    pub(super) eviction_client: Client,
     pub(super) kinds: Arc<ServedKinds>,
     /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
     pub(super) run_id: String,
@@ -199,12 +201,22 @@ pub async fn reach(
     programs: Programs,
     journal: Arc<Journal>,
 ) -> anyhow::Result<Arc<Cluster>> {
+    connect(source, run_id, programs, journal).await.map_err(readable)
+}
+
+async fn connect(
+    source: Arc<dyn Source>,
+    run_id: &str,
+    programs: Programs,
+    journal: Arc<Journal>,
+) -> anyhow::Result<Arc<Cluster>> {
     let info = source.get(&journal).await?;
     let Access { kubeconfig, context } = &info.access;
     let client = info.access.connect().await?;
     let kinds = ServedKinds::discover(&client).await.with_context(|| {
         format!("the cluster of context {context} in {} does not answer", kubeconfig.display())
     })?;
+    let eviction_client = info.access.connect_without_retries().await?;
     let has_observer = has_observer_node(&kinds).await?;
 
     // Record the cleanup before any object is created. The journal "owes" it until
@@ -219,6 +231,7 @@ pub async fn reach(
         info,
         source,
         client,
+        eviction_client,
         kinds: Arc::new(kinds),
         run_id: run_id.to_owned(),
         has_observer_node: has_observer,

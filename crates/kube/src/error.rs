@@ -4,7 +4,7 @@
 //! the cluster, which says nothing about them.
 
 use super::names::NameTranslator;
-use kube::core::Status;
+use kube::{client::AuthError, core::Status, runtime::watcher};
 use redis_conformance_manifest::{ObjectKey, Place};
 use redis_conformance_target::TargetError;
 
@@ -33,36 +33,38 @@ pub(super) fn cluster_failure(
     doing: impl Into<String>,
     cause: impl Into<anyhow::Error>,
 ) -> TargetError {
-    let cause: anyhow::Error = cause.into();
-    let Some(mut readable) = api_server_message(&cause) else {
-        return TargetError::broken(doing, cause);
-    };
+    TargetError::broken(doing, readable(cause.into()))
+}
 
-    // Keep the context that callers have wrapped around the library's error.
-    let contexts: Vec<String> = cause
+/// Replaces the library's errors that print a structure in Rust's debug form. The context that
+/// callers have added stays.
+pub(super) fn readable(error: anyhow::Error) -> anyhow::Error {
+    let Some(message) = error.chain().find_map(plain_message) else { return error };
+
+    let contexts: Vec<String> = error
         .chain()
-        .take_while(|link| link.downcast_ref::<kube::Error>().is_none())
+        .take_while(|link| !link.is::<kube::Error>() && !link.is::<watcher::Error>())
         .map(ToString::to_string)
         .collect();
+    let mut readable = anyhow::anyhow!(message);
     for context in contexts.into_iter().rev() {
         readable = readable.context(context);
     }
-    TargetError::broken(doing, readable)
+    readable
 }
 
-/// Returns the API server's answer as an error of its own, if `error` was caused by one.
-fn api_server_message(error: &anyhow::Error) -> Option<anyhow::Error> {
-    for link in error.chain() {
-        if let Some(kube::Error::Api(status)) = link.downcast_ref::<kube::Error>() {
-            return Some(anyhow::anyhow!(
-                "the API server says: {} ({} {})",
-                status.message,
-                status.code,
-                status.reason
-            ));
-        }
+/// Returns the words of the API server or of a credential plugin, if the error has any.
+fn plain_message(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+    if let Some(kube::Error::Api(status)) = error.downcast_ref() {
+        let Status { message, code, reason, .. } = &**status;
+        return Some(format!("the API server says: {message} ({code} {reason})"));
     }
-    None
+
+    // The plugin's standard output may hold a token.
+    let AuthError::AuthExecRun { out, .. } = error.downcast_ref()? else { return None };
+    let log = String::from_utf8_lossy(&out.stderr);
+    let colon = if log.trim().is_empty() { "" } else { ": " };
+    Some(format!("the kubeconfig's credential plugin failed ({}){colon}{}", out.status, log.trim()))
 }
 
 /// Returns a function for `map_err` that classifies a failed request about an object: the object is
@@ -189,6 +191,13 @@ mod tests {
                  Forbidden)"
             )
         );
+    }
+
+    #[test]
+    fn a_denied_watch_is_reported_in_the_words_of_the_server() {
+        let denied = kube::Error::Api(Status::failure("no", "Forbidden").with_code(403).boxed());
+        let shown = format!("{:#}", readable(watcher::Error::InitialListFailed(denied).into()));
+        assert_eq!(shown, "the API server says: no (403 Forbidden)");
     }
 
     #[rstest]

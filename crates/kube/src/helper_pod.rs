@@ -215,7 +215,7 @@ impl<'a> HelperPod<'a> {
 
     /// Requests the pod's eviction as a dry run: the API server decides, but the pod stays.
     pub(super) async fn evict_dry_run(&self) -> kube::Result<()> {
-        let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
+        let pods: Api<Pod> = Api::namespaced(self.cluster.eviction_client.clone(), &self.namespace);
         let dry_run = EvictParams {
             post_options: PostParams { dry_run: true, ..PostParams::default() },
             ..EvictParams::default()

@@ -8,6 +8,7 @@ use kube::{
     core::{ApiResource, DynamicObject, gvk::GroupVersion},
     discovery::{ApiCapabilities, Discovery, Scope, verbs},
 };
+use redis_conformance_manifest::is_built_in;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::OnceLock};
 
@@ -62,8 +63,8 @@ impl ServedKind {
 /// All kinds that the API server serves.
 #[derive(Default)]
 pub(super) struct ServedKinds {
-    /// Each kind in the version that its group prefers. The core group comes first, so that a
-    /// lookup of `Event` finds the usual one.
+    /// Each kind in the version that its group prefers. The core group comes first, and custom
+    /// groups last. So `Event` is the usual one, and `NetworkPolicy` is not that of Calico.
     preferred: Vec<ServedKind>,
     /// Every served version, by `apiVersion` and kind name.
     by_version: BTreeMap<(String, String), ServedKind>,
@@ -90,6 +91,7 @@ impl ServedKinds {
                 }
             }
         }
+        kinds.preferred.sort_by_key(|kind| !is_built_in(&kind.resource.api_version));
         Ok(kinds)
     }
 

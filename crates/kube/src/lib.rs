@@ -32,6 +32,7 @@ mod partitions;
 mod probe;
 mod processes;
 mod program;
+mod proxy;
 mod repair;
 mod scenario;
 pub mod source;

@@ -5,7 +5,7 @@
 
 use super::{
     cluster::Cluster,
-    error::cluster_failure,
+    error::{cluster_failure, readable},
     helper_pod::{scheduler_message, wait_for_namespace_setup},
     names::RUN_LABEL,
     workers::{OBSERVER_LABEL, tolerations},
@@ -38,12 +38,14 @@ impl Cluster {
     /// Returns `None` if this run has installed the operator, now or earlier. Otherwise, returns a
     /// note for the user that says why the installation was skipped.
     pub async fn install_operator(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {
+        self.install_unless_present(objects).await.map_err(readable)
+    }
+
+    async fn install_unless_present(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {
         let first_crd =
             crds(objects).next().context("the operator has no CustomResourceDefinition")?;
 
-        // `info.nodes` is set only for a kind or k3d cluster. Any other is the user's own.
-        let is_existing_cluster = self.info.nodes.is_none();
-        if is_existing_cluster {
+        if self.is_existing() {
             return Ok(Some(format!(
                 "{} and its operator were not installed: an existing cluster uses its own",
                 first_crd.key()
@@ -158,8 +160,10 @@ impl Cluster {
     async fn poll_crds_served(&self, objects: &[Object]) -> anyhow::Result<Look<()>> {
         self.kinds.discover_again(&self.client).await?;
         for crd in crds(objects) {
+            let group = json::text(&crd.json, "/spec/group");
             let kind = json::text(&crd.json, "/spec/names/kind");
-            if self.kinds.named(kind).is_none() {
+            let mut served = self.kinds.namespaced().chain(self.kinds.cluster_scoped());
+            if !served.any(|other| other.resource.group == group && other.resource.kind == kind) {
                 return Ok(Look::NotYet(format!("{} is not served", crd.name())));
             }
         }
@@ -220,7 +224,7 @@ impl Cluster {
                 let log = api
                     .logs(json::text(&pod, "/metadata/name"), &parameters)
                     .await
-                    .unwrap_or_else(|error| format!("({error})"));
+                    .unwrap_or_else(|error| format!("({})", readable(error.into())));
                 lines.extend(log.lines().map(str::to_owned));
             }
         }

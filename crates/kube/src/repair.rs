@@ -6,6 +6,7 @@
 
 use super::{
     cluster::delete_run_objects,
+    error::readable,
     existing_namespace::ExistingNamespace,
     journal::{self, RepairAction},
     kinds::ServedKinds,
@@ -81,7 +82,7 @@ async fn repair_entries(entries: &[RepairAction]) -> Vec<Repaired> {
         // while the API server is down.
         let connection = connect(entries);
         let result = repair(entry, connection).await;
-        let problem = result.err().map(|error| format!("{error:#}"));
+        let problem = result.err().map(|error| format!("{:#}", readable(error)));
         outcomes.push(Repaired { what: describe(entry), problem });
     }
     outcomes
@@ -202,6 +203,6 @@ async fn connect(entries: &[RepairAction]) -> anyhow::Result<Arc<ServedKinds>> {
 async fn poll_api_server(client: &Client) -> anyhow::Result<Look<Arc<ServedKinds>>> {
     match ServedKinds::discover(client).await {
         Ok(kinds) => Ok(Look::Ready(Arc::new(kinds))),
-        Err(error) => Ok(Look::NotYet(format!("{:#}", anyhow::Error::from(error)))),
+        Err(error) => Ok(Look::NotYet(format!("{:#}", readable(error.into())))),
     }
 }

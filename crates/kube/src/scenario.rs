@@ -8,7 +8,6 @@
 //! go there. `info.nodes` is `Some` only on kind and k3d, whose nodes the run controls.
 
 use super::{
-    access::Access,
     cluster::Cluster,
     error::{classify_eviction_error, classify_request_error, cluster_failure},
     guest::DeclaredStorage,
@@ -28,7 +27,7 @@ use kube::{
     Api,
     api::{DeleteParams, EvictParams, Patch, PatchParams},
 };
-use redis_conformance_manifest::{Object, ObjectKey, Place, json};
+use redis_conformance_manifest::{Object, ObjectKey, Place, is_built_in, json};
 use redis_conformance_target::{
     Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
     Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
@@ -69,6 +68,8 @@ pub(super) struct ClusterScenarioState {
     pub(super) namespaces: BTreeSet<String>,
     /// The scenario's cluster-scoped objects, by kind and name on the cluster.
     pub(super) cluster_scoped_objects: BTreeSet<(String, String)>,
+    /// The `apiVersion` in which the scenario has applied each kind.
+    pub(super) api_versions: BTreeMap<String, String>,
     /// The UIDs of the events that the namespace of `--namespace` had before this scenario. They
     /// are about earlier objects of the same names.
     pub(super) earlier_event_uids: BTreeSet<String>,
@@ -153,10 +154,22 @@ impl ClusterScenario {
         self.state().namespaces.contains(name).then(|| self.names.namespace(name))
     }
 
+    /// Returns the kind of this name. Among custom kinds of the same name, it is the one that the
+    /// scenario has applied.
+    fn kind_named(&self, name: &str) -> Option<&ServedKind> {
+        let preferred = self.cluster.kinds.named(name)?;
+        if is_built_in(&preferred.resource.api_version) {
+            return Some(preferred);
+        }
+
+        let applied = json!({ "apiVersion": self.state().api_versions.get(name), "kind": name });
+        self.cluster.kinds.for_object(&applied).or(Some(preferred))
+    }
+
     /// Returns where an object would be on the cluster. Returns `None` if the cluster does not
     /// serve its kind, or the scenario does not have its namespace.
     fn locate(&self, key: &ObjectKey) -> Option<ObjectLocation<'_>> {
-        let kind = self.cluster.kinds.named(&key.kind)?;
+        let kind = self.kind_named(&key.kind)?;
         if key.kind == "Namespace" {
             let name = self.namespace_on_cluster(&key.name)?;
             return Some(ObjectLocation { kind, namespace: String::new(), name });
@@ -382,7 +395,7 @@ impl Target for ClusterScenario {
     }
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
-        let Some(kind) = self.cluster.kinds.named(kind) else { return Ok(Vec::new()) };
+        let Some(kind) = self.kind_named(kind) else { return Ok(Vec::new()) };
         if kind.resource.kind == "Namespace" && self.cluster.info.lent.is_some() {
             return Ok(self.state().namespaces.iter().map(|name| active_namespace(name)).collect());
         }
@@ -447,7 +460,7 @@ impl Target for ClusterScenario {
         let namespace = self
             .namespace_on_cluster(&pod.namespace)
             .ok_or_else(|| TargetError::Missing(pod.to_string()))?;
-        let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &namespace);
+        let pods: Api<Pod> = Api::namespaced(self.cluster.eviction_client.clone(), &namespace);
         let kind = self.cluster.kind("Pod")?;
         self.ensure_may_change(kind, pod, &namespace).await?;
 
@@ -616,10 +629,9 @@ impl Target for ClusterScenario {
             .namespace_on_cluster(&container.namespace)
             .ok_or_else(|| TargetError::Missing(container.to_string()))?;
 
-        let Access { kubeconfig, context } = &self.cluster.info.access;
         Ok(format!(
-            "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {} -c {} -- sh",
-            kubeconfig.display(),
+            "{} exec -it -n {namespace} {} -c {} -- sh",
+            self.cluster.info.access.kubectl(),
             container.pod,
             container.container
         ))

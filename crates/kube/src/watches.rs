@@ -4,7 +4,7 @@
 //! a namespace starts at the first read. After a write, the caller waits for the watch to report
 //! it, so that later reads see the change.
 
-use super::{error::cluster_failure, kinds::ServedKind};
+use super::{error::{cluster_failure, readable}, kinds::ServedKind};
 use anyhow::anyhow;
 use futures::StreamExt as _;
 use kube::{
@@ -247,7 +247,7 @@ async fn watch_forever(
             let is_broken = event.is_err();
             cache.send_modify(|cache| match event {
                 Ok(event) => cache.apply_event(event, &mut initial_list, &kind),
-                Err(error) => cache.record_error(&error),
+                Err(error) => cache.record_error(error),
             });
             changes.send_modify(|count| *count += 1);
             if is_broken {
@@ -314,15 +314,15 @@ impl WatchCache {
         self.version = self.version.max(version.unwrap_or(0));
     }
 
-    fn record_error(&mut self, error: &watcher::Error) {
-        self.is_synced = false;
-        self.last_error = error.to_string();
-
+    fn record_error(&mut self, error: watcher::Error) {
         if let watcher::Error::InitialListFailed(cause) | watcher::Error::WatchStartFailed(cause) =
-            error
+            &error
         {
             self.denials = if is_denial(cause) { self.denials + 1 } else { 0 };
         }
+
+        self.is_synced = false;
+        self.last_error = readable(error.into()).to_string();
     }
 }
 

@@ -5,7 +5,7 @@ use ureq::http::Uri;
 
 /// Returns the address of the proxy for `url`, or `None` for a direct connection. `environment`
 /// returns the value of an environment variable.
-pub(super) fn for_url(url: &str, environment: impl Fn(&str) -> Option<String>) -> Option<String> {
+pub fn for_url(url: &str, environment: impl Fn(&str) -> Option<String>) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let is_https = uri.scheme_str() == Some("https");
     let host = uri.host()?.trim_matches(['[', ']']).to_lowercase();

@@ -118,14 +118,14 @@ impl SharedCluster {
         Ok(Arc::new(cluster))
     }
 
-    /// Returns the file of `--kubeconfig`, or the first existing file in `KUBECONFIG`, or else
-    /// `~/.kube/config`.
+    /// Returns the file of `--kubeconfig`, or the files in `KUBECONFIG`, or else `~/.kube/config`.
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
         if let Some(path) = &self.target_args.kubeconfig {
             return Ok(path.clone());
         }
         let from_variable = env::var_os("KUBECONFIG")
-            .and_then(|paths| env::split_paths(&paths).find(|path| path.is_file()));
+            .filter(|paths| env::split_paths(paths).any(|path| path.is_file()))
+            .map(PathBuf::from);
         let in_home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".kube/config"));
         from_variable.or_else(in_home).context(
             "neither KUBECONFIG nor HOME says where the kubeconfig is; name it by --kubeconfig",

@@ -53,7 +53,7 @@ pub(super) struct TargetArgs {
 
     /// Kubeconfig file with that context.
     ///
-    /// Default: the file in KUBECONFIG, or `~/.kube/config`.
+    /// Default: the files in KUBECONFIG, or `~/.kube/config`.
     #[arg(long, value_name = "FILE", requires = "context", help_heading = headings::TARGET)]
     pub(super) kubeconfig: Option<PathBuf>,
 
