@@ -135,7 +135,8 @@ mod tests {
                 }
                 let body = if head.starts_with("CONNECT") { "" } else { "{}" };
                 let length = body.len();
-                let answer = format!("HTTP/1.1 {status} A\r\ncontent-length: {length}\r\n\r\n{body}");
+                let answer =
+                    format!("HTTP/1.1 {status} A\r\ncontent-length: {length}\r\n\r\n{body}");
                 stream.write_all(answer.as_bytes()).await.unwrap();
                 requests.push_str(&head);
             }
@@ -183,8 +184,7 @@ mod tests {
     async fn a_proxy_gets_its_own_login_and_tunnels_that_of_the_user() {
         let folder = tempfile::tempdir().unwrap();
         let (address, requests) = server(&[200, 429, 200]).await;
-        let cluster =
-            json!({ "server": "http://api.invalid:6443", "proxy-url": format!("http://a:b%40@{address}") });
+        let cluster = json!({ "server": "http://api.invalid:6443", "proxy-url": format!("http://a:b%40@{address}") });
         let access = access(folder.path(), &cluster, &json!({ "token": "t" }));
         assert_eq!(get(access.connect().await.unwrap()).await.unwrap(), "{}");
 

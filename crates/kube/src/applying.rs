@@ -44,6 +44,10 @@ impl ClusterScenario {
         let objects = &self.confine(objects, &mut applied).await?;
         self.check_fits_existing_namespace(objects)?;
         self.remember_earlier_events().await?;
+        if self.cluster.is_existing() {
+            self.cluster.pull_secrets().add(objects);
+            self.cluster.require_client_image().await?;
+        }
 
         self.declare_names(objects);
         self.create_default_namespace(objects, &mut applied).await?;
@@ -283,7 +287,6 @@ impl ClusterScenario {
         }
 
         let key = object.key();
-        self.state().api_versions.insert(key.kind.clone(), object.api_version().to_owned());
         let is_namespace = key.kind == "Namespace";
         if is_namespace && self.cluster.info.lent.is_some() {
             self.substitute_existing_namespace(object, name, applied);
@@ -310,6 +313,7 @@ impl ClusterScenario {
             return Ok(());
         }
         let stored = response.map_err(classify_request_error(&key, &object.place, &self.names))?;
+        self.state().api_versions.insert(key.kind, object.api_version().to_owned());
         self.watches
             .wait_for_version(kind, namespace, stored.metadata.resource_version.as_deref())
             .await?;

@@ -4,7 +4,7 @@
 //! apply to them. A cluster may have an observer node, which is reserved for these pods.
 
 use super::{
-    error::cluster_failure,
+    error::{cluster_failure, is_forbidden},
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
     scenario::ClusterScenario,
     workers::{OBSERVER_LABEL, tolerations},
@@ -20,6 +20,19 @@ use std::time::{Duration, SystemTime};
 
 /// Long enough to schedule a pod, pull its image and start it.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The resources of a client pod, each as CPU and memory.
+struct ClientSize {
+    requests: (&'static str, &'static str),
+    limits: (&'static str, &'static str),
+}
+
+/// The sizes of a client pod, largest first.
+const SIZES: &[ClientSize] = &[
+    ClientSize { requests: ("10m", "32Mi"), limits: ("2", "1Gi") },
+    ClientSize { requests: ("10m", "32Mi"), limits: ("500m", "256Mi") },
+    ClientSize { requests: ("200m", "128Mi"), limits: ("200m", "128Mi") },
+];
 
 impl ClusterScenario {
     /// Starts a client pod unless it exists, and waits until it is ready.
@@ -39,16 +52,38 @@ impl ClusterScenario {
             .ok_or_else(|| TargetError::Missing(format!("namespace {namespace}")))?;
 
         if self.get(&key).await?.is_none() {
-            let manifest = self.client_pod_manifest(container, labels);
-            let is_namespaced = true;
-            let renamed = self.names.to_cluster_names(manifest, is_namespaced).object;
-            HelperPod::create(&self.cluster, &namespace_on_cluster, renamed).await?;
+            self.create_client_pod(container, labels, &namespace_on_cluster).await?;
         }
 
         Until::within(START_TIMEOUT)
             .on(self.changes())
             .met("the client pod to be ready", || self.poll_client_ready(&key, container))
             .await
+    }
+
+    /// Creates the pod in the largest size that the namespace's quotas and limit ranges admit.
+    async fn create_client_pod(
+        &self,
+        container: &ContainerRef,
+        labels: &Value,
+        namespace: &str,
+    ) -> Result<(), TargetError> {
+        // A large client could use up a quota that the pods of the manifests need.
+        let may_have_quota = self.cluster.info.lent.is_some()
+            || self.state().api_versions.contains_key("ResourceQuota");
+        let sizes = if may_have_quota { &SIZES[1..] } else { SIZES };
+
+        let mut created = Ok(());
+        for size in sizes {
+            let manifest = self.client_pod_manifest(container, labels, size);
+            let is_namespaced = true;
+            let renamed = self.names.to_cluster_names(manifest, is_namespaced).object;
+            created = HelperPod::create(&self.cluster, namespace, renamed).await.map(drop);
+            if !created.as_ref().is_err_and(is_forbidden) {
+                break;
+            }
+        }
+        created
     }
 
     /// Checks once whether the client pod is ready. Fails if it never will be.
@@ -109,14 +144,22 @@ impl ClusterScenario {
         }
     }
 
-    fn client_pod_manifest(&self, container: &ContainerRef, labels: &Value) -> Value {
+    fn client_pod_manifest(
+        &self,
+        container: &ContainerRef,
+        labels: &Value,
+        size: &ClientSize,
+    ) -> Value {
         let container_spec = json!({
             "name": container.container,
             "image": self.cluster.info.client_image,
             "imagePullPolicy": "IfNotPresent",
             // This hidden command only waits for a signal, which keeps the container running.
             "args": [PAUSE],
-            "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
+            "resources": {
+                "requests": { "cpu": size.requests.0, "memory": size.requests.1 },
+                "limits": { "cpu": size.limits.0, "memory": size.limits.1 },
+            },
         });
         let mut pod = restricted_pod(&container.pod, NOBODY_UID, container_spec);
         pod["metadata"]["labels"] = labels.clone();

@@ -15,6 +15,7 @@ use super::{
     kinds::{ServedKind, ServedKinds},
     names::RUN_LABEL,
     nodes::Nodes,
+    pull_secrets::PullSecrets,
     watches::Watches,
     workers::OBSERVER_LABEL,
 };
@@ -32,7 +33,7 @@ use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize},
     },
     time::Duration,
@@ -43,12 +44,18 @@ use tokio::sync::{OnceCell, RwLock};
 /// a margin for a busy machine.
 pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(180);
 
+/// How long an autoscaler may take to add a node. Three to four minutes are usual.
+const NEW_NODE_TIMEOUT: Duration = Duration::from_mins(5);
+
 /// How long the requests that delete a run's objects of one kind may take.
 const DELETE_REQUESTS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of scenarios that use a cluster-scoped object. A scenario holds the lock while it
 /// claims or deletes the object.
 type UserCount = Arc<tokio::sync::Mutex<usize>>;
+
+/// The name of an image, its pull policy, and the names of the Secrets with which it is pulled.
+type ImageRequest = (String, String, Vec<String>);
 
 /// The cached availability of one image.
 type ImageCheck = Arc<OnceCell<ImageAvailability>>;
@@ -153,8 +160,10 @@ pub struct Cluster {
     pub(super) has_observer_node: bool,
     /// The programs of this machine from which stand-ins are built.
     pub(super) programs: Programs,
-    /// The images that were checked, by name and pull policy.
-    pub(super) image_checks: Mutex<BTreeMap<(String, String), ImageCheck>>,
+    /// The images that were checked.
+    pub(super) image_checks: Mutex<BTreeMap<ImageRequest, ImageCheck>>,
+    /// The Secrets with which our own pods pull on an existing cluster.
+    pull_secrets: Mutex<PullSecrets>,
     /// The well-known public images, such as `redis:7`, that were replaced by programs of this
     /// machine.
     pub(super) replaced_image_names: Mutex<Vec<String>>,
@@ -237,6 +246,7 @@ async fn connect(
         has_observer_node: has_observer,
         programs,
         image_checks: Mutex::default(),
+        pull_secrets: Mutex::default(),
         replaced_image_names: Mutex::default(),
         journal,
         probe_results: OnceCell::new(),
@@ -269,6 +279,15 @@ impl Cluster {
         self.info.nodes.is_none()
     }
 
+    pub(super) fn pull_secrets(&self) -> MutexGuard<'_, PullSecrets> {
+        self.pull_secrets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns how long a pod without a node may have to wait for an autoscaler.
+    pub(super) fn new_node_timeout(&self) -> Duration {
+        if self.is_existing() { NEW_NODE_TIMEOUT } else { Duration::ZERO }
+    }
+
     pub(super) fn remark(&self, remark: String) {
         self.remarks.lock().unwrap_or_else(PoisonError::into_inner).insert(remark);
     }
@@ -297,14 +316,11 @@ impl Cluster {
                 .map_err(|error| cluster_failure("taking the namespace that was lent", error))?;
         }
 
-        let image = &self.info.client_image;
-        if let Err(reason) = self.ensure_image(image, "IfNotPresent").await? {
-            anyhow::bail!(
-                "the cluster cannot have the client image {image}: {reason}; `redis-conformance \
-                 image` makes it, --client-image names another"
-            );
+        // On an existing cluster, the image may need a pull Secret of the manifests.
+        if self.is_existing() && self.lacks_login_for_client_image().await? {
+            return Ok(());
         }
-        Ok(())
+        Ok(self.require_client_image().await?)
     }
 
     /// Records in the journal that the run's objects need no cleanup. Call it after

@@ -16,7 +16,6 @@ const CLUSTER_POLICY_MESSAGES: &[&str] = &[
     "ValidatingAdmissionPolicy",
     "status unknown for quota",
     "violates PodSecurity",
-    "is forbidden: User ",
 ];
 
 const UNAUTHORIZED: u16 = 401;
@@ -78,6 +77,14 @@ pub(super) fn classify_request_error(
         kube::Error::Api(status) if is_object_missing(&status) => {
             TargetError::Missing(key.to_string())
         }
+        error if is_denied_by_rbac(&error) => {
+            let remedy = format!("let the user create, patch and delete each {}", key.kind);
+            let cause = names.to_manifest_message(&readable(error.into()).to_string());
+            cluster_failure(
+                format!("applying {key} ({place})"),
+                anyhow::anyhow!("{cause}; {remedy}"),
+            )
+        }
         kube::Error::Api(status) if violates_cluster_policy(&status) => cluster_failure(
             format!("applying {key} ({place}), which this cluster's own rules forbid"),
             anyhow::anyhow!(names.to_manifest_message(&status.message)),
@@ -103,6 +110,11 @@ pub(super) fn is_denied_by_rbac(error: &kube::Error) -> bool {
     let lacks_right = status.message.to_lowercase().contains("is forbidden: user ");
     let lacks_role = status.is_not_found() && status.message.contains("rbac.authorization.k8s.io");
     lacks_right || lacks_role
+}
+
+/// Whether [`cluster_failure`] has made this error from a request that the API server forbids.
+pub(super) fn is_forbidden(error: &TargetError) -> bool {
+    matches!(error, TargetError::Broken { cause, .. } if cause.to_string().ends_with("(403 Forbidden)"))
 }
 
 fn violates_cluster_policy(status: &Status) -> bool {

@@ -97,7 +97,7 @@ impl<'a> HelperPod<'a> {
     pub(super) async fn create(
         cluster: &'a Cluster,
         namespace: &str,
-        manifest: Value,
+        mut manifest: Value,
     ) -> Result<Self, TargetError> {
         wait_for_namespace_setup(cluster, namespace).await?;
 
@@ -107,8 +107,35 @@ impl<'a> HelperPod<'a> {
             namespace: namespace.to_owned(),
             name: json::text(&manifest, "/metadata/name").into(),
         };
+        pod.add_pull_secrets(&mut manifest).await?;
         pod.create_object(pod.pod_kind, manifest).await?;
+
+        if cluster.is_existing() {
+            let goal = format!("the cluster to have room for pod {}", pod.name);
+            pod.wait_until(cluster.new_node_timeout(), &goal, poll_scheduled).await?;
+        }
         Ok(pod)
+    }
+
+    /// Lets the pod pull with the Secrets of the manifests, and with those of its service account.
+    async fn add_pull_secrets(&self, manifest: &mut Value) -> Result<(), TargetError> {
+        let secrets = self.cluster.pull_secrets().clone();
+        let mut references: Vec<Value> =
+            secrets.names().iter().map(|name| json!({ "name": name })).collect();
+        if references.is_empty() {
+            return Ok(());
+        }
+        for copy in secrets.copies() {
+            self.create_object(self.cluster.kind("Secret")?, copy.clone()).await?;
+        }
+
+        // Kubernetes adds those of the account only to a pod that names none.
+        let accounts = self.cluster.kind("ServiceAccount")?;
+        if let Some(account) = Watches::default().get(accounts, &self.namespace, "default").await? {
+            references.extend_from_slice(json::list(&account, "/imagePullSecrets"));
+        }
+        manifest["spec"]["imagePullSecrets"] = references.into();
+        Ok(())
     }
 
     /// Waits until the pod passes `check`, which looks at the pod and returns either `Look::Ready`
@@ -164,8 +191,9 @@ impl<'a> HelperPod<'a> {
             object["metadata"]["labels"][RUN_LABEL] = self.cluster.run_id.as_str().into();
         }
 
+        let name = json::text(&object, "/metadata/name").to_owned();
         if let Err(error) = kind.create_if_absent(&self.namespace, object).await {
-            let Self { name, namespace, .. } = self;
+            let namespace = &self.namespace;
             let action = format!("making {} {name} in namespace {namespace}", kind.resource.kind);
             return Err(cluster_failure(action, error));
         }
@@ -231,6 +259,14 @@ impl<'a> HelperPod<'a> {
         if let Err(error) = pods.delete(&self.name, &immediately).await {
             tracing::debug!(%error, "a pod of ours ends when the run is cleared");
         }
+    }
+}
+
+fn poll_scheduled(pod: &Value) -> Look<()> {
+    if json::has(pod, "/spec/nodeName") {
+        Look::Ready(())
+    } else {
+        Look::NotYet(scheduler_message(pod).to_owned())
     }
 }
 

@@ -27,6 +27,9 @@ use std::{
 /// Long enough for a slow registry.
 const PULL_TIMEOUT: Duration = Duration::from_secs(180);
 
+/// Parts of the errors of registries that want a login, in lower case.
+const LOGIN_ERRORS: &[&str] = &["authentication", "authoriz", "credentials", "denied", "forbidden"];
+
 /// The number of hash digits in the name of a probe pod.
 const NAME_HASH_LENGTH: usize = 12;
 
@@ -43,11 +46,33 @@ impl Cluster {
         // The pull policy makes no difference if the run imports the images itself. It is then left
         // out of the cache's key, so that each image is imported once.
         let pull_policy = if self.info.nodes.is_some() { "" } else { pull_policy };
+        let request = (image.to_owned(), pull_policy.to_owned(), self.pull_secrets().names());
         let cached = {
             let mut checks = self.image_checks.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(checks.entry((image.to_owned(), pull_policy.to_owned())).or_default())
+            Arc::clone(checks.entry(request).or_default())
         };
         cached.get_or_try_init(|| self.import_or_probe_image(image, pull_policy)).await.cloned()
+    }
+
+    /// Fails unless the cluster can run the image of the client pods.
+    pub(super) async fn require_client_image(&self) -> Result<(), TargetError> {
+        let image = &self.info.client_image;
+        let Err(reason) = self.ensure_image(image, "IfNotPresent").await? else { return Ok(()) };
+        let remedy = "`redis-conformance image` makes it, --client-image names another";
+        let login = if is_refused_login(&reason) {
+            "; for a private registry, add its Secret to the manifests' imagePullSecrets"
+        } else {
+            ""
+        };
+        Err(cluster_failure(
+            format!("the cluster cannot have the client image {image}"),
+            anyhow::anyhow!("{reason}; {remedy}{login}"),
+        ))
+    }
+
+    pub(super) async fn lacks_login_for_client_image(&self) -> Result<bool, TargetError> {
+        let availability = self.ensure_image(&self.info.client_image, "IfNotPresent").await?;
+        Ok(availability.is_err_and(|reason| is_refused_login(&reason)))
     }
 
     async fn import_or_probe_image(
@@ -199,7 +224,7 @@ impl Cluster {
         image: &str,
         pull_policy: &str,
     ) -> Result<Result<(), String>, TargetError> {
-        let manifest = probe_pod_manifest(image, pull_policy);
+        let manifest = probe_pod_manifest(image, pull_policy, &self.pull_secrets().names());
         let namespace = self.ensure_run_namespace().await?;
         let pod = HelperPod::create(self, &namespace, manifest).await?;
 
@@ -216,13 +241,19 @@ fn without_fixture(outcome: Result<(), String>) -> ImageAvailability {
     outcome.map(|()| None)
 }
 
+/// Whether the kubelet's error says that the registry wants a login.
+fn is_refused_login(reason: &str) -> bool {
+    let reason = reason.to_lowercase();
+    LOGIN_ERRORS.iter().any(|part| reason.contains(part))
+}
+
 fn import_error(image: &str, error: anyhow::Error) -> TargetError {
     cluster_failure(format!("bringing image {image} to the cluster"), error)
 }
 
 /// Returns a pod whose command exists in no image. So nothing of the image runs, and the failure to
 /// start the command proves that the node has the image.
-fn probe_pod_manifest(image: &str, pull_policy: &str) -> Value {
+fn probe_pod_manifest(image: &str, pull_policy: &str, secrets: &[String]) -> Value {
     let mut container = json!({
         "name": "probe",
         "image": image,
@@ -236,8 +267,8 @@ fn probe_pod_manifest(image: &str, pull_policy: &str) -> Value {
         container["imagePullPolicy"] = pull_policy.into();
     }
 
-    // Each pair of image and policy gets its own pod name. The `Object` is made only for its hash.
-    let identity = Object::made(json!([image, pull_policy]), Place::default());
+    // Each request gets its own pod name. The `Object` is made only for its hash.
+    let identity = Object::made(json!([image, pull_policy, secrets]), Place::default());
     let name = format!("redis-conformance-image-{}", &identity.hash()[..NAME_HASH_LENGTH]);
     restricted_pod(&name, NOBODY_UID, container)
 }

@@ -27,7 +27,8 @@ use tower::{BoxError, Service, ServiceBuilder, retry::RetryLayer};
 /// because it may hold a password.
 pub(super) fn client(address: &str, config: &Config) -> anyhow::Result<Client> {
     let scheme = if address.contains("://") { "" } else { "http://" };
-    let proxy: Uri = format!("{scheme}{address}").parse().context("the proxy's address is no URL")?;
+    let proxy: Uri =
+        format!("{scheme}{address}").parse().context("the proxy's address is no URL")?;
     let login = login(&proxy);
 
     let mut connector = HttpConnector::new();

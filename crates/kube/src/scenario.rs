@@ -208,6 +208,14 @@ impl ClusterScenario {
         Ok(current.map(|object| self.names.to_manifest_names(Value::clone(object))).collect())
     }
 
+    async fn find_limit(&self) -> Result<Option<Unsupported>, TargetError> {
+        let pods = self.list("Pod", None).await?;
+        match pods.iter().find_map(unreachable_image) {
+            None if self.cluster.is_existing() => self.lack_of_room(&pods).await,
+            missing_image => Ok(missing_image),
+        }
+    }
+
     /// Checks that a storage class allows volume expansion. The inner error says that none does.
     async fn check_volume_expansion(&self) -> Result<Result<(), String>, TargetError> {
         let classes = self.list("StorageClass", None).await?;
@@ -350,15 +358,16 @@ impl Target for ClusterScenario {
         support.map_err(|reason| Unsupported { capability, reason }.into())
     }
 
-    /// Returns why the scenario proves nothing, if a pod's image cannot be pulled here.
+    /// Returns why the scenario proves nothing, if the cluster lacks a pod's image or room for it.
     async fn limit_hit(&self) -> Option<Unsupported> {
-        match self.list("Pod", None).await {
-            Ok(pods) => pods.iter().find_map(unreachable_image),
-            Err(error) => {
-                tracing::warn!(%error, "the pods cannot be checked for failed pulls");
-                None
-            }
-        }
+        self.find_limit().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the pods cannot be checked for limits of the cluster");
+            None
+        })
+    }
+
+    fn new_node_timeout(&self) -> Duration {
+        self.cluster.new_node_timeout()
     }
 
     fn has_late_policies(&self) -> bool {

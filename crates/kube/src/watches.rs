@@ -4,7 +4,10 @@
 //! a namespace starts at the first read. After a write, the caller waits for the watch to report
 //! it, so that later reads see the change.
 
-use super::{error::{cluster_failure, readable}, kinds::ServedKind};
+use super::{
+    error::{cluster_failure, readable},
+    kinds::ServedKind,
+};
 use anyhow::anyhow;
 use futures::StreamExt as _;
 use kube::{

@@ -47,6 +47,8 @@ pub(super) struct Timeouts {
     /// The margin for delays that the target may add at any point: scheduling, DNS caches, busy
     /// cores.
     pub(super) margin_ms: u64,
+    /// How long an autoscaler may take to add a node; 0 if the target has none.
+    pub(super) new_node_ms: u64,
     /// Delays and periods of one pod's startup and readiness probes.
     pub(super) probes_ms: u64,
     /// The termination grace period.
@@ -172,6 +174,8 @@ pub(super) struct WaitProgress {
     milestones: BTreeSet<StartupMilestone>,
     /// When a member last reached a new milestone.
     pub(super) last_milestone_ms: u64,
+    /// When each member was last seen without a node.
+    last_unschedulable_ms: BTreeMap<MemberKey, u64>,
     /// For each container, the number of restarts that do not count as a crash loop.
     ///
     /// For example, a Sentinel exits while its master's name does not resolve. So whenever a member
@@ -240,6 +244,10 @@ impl WaitProgress {
 
     fn record_milestones(&mut self, view: &HealthView) {
         for member in &view.members {
+            if matches!(member.state, MemberState::Unschedulable(_)) {
+                self.last_unschedulable_ms.insert(MemberKey::new(member), view.at_ms);
+            }
+
             let is_new = self.milestones.insert(StartupMilestone {
                 member: MemberKey::new(member),
                 answers: member.answers(),
@@ -295,12 +303,13 @@ impl WaitProgress {
         let allowed_ms = match &member.state {
             MemberState::Broken(_) | MemberState::Protected => return DO_NOT_WAIT,
             MemberState::Crashing(_) if self.has_restarted_too_often(member) => return DO_NOT_WAIT,
-            MemberState::Unschedulable(_) => timeouts.margin_ms / 2,
+            MemberState::Unschedulable(_) => timeouts.new_node_ms + timeouts.margin_ms / 2,
             MemberState::Crashing(_) | MemberState::Silent(_) | MemberState::Unscheduled => {
                 // This sums the back-offs so far: 10 + 20 + 40 = 70 s after three restarts.
                 let doublings = member.restarts.min(MAX_BACK_OFF_DOUBLINGS);
                 let total_back_off_ms = (FIRST_BACK_OFF_MS << doublings) - FIRST_BACK_OFF_MS;
-                timeouts.pod_replacement_ms() + total_back_off_ms
+                let waited_for_node_ms = self.wait_for_node_ms(member).min(timeouts.new_node_ms);
+                waited_for_node_ms + timeouts.pod_replacement_ms() + total_back_off_ms
             }
             // The server answers, so only its readiness is still missing.
             MemberState::Redis(_) | MemberState::Sentinel(_) => {
@@ -311,6 +320,12 @@ impl WaitProgress {
             }
         };
         self.last_milestone_ms + allowed_ms
+    }
+
+    /// Returns how long the member has been unschedulable since the last milestone.
+    fn wait_for_node_ms(&self, member: &Member) -> u64 {
+        let until_ms = self.last_unschedulable_ms.get(&MemberKey::new(member));
+        until_ms.map_or(0, |until_ms| until_ms.saturating_sub(self.last_milestone_ms))
     }
 
     fn has_restarted_too_often(&self, member: &Member) -> bool {
@@ -458,6 +473,7 @@ mod tests {
     use redis_conformance_observation::{topology::HealthExpectations, view::RedisStatus};
 
     const TIMEOUTS: Timeouts = Timeouts {
+        new_node_ms: 0,
         margin_ms: 15_000,
         probes_ms: 2000,
         grace_period_ms: 30_000,
@@ -498,6 +514,23 @@ mod tests {
         ));
         assert!(waits(&mut progress, 20_000, vec![master.clone(), crashing(2)]));
         assert!(!waits(&mut progress, 30_000, vec![master, crashing(3)]));
+    }
+
+    #[test]
+    fn a_pod_gets_the_time_of_an_autoscaler_and_then_its_time_to_start() {
+        let autoscaled = Timeouts { new_node_ms: 300_000, ..TIMEOUTS };
+        let pending = member("a", MemberState::Unschedulable(String::new()), 0);
+        let starting = member("a", MemberState::default(), 0);
+        let mut progress = WaitProgress::default();
+        assert!(progress.member_deadline(&pending, &TIMEOUTS) < 60_000);
+        assert!(progress.member_deadline(&pending, &autoscaled) > 300_000);
+
+        let usual_ms = progress.member_deadline(&starting, &TIMEOUTS);
+        assert_eq!(progress.member_deadline(&starting, &autoscaled), usual_ms);
+        for at_ms in [0, 240_000] {
+            waits(&mut progress, at_ms, vec![pending.clone()]);
+        }
+        assert_eq!(progress.member_deadline(&starting, &autoscaled), 240_000 + usual_ms);
     }
 
     #[test]

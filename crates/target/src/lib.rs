@@ -486,6 +486,11 @@ pub trait Target: Send + Sync {
         None
     }
 
+    /// Returns how long a pod without a node may have to wait until an autoscaler adds one.
+    fn new_node_timeout(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether network policies may apply to a new pod only some seconds after its start, as those
     /// of k3s do.
     fn has_late_policies(&self) -> bool {

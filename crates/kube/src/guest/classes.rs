@@ -47,7 +47,10 @@ pub(super) enum ClassChoice {
     AsWritten,
     /// The claim gets a class of the cluster. With `had_volume`, it was meant for a volume that
     /// exists.
-    Replaced { class: String, had_volume: bool },
+    Replaced {
+        class: String,
+        had_volume: bool,
+    },
     /// Neither the cluster nor the manifests have the class of this name, so the claim must stay
     /// pending.
     Missing(String),
@@ -111,7 +114,8 @@ impl Classes {
         for field in ["/preemptionPolicy", "/priority", "/priorityClassName"] {
             pointer::remove(pod, field);
         }
-        let reason = if is_for_system { "is for the system's pods" } else { "is not on the cluster" };
+        let reason =
+            if is_for_system { "is for the system's pods" } else { "is not on the cluster" };
         Some(format!("left out, because the class {name} {reason}"))
     }
 }

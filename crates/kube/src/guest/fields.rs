@@ -166,7 +166,8 @@ impl Review {
     }
 
     fn hide_node_address(&mut self, field_path: &mut Value, at: &str) {
-        if let Some(plural) = field_path.as_str().and_then(|path| path.strip_prefix("status.hostIP"))
+        if let Some(plural) =
+            field_path.as_str().and_then(|path| path.strip_prefix("status.hostIP"))
         {
             *field_path = format!("status.podIP{plural}").into();
             self.changed.push((at.to_owned(), POD_ADDRESS));

@@ -13,8 +13,8 @@ mod tests;
 
 use crate::host_folders::HostFolders;
 use allowed::{
-    Change, Effects, Field, HARMLESS, IS_MILDER, MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, PLAIN, Treatment,
-    treatment_of,
+    Change, Effects, Field, HARMLESS, IS_MILDER, MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, PLAIN,
+    Treatment, treatment_of,
 };
 use classes::{ClassChoice, claim_specs, no_class_error};
 pub(super) use classes::{Classes, DeclaredStorage};
@@ -98,7 +98,11 @@ impl<'a> Guest<'a> {
         None
     }
 
-    fn review(&mut self, written: &Object, fields: &'static [Field]) -> Result<Object, Unsupported> {
+    fn review(
+        &mut self,
+        written: &Object,
+        fields: &'static [Field],
+    ) -> Result<Object, Unsupported> {
         let mut copy = written.clone();
         let pod_spec = Workload::of(written).map(|workload| workload.pod_spec());
         let review = Review::of(&mut copy.json, fields, pod_spec.as_deref(), self.folders);
@@ -155,7 +159,8 @@ impl<'a> Guest<'a> {
         let text = format!("{} at {place}: {names}: {instead}", object.key());
 
         // A change to an application cannot explain what a running Redis does.
-        let is_application = Workload::of(object).is_some() && !self.servers.contains(&object.key());
+        let is_application =
+            Workload::of(object).is_some() && !self.servers.contains(&object.key());
         let effects = if is_application && hinders(effects) { MAY_STOP_CLIENTS } else { effects };
         let subject = format!("{names} of {}", object.report_name());
         self.assumed.extend(assumptions(&subject, &text, effects));

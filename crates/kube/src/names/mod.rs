@@ -411,7 +411,9 @@ impl NameTable {
 
             let label = &text[start..end];
             let (before, after) = (&text[..start], &text[end..]);
-            let Some(namespace) = self.translate_name(direction, NAMESPACE, label) else { continue };
+            let Some(namespace) = self.translate_name(direction, NAMESPACE, label) else {
+                continue;
+            };
             let written = if direction == NameDirection::ToCluster { label } else { &namespace };
             let is_long_host = is_namespace_of_host(before, after);
             let is_host = is_long_host || self.ends_short_host(before, written, after);

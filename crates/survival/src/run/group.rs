@@ -20,6 +20,7 @@ use redis_conformance_observation::{
     events::Event,
     view::{HealthView, Member, RedisStatus, RedisTopology},
 };
+use redis_conformance_target::Target;
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 
@@ -185,8 +186,9 @@ impl SurvivalPlan {
 }
 
 /// Returns the longest times that the pod templates of the peers allow.
-pub(super) fn timeouts(plan: &SurvivalPlan) -> Timeouts {
+pub(super) fn timeouts(plan: &SurvivalPlan, target: &dyn Target) -> Timeouts {
     let mut timeouts = Timeouts {
+        new_node_ms: target.new_node_timeout().as_secs() * 1000,
         // The margin for the target's own delays is a quarter of its time to start a pod.
         margin_ms: plan.start_timeout.as_secs() * 1000 / 4,
         operator_failover_ms: plan.operator_failover_ms(),

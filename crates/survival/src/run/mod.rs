@@ -192,6 +192,7 @@ pub struct SurvivalRun {
 impl SurvivalRun {
     fn new(plan: SurvivalPlan, deployment: LiveDeployment) -> Self {
         Self {
+            timeouts: group::timeouts(&plan, deployment.target.as_ref()),
             deployment,
             observation: RefCell::new(EventObservation {
                 workload: plan.redis.server.id.workload.to_string(),
@@ -199,7 +200,6 @@ impl SurvivalRun {
                 operator: plan.operator_resource().map(|key| key.to_string()),
                 ..EventObservation::default()
             }),
-            timeouts: group::timeouts(&plan),
             plan,
             next_plan: RefCell::default(),
             successor: RefCell::default(),

@@ -250,13 +250,30 @@ impl<'s> RedisDependencies<'s> {
         self.add("Service", namespace, text(&object.json, "/spec/serviceName"));
 
         let Some(pod) = object.at(&workload.pod_spec()) else { return };
-        self.add("ServiceAccount", namespace, text(pod, "/serviceAccountName"));
+        if let Some(account) =
+            self.add("ServiceAccount", namespace, text(pod, "/serviceAccountName"))
+        {
+            self.add_pull_secrets(&account.json, namespace);
+        }
+        self.add_pull_secrets(pod, namespace);
         self.add("PriorityClass", "", text(pod, "/priorityClassName"));
         self.add("RuntimeClass", "", text(pod, "/runtimeClassName"));
         self.add_references(pod, namespace);
 
         for (_, template) in object.items_at("/spec/volumeClaimTemplates") {
             self.add_storage(&template["spec"]);
+        }
+    }
+
+    /// Adds the pull Secrets of a pod spec or a ServiceAccount. One that is in no file does not count
+    /// as missing, because a pod starts without it.
+    fn add_pull_secrets(&mut self, owner: &Value, namespace: &str) {
+        for reference in owner["imagePullSecrets"].as_array().into_iter().flatten() {
+            self.positions.extend(self.index.position(
+                "Secret",
+                namespace,
+                text(reference, "/name"),
+            ));
         }
     }
 

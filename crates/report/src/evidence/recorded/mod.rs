@@ -532,6 +532,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    fn new_node_timeout(&self) -> Duration {
+        self.inner.new_node_timeout()
+    }
+
     fn has_late_policies(&self) -> bool {
         self.inner.has_late_policies()
     }

@@ -50,9 +50,15 @@ impl ScenarioStage {
         // Each poll updates this flag, so after a timeout it describes the last state.
         let has_unschedulable = Cell::new(false);
         let poll = || poll_pods(target.as_ref(), key, &is_done, &has_unschedulable);
-        let wait = Until::within(timeout)
-            .on(target.changes())
-            .met(format!("the pods of {key} to be ready"), poll);
+        let condition = format!("the pods of {key} to be ready");
+        let wait = async {
+            let pods = Until::within(timeout).on(target.changes()).met(&condition, poll).await;
+            let autoscaler_time = target.new_node_timeout();
+            if pods.is_ok() || !has_unschedulable.get() || autoscaler_time.is_zero() {
+                return pods;
+            }
+            Until::within(autoscaler_time).on(target.changes()).met(&condition, poll).await
+        };
         let pods = self.await_unless_start_fails(std::slice::from_ref(key), wait).await;
 
         // If a pod fits on no node of the test cluster, a failure is not the fault of the
