@@ -59,10 +59,12 @@ pub(crate) fn are_told(cluster: &Cluster) {
 
     let (code, words) = run(
         cluster,
-        &set(cluster, "image", |redis| redis.replace("redis:7-alpine", "redis:6.0.99-none")),
+        &set(cluster, "image", |redis| {
+            redis.replace("redis:7-alpine", "registry.invalid/bitnami/redis:6")
+        }),
     );
     assert_eq!(code, Some(4), "{words}");
-    assert!(words.contains("program for redis:6.0.99-none"), "{words}");
+    assert!(words.contains("program for registry.invalid/bitnami/redis:6"), "{words}");
     assert_eq!((cluster.left().as_str(), cluster.journals().len()), ("", 0));
 }
 

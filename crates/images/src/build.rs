@@ -3,7 +3,7 @@
 //! On Linux the image is assembled from the programs of this machine. If that is not possible, it
 //! is built from the crate's Dockerfile.
 
-use super::{Image, NODE_IMAGE, Programs, archive};
+use super::{Image, NODE_IMAGE, Programs, archive, tools};
 use anyhow::{Context as _, ensure};
 use redis_conformance_plan::built_in::BuiltIns;
 use std::{
@@ -13,13 +13,6 @@ use std::{
     process::Stdio,
 };
 use tokio::process::Command;
-
-/// The tools that start scripts and probes use. They are copied if this machine has no BusyBox.
-const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date dd df diff dirname \
-                     du echo env expr false find getent grep gzip head hostname id kill ln ls \
-                     md5sum mkdir mkfifo mktemp mv od printenv printf ps readlink rm rmdir sed \
-                     seq sh sha1sum sha256sum sleep sort stat sync tail tar tee test timeout \
-                     touch tr true uname uniq wc which xargs";
 
 /// Builds the image and stores it in Docker as `name`. It serves two purposes: `--target docker`
 /// runs in it (the node image), and so does the pod of the test client (the client image).
@@ -69,16 +62,13 @@ async fn build_from_local_programs(name: &str, mut image: Image) -> anyhow::Resu
 
 /// Returns the path of the BusyBox that will provide the image's shell and tools. If this machine
 /// has none, adds the machine's own tools to the image and returns `None`.
-pub fn add_tools(image: &mut Image) -> Option<PathBuf> {
+fn add_tools(image: &mut Image) -> Option<PathBuf> {
     if let Ok(busybox) = which::which("busybox") {
         return Some(busybox);
     }
 
-    for tool in TOOLS.split(' ') {
-        let Ok(path) = which::which(tool) else { continue };
-        for folder in ["/bin", "/usr/bin"] {
-            image.programs.insert(format!("{folder}/{tool}"), path.clone());
-        }
+    for tool in tools::BASIC_TOOLS.split(' ') {
+        tools::add_tool(image, tool);
     }
     None
 }

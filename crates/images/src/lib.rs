@@ -30,6 +30,7 @@ mod settings;
 pub mod shell;
 pub mod skeleton;
 pub mod supply;
+pub mod tools;
 
 pub use canary::{GREETED, GREETER_PORT, POLICY_DELAY};
 pub use multicall::{ADMISSION_COMMAND, GLUTTON, GREETER, PAUSE, VISITOR, multicall};
@@ -607,6 +608,11 @@ fn single_program_image(name: &str, program: &Path, command: Vec<String>) -> Ima
         ..base_image()
     }
 }
+
+/// The reason why an example server cannot run on a cluster from a Mac. It is a program of this
+/// machine, and the nodes run only Linux programs.
+pub const EXAMPLES_NEED_LINUX: &str =
+    "example servers run on a cluster only if this machine runs Linux; use `--target docker`";
 
 /// Whether the environment turns off registries, so that only stand-ins run.
 pub fn is_without_registries() -> bool {

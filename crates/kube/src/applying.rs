@@ -182,6 +182,7 @@ impl ClusterScenario {
             .flat_map(|workload| workload.containers())
             .collect();
 
+        self.cluster.note_replaced_applets(objects);
         let mut checks = Vec::new();
         for container in &containers {
             let image = json::text(container.json, "/image");

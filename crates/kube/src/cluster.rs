@@ -167,6 +167,8 @@ pub struct Cluster {
     /// The well-known public images, such as `redis:7`, that were replaced by programs of this
     /// machine.
     pub(super) replaced_image_names: Mutex<Vec<String>>,
+    /// The applets of BusyBox that the stand-in of each image must not use.
+    pub(super) replaced_applets: Mutex<BTreeMap<String, BTreeSet<&'static str>>>,
     pub(super) journal: Arc<Journal>,
     /// The results of the probe pod, once it has run.
     pub(super) probe_results: OnceCell<ProbeResults>,
@@ -248,6 +250,7 @@ async fn connect(
         image_checks: Mutex::default(),
         pull_secrets: Mutex::default(),
         replaced_image_names: Mutex::default(),
+        replaced_applets: Mutex::default(),
         journal,
         probe_results: OnceCell::new(),
         network_policy_check: OnceCell::new(),

@@ -12,8 +12,12 @@ use super::{
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
 use redis_conformance_base::wait::Look;
-use redis_conformance_images::{Image, Programs, is_without_registries};
-use redis_conformance_manifest::{ImageRef, Object, Place, compose::BuiltImage};
+use redis_conformance_images::{
+    EXAMPLES_NEED_LINUX, Image, Programs, is_without_registries, shell, tools::replace_applets,
+};
+use redis_conformance_manifest::{
+    ImageRef, ManifestSet, Object, ObjectIndex, Place, compose::BuiltImage, json,
+};
 use redis_conformance_target::{
     Applied, Capability, TargetError, Unsupported,
     status::{ContainerState, ContainerStatus, container_spec},
@@ -120,31 +124,24 @@ impl Cluster {
                 }
             }
 
-            // The example is a program of this machine, and the nodes run only Linux programs.
             if !cfg!(target_os = "linux") {
-                return Ok(Err(format!(
-                    "the example server {server} runs on a cluster only if this machine runs \
-                     Linux; use `--target docker`"
-                )));
+                return Ok(Err(format!("{server} is an example, and {EXAMPLES_NEED_LINUX}")));
             }
         }
 
-        // Images are imported as archives, and an archive cannot have a name such as
-        // `redis@sha256:…`. For such an image `import_image` only checks that the config file
-        // allows its registry, and a probe pod then makes a node pull it.
-        if stand_in.is_none() && ImageRef::parse(image).digest.is_some() {
-            if let Err(reason) = self.import_image(image, /* stand_in */ None).await? {
-                return Ok(Err(reason));
-            }
-            let pulled = self.probe_image(image, pull_policy).await?;
-            return Ok(without_fixture(pulled));
-        }
-
+        let is_pinned = stand_in.is_none() && ImageRef::parse(image).digest.is_some();
         if let Err(reason) = self.import_image(image, stand_in).await? {
-            let Some(fallback) = self.fallback_stand_in(image) else { return Ok(Err(reason)) };
+            let Some(fallback) = self.fallback_stand_in(image)? else { return Ok(Err(reason)) };
             self.record_as_replaced(image);
             let imported = self.import_image(image, Some(fallback)).await?;
             return Ok(without_fixture(imported));
+        }
+
+        // Images are imported as archives, and an archive cannot have a name such as
+        // `redis@sha256:…`. For such an image `import_image` has only checked that its registry may
+        // be asked, and a probe pod makes a node pull it.
+        if is_pinned {
+            return Ok(without_fixture(self.probe_image(image, pull_policy).await?));
         }
 
         // What Docker has under a published name may itself be a stand-in, which the command
@@ -170,19 +167,34 @@ impl Cluster {
     /// Returns the stand-in for an image that Docker cannot get, or `None` if none may be used.
     /// There is such a fallback only on Linux, and only if `REDIS_CONFORMANCE_WITHOUT_REGISTRY` is
     /// set.
-    fn fallback_stand_in(&self, image: &str) -> Option<Image> {
+    fn fallback_stand_in(&self, image: &str) -> Result<Option<Image>, TargetError> {
         let may_use_local_programs = is_without_registries() && cfg!(target_os = "linux");
         if !may_use_local_programs {
-            return None;
+            return Ok(None);
+        }
+        let Ok(mut stand_in) = self.programs.image(image) else { return Ok(None) };
+
+        let applets = self.replaced_applets.lock().unwrap_or_else(PoisonError::into_inner);
+        let applets: Vec<&str> = applets.get(image).into_iter().flatten().copied().collect();
+        replace_applets(&mut stand_in, &applets)
+            .map_err(|error| import_error(image, error.into()))?;
+        Ok(Some(stand_in))
+    }
+
+    /// Notes the applets of this machine's BusyBox that the objects' scripts cannot use. A stand-in
+    /// that is built later gets the machine's own tools instead.
+    pub(super) fn note_replaced_applets(&self, objects: &[Object]) {
+        if self.is_existing() || !is_without_registries() {
+            return;
         }
 
-        // On a cluster, the stand-in must be like the image. Redis 7 must not run for `redis:6`,
-        // for example.
-        let difference_from_image = self.programs.replacement(image);
-        if difference_from_image.is_some() {
-            return None;
+        let set = ManifestSet { objects: objects.to_vec(), remarks: Vec::new() };
+        let index = ObjectIndex::new(&set);
+        let mut by_image = self.replaced_applets.lock().unwrap_or_else(PoisonError::into_inner);
+        for container in set.workloads().flat_map(|workload| workload.containers()) {
+            let image = json::text(container.json, "/image").to_owned();
+            by_image.entry(image).or_default().extend(shell::replaced_tools(&index, &container));
         }
-        self.programs.image(image).ok()
     }
 
     fn record_as_replaced(&self, image: &str) {

@@ -12,9 +12,11 @@ use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
 use redis_conformance_base::build::version;
 use redis_conformance_images::{
-    Image, NODE_IMAGE, Programs,
+    Image, NODE_IMAGE, Programs, WITHOUT_REGISTRY_VARIABLE,
     archive::{ArchiveContents, Archived, DigestedLayer},
-    build::{add_tools, build},
+    build::build,
+    is_without_registries,
+    tools::add_stand_in_tools,
 };
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
 use redis_conformance_registry::Docker;
@@ -41,6 +43,13 @@ impl ManagedCluster {
         // The name in Docker differs from `image` only for an image that a Compose file builds.
         let docker_name = BuiltImage::name_of(image);
         let reference = ImageRef::parse(&docker_name);
+
+        let is_built = BuiltImage::from_reference(image).is_some();
+        if is_without_registries() && !is_built && !self.can_save(&docker_name).await? {
+            return Ok(Err(format!(
+                "it is not pulled, because {WITHOUT_REGISTRY_VARIABLE} is set"
+            )));
+        }
 
         // An archive cannot carry a name such as `redis@sha256:…`, so the nodes must pull that
         // image themselves. That is an error only if the config file forbids asking its registry.
@@ -83,6 +92,12 @@ impl ManagedCluster {
         Ok(Ok(()))
     }
 
+    /// Whether Docker has the image under a name that an archive can carry.
+    async fn can_save(&self, image: &str) -> anyhow::Result<bool> {
+        let has_digest = ImageRef::parse(image).digest.is_some();
+        Ok(!has_digest && self.image_id(image).await?.is_some())
+    }
+
     /// Writes a stand-in to an archive under the name `image`, and loads it into the nodes.
     ///
     /// Most stand-ins have a layer in common, which contains this program's executable. That layer
@@ -94,13 +109,19 @@ impl ManagedCluster {
         mut stand_in: Image,
     ) -> anyhow::Result<()> {
         // Probes and scripts expect a well-known public image, such as `redis`, to have a shell.
-        // `add_tools` returns the path of BusyBox for the archive. If this machine has no BusyBox,
-        // it adds the machine's own tools to `stand_in` instead.
-        let busybox = if Programs::is_published(image) { add_tools(&mut stand_in) } else { None };
-
         let folder = tempfile::tempdir()?;
+        let busybox = if Programs::is_published(image) {
+            add_stand_in_tools(&mut stand_in, image, folder.path())?
+        } else {
+            None
+        };
+
         let archive = folder.path().join("image.tar");
-        let reference = image.to_owned();
+        let written = ImageRef::parse(image);
+        let reference = match &written.digest {
+            Some(digest) => name_in_place_of_digest(&written, digest),
+            None => image.to_owned(),
+        };
         let own_program = env::current_exe()?;
         let destination = archive.clone();
         let mut contents = spawn_blocking(move || {
@@ -119,6 +140,20 @@ impl ManagedCluster {
         self.import_unless_present(&archive, &archived).await?;
         if program_layer.is_some() {
             self.images().program_layer = program_layer;
+        }
+
+        // containerd finds an image by its name, and does not compare the digest in it.
+        if let ImageRef { registry, repository, digest: Some(digest), .. } = &written {
+            let pinned = format!("{registry}/{repository}@{digest}");
+            self.tag_on_all_nodes(&archived.name, &pinned).await?;
+        }
+        Ok(())
+    }
+
+    async fn tag_on_all_nodes(&self, name: &str, new_name: &str) -> anyhow::Result<()> {
+        for node in self.list_nodes().await? {
+            let tag = ["ctr", "-n", "k8s.io", "images", "tag", "--force", name, new_name];
+            self.docker.run(&[&["exec", &node][..], &tag].concat(), QUICK_COMMAND_TIMEOUT).await?;
         }
         Ok(())
     }
@@ -149,18 +184,26 @@ impl ManagedCluster {
         image: &str,
     ) -> anyhow::Result<Result<String, String>> {
         let docker_name = BuiltImage::name_of(image);
-        let inspect = ["image", "inspect", "--format", "{{.ID}}", docker_name.as_str()];
-        match self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await {
-            Ok(id) => return Ok(Ok(id)),
-            Err(error) if Docker::lacks_image(&error.to_string()) => {}
-            // After any other error the image may exist, and a pull could replace one that the user
-            // has built.
-            Err(error) => return Err(error),
+        if let Some(id) = self.image_id(&docker_name).await? {
+            return Ok(Ok(id));
+        }
+        if let Err(reason) = self.supplier.give_to_docker(image).await {
+            return Ok(Err(reason));
         }
 
-        match self.supplier.give_to_docker(image).await {
-            Ok(()) => self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await.map(Ok),
-            Err(reason) => Ok(Err(reason)),
+        let id = self.image_id(&docker_name).await?;
+        Ok(Ok(id.with_context(|| format!("Docker lacks {docker_name} after its pull"))?))
+    }
+
+    /// Returns the ID of an image in this machine's Docker, or `None` if Docker lacks it.
+    async fn image_id(&self, docker_name: &str) -> anyhow::Result<Option<String>> {
+        let inspect = ["image", "inspect", "--format", "{{.ID}}", docker_name];
+        match self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await {
+            Ok(id) => Ok(Some(id)),
+            Err(error) if Docker::lacks_image(&error.to_string()) => Ok(None),
+            // After any other error the image may exist, and a pull could replace one that the user
+            // has built.
+            Err(error) => Err(error),
         }
     }
 
@@ -234,4 +277,12 @@ impl ManagedCluster {
         let import = ["exec", "-i", node, "sh", "-c", IMPORT_SCRIPT];
         self.docker.run_with_stdin(input.into(), &import, LOAD_TIMEOUT).await
     }
+}
+
+/// Returns a name with a tag for an image with a digest, which an archive cannot carry.
+fn name_in_place_of_digest(image: &ImageRef, digest: &str) -> String {
+    const TAG_LENGTH: usize = 20;
+
+    let tag = digest.replace(':', "-").chars().take(TAG_LENGTH).collect();
+    ImageRef { tag: Some(tag), digest: None, ..image.clone() }.full()
 }
