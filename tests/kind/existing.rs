@@ -256,7 +256,7 @@ fn guards_were_tried(report: &Value) {
 }
 
 /// A kubeconfig whose user is the service account.
-fn kubeconfig(cluster: &Cluster, namespace: &str, account: &str) -> String {
+pub(crate) fn kubeconfig(cluster: &Cluster, namespace: &str, account: &str) -> String {
     let token =
         cluster.kubectl(["create", "token", account, "--namespace", namespace, "--duration", "2h"]);
     let config = cluster.kubectl(["config", "view", "--raw", "--minify", "--output", "json"]);

@@ -15,6 +15,7 @@ mod examples;
 #[path = "../support/executable.rs"]
 mod executable;
 mod existing;
+mod guest;
 mod helm;
 mod killed;
 mod manual;
@@ -48,15 +49,35 @@ type Test = (&'static str, Place);
 enum Place {
     /// On the cluster that all share, one after the other.
     Common(fn(&Cluster)),
+    /// On a cluster of one node, which neighbours in the list share.
+    Small(fn(&Cluster)),
     /// On a cluster of its own.
     Own(fn()),
 }
-use Place::{Common, Own};
+use Place::{Common, Own, Small};
 
 const ALL: &[Test] = &[
     // These two come first, so that their clusters do not run beside the shared one.
     ("on_kind::a_failover_runs_as_in_the_manual", Own(manual::on_kind)),
     ("on_kind::an_operator_runs_as_in_the_manual", Own(manual::with_an_operator)),
+    (
+        "on_kind::a_guest_changes_nothing_outside_its_namespaces",
+        Small(guest::changes_nothing_outside),
+    ),
+    (
+        "on_kind::a_guest_names_or_deletes_a_retained_volume",
+        Small(guest::names_or_deletes_a_retained_volume),
+    ),
+    ("on_kind::a_guest_connects_as_kubectl", Small(guest::connects_as_kubectl)),
+    (
+        "on_kind::a_guest_leaves_out_what_its_role_forbids",
+        Small(guest::leaves_out_what_the_role_forbids),
+    ),
+    ("on_kind::a_guest_fits_a_quota", Small(guest::fits_a_quota)),
+    ("on_kind::a_guest_names_a_missing_default_class", Small(guest::names_a_missing_default_class)),
+    ("on_kind::a_guest_waits_for_an_autoscaler", Small(guest::waits_for_an_autoscaler)),
+    ("on_kind::a_scenario_has_its_own_host_folders", Small(guest::has_its_own_host_folders)),
+    ("on_kind::a_stand_in_is_as_on_this_machine", Small(guest::has_the_stand_ins_of_this_machine)),
     ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     (
         "on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken",
@@ -114,13 +135,19 @@ fn main() -> ExitCode {
     libtest_mimic::run(&options, trials.collect()).exit_code()
 }
 
-fn run(name: &str, place: Place, shared: &Mutex<Option<Cluster>>) -> Result<(), Failed> {
+/// The cluster that tests share, and whether it is the small one.
+type Shared = Option<(bool, Cluster)>;
+
+fn run(name: &str, place: Place, shared: &Mutex<Shared>) -> Result<(), Failed> {
     let began = Instant::now();
     match place {
         Own(test) => test(),
-        Common(test) => {
+        Common(test) | Small(test) => {
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-            let cluster = shared.get_or_insert_with(Cluster::make);
+            let needs_small = matches!(place, Small(_));
+            shared.take_if(|(is_small, _)| *is_small != needs_small);
+            let make = if needs_small { Cluster::plain } else { Cluster::make };
+            let (_, cluster) = shared.get_or_insert_with(|| (needs_small, make()));
             if catch_unwind(AssertUnwindSafe(|| test(cluster))).is_err() {
                 cluster.keep_evidence(name);
                 return Err("see its panic above".into());

@@ -1,0 +1,301 @@
+//! A run on an existing cluster changes nothing outside its namespaces, and fits the cluster's rules.
+
+use crate::{
+    cluster::{Cluster, succeeds, until},
+    existing::{images_are_there, kubeconfig},
+    refusals::set,
+};
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeSet,
+    convert::identity,
+    fs,
+    net::TcpListener,
+    process::{Command, Output, Stdio},
+    time::{Duration, Instant},
+};
+
+const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
+const HOST_PATH: &str = "hostPath: { path: /srv/shop, type: DirectoryOrCreate }";
+
+/// Fields of a pod that reach its node.
+const ON_THE_NODE: &str = "hostNetwork: true
+      hostPID: true
+      initContainers:
+        - { name: tune, image: 'redis:7-alpine', securityContext: { privileged: true },
+            command: [sh, -c, 'echo 4711 > /proc/sys/net/core/somaxconn'] }";
+
+/// Objects that reach the whole cluster, or beyond it.
+const FOR_THE_CLUSTER: &str = "---
+{ apiVersion: v1, kind: Service, metadata: { name: public, namespace: shop },
+  spec: { type: LoadBalancer, externalIPs: [192.0.2.1], selector: { app: redis }, ports: [{ port: 6379 }] } }
+---
+{ apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: rancher.io/local-path,
+  metadata: { name: fast, annotations: { storageclass.kubernetes.io/is-default-class: 'true' } } }
+---
+{ apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: { name: redis },
+  roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view },
+  subjects: [{ kind: ServiceAccount, name: default, namespace: shop }] }
+";
+
+const QUOTA: &str =
+    "{ apiVersion: v1, kind: ResourceQuota, metadata: { name: team, namespace: shop },
+  spec: { hard: { limits.memory: 1Gi, limits.cpu: '2' } } }";
+
+/// Adds fields to the pod of `ci/bench/redis.yaml`.
+fn with_pod_fields(redis: &str, fields: &str) -> String {
+    redis.replace("containers:", &format!("{fields}\n      containers:"))
+}
+
+fn with_limits(redis: &str, limits: &str) -> String {
+    redis.replace("args:", &format!("resources: {{ limits: {limits} }}\n          args:"))
+}
+
+fn with_class(redis: &str, class: &str) -> String {
+    redis.replace("accessModes:", &format!("storageClassName: {class}, accessModes:"))
+}
+
+fn apply(cluster: &Cluster, manifests: &str) {
+    let file = cluster.folder.path().join("applied.yaml");
+    fs::write(&file, manifests).expect("written");
+    cluster.kubectl(["apply", "--filename", file.to_str().expect("text")]);
+}
+
+fn on_node(cluster: &Cluster, script: &str) -> String {
+    let node = format!("{}-control-plane", cluster.name);
+    let output = succeeds(Command::new("docker").args(["exec", &node, "sh", "-c", script]));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Returns the kubeconfig of a user who has only the documented role.
+fn tester(cluster: &Cluster) -> String {
+    images_are_there(cluster);
+    let binding = "---
+{ apiVersion: v1, kind: ServiceAccount, metadata: { name: tester, namespace: default } }
+---
+{ apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: { name: tester },
+  roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: redis-conformance },
+  subjects: [{ kind: ServiceAccount, name: tester, namespace: default }] }";
+    apply(cluster, &[include_str!("../../docs/cluster-role.yaml"), binding].concat());
+    kubeconfig(cluster, "default", "tester")
+}
+
+/// `verify` with these arguments, with the documented role.
+pub(crate) fn as_tester(cluster: &Cluster, arguments: &[&str]) -> Command {
+    let mut command = cluster.program(&["verify", "-v"]);
+    command
+        .args(arguments)
+        .args(["--target", "cluster", "--context", &format!("kind-{}", cluster.name)])
+        .arg("--evidence")
+        .arg(cluster.evidence())
+        .env("KUBECONFIG", tester(cluster))
+        .env("COLUMNS", "1000")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    command
+}
+
+fn delete_pod(cluster: &Cluster, set: &str) -> Command {
+    as_tester(cluster, &[set, "--event", "pod-deleted"])
+}
+
+/// Checks the exit code of a run, and that its report has these texts.
+#[track_caller]
+pub(crate) fn assert_ends(output: std::io::Result<Output>, code: i32, texts: &[&str]) {
+    let output = output.expect("the program");
+    let printed = [output.stdout, output.stderr].concat();
+    let words = String::from_utf8_lossy(&printed).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_eq!(output.status.code(), Some(code), "{words}");
+    for text in texts {
+        assert!(words.contains(text), "no {text:?} in: {words}");
+    }
+}
+
+/// Describes all that is outside the namespaces of runs: objects, and the node's files and ports.
+fn outside(cluster: &Cluster) -> BTreeSet<String> {
+    // Kubernetes changes these by itself, or creates them for each Service.
+    let changing = ["componentstatuses", "events", "ipaddresses", "leases"];
+    let kinds = cluster.kubectl(["api-resources", "--verbs", "list", "--output", "name"]);
+    let kinds: Vec<&str> =
+        kinds.lines().filter(|kind| !changing.iter().any(|name| kind.starts_with(name))).collect();
+
+    let mut state = BTreeSet::new();
+    for object in cluster.objects(&[&kinds.join(","), "--all-namespaces"]) {
+        let Value::Object(metadata) = &object["metadata"] else { continue };
+        let place = metadata.get("namespace").unwrap_or(&metadata["name"]).as_str().expect("text");
+        let is_ours = (metadata.contains_key("namespace") || object["kind"] == "Namespace")
+            && (place.starts_with("shop-") || place.starts_with("redis-conformance-"));
+        let is_for_our_claim = metadata["name"].as_str().is_some_and(|name| name.contains("pvc-"));
+        if !is_ours && !is_for_our_claim {
+            let content = [&object["kind"], &metadata["name"], &object["spec"], &object["data"]];
+            state.insert(json!([content, metadata.get("annotations")]).to_string());
+        }
+
+        let is_public = object["kind"] == "Service"
+            && (object["spec"]["type"] != "ClusterIP" || !object["spec"]["externalIPs"].is_null());
+        assert!(!is_public, "{object}");
+    }
+
+    let script = "find /srv -type f -exec md5sum {} +; cat /proc/sys/net/core/somaxconn
+        cat /proc/net/tcp* | grep ' 0A ' | tr -s ' ' | cut -d ' ' -f 3";
+    state.extend(on_node(cluster, script).lines().map(ToOwned::to_owned));
+    state
+}
+
+pub(crate) fn changes_nothing_outside(cluster: &Cluster) {
+    let worst = set(cluster, "worst", |redis| {
+        with_pod_fields(&redis.replace(CLAIM, HOST_PATH), ON_THE_NODE) + FOR_THE_CLUSTER
+    });
+    let mut command = delete_pod(cluster, &worst);
+    // The run holds back even if its user may do anything.
+    command.env("KUBECONFIG", cluster.kubeconfig());
+    on_node(cluster, "mkdir -p /srv/shop && echo paid > /srv/shop/orders");
+    let before = outside(cluster);
+    let assert_unchanged = || {
+        let now = outside(cluster);
+        assert!(now == before, "{:#?}", now.symmetric_difference(&before));
+    };
+
+    let mut run = command.spawn().expect("the program");
+    let mut polls_beside_redis = 0;
+    until("the run to end", || {
+        let has_redis =
+            cluster.kubectl(["get", "pods", "--all-namespaces", "--selector", "app=redis"]);
+        polls_beside_redis += usize::from(has_redis.contains("Running"));
+        assert_unchanged();
+        run.try_wait().expect("a child").is_some()
+    });
+    assert_unchanged();
+    assert!(polls_beside_redis > 0);
+
+    let remarks = ["is a ClusterIP", "StorageClass fast", "/var/tmp/redis-conformance-"];
+    assert_ends(run.wait_with_output(), 0, &remarks);
+    assert!(on_node(cluster, "find /var/tmp/redis-conformance-*").contains("/srv/shop/appendonly"));
+    on_node(cluster, "rm -r /var/tmp/redis-conformance-*");
+}
+
+pub(crate) fn has_its_own_host_folders(cluster: &Cluster) {
+    let pinned = set(cluster, "pinned", |redis| redis.replace(CLAIM, HOST_PATH));
+    let events = ["--event", "pod-deleted", "--event", "container-terminated"];
+    assert_ends(cluster.run(&[&pinned]).args(events).output(), 0, &[]);
+    assert!(!on_node(cluster, "find /srv /var/tmp").contains("appendonly"));
+}
+
+pub(crate) fn names_or_deletes_a_retained_volume(cluster: &Cluster) {
+    apply(
+        cluster,
+        "{ apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: { name: keep },
+           provisioner: rancher.io/local-path, volumeBindingMode: WaitForFirstConsumer, reclaimPolicy: Retain }",
+    );
+    let kept = set(cluster, "kept", |redis| with_class(&redis, "keep"));
+    let retained = || {
+        let mut volumes = cluster.objects(&["persistentvolumes"]);
+        volumes.retain(|volume| volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain");
+        volumes
+    };
+
+    assert_ends(
+        delete_pod(cluster, &kept).env("KUBECONFIG", cluster.kubeconfig()).output(),
+        0,
+        &[],
+    );
+    assert_eq!(retained().len(), 0);
+    let output = delete_pod(cluster, &kept).output();
+    let name = retained()[0]["metadata"]["name"].as_str().expect("a name").to_owned();
+    assert_ends(output, 0, &[&format!("PersistentVolume {name} stays")]);
+}
+
+/// With a proxy for other hosts, two kubeconfigs, and a second kind `NetworkPolicy` as of Calico.
+pub(crate) fn connects_as_kubectl(cluster: &Cluster) {
+    apply(
+        cluster,
+        "{ apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+           metadata: { name: networkpolicies.crd.example.org },
+           spec: { group: crd.example.org, scope: Namespaced, names: { kind: NetworkPolicy, plural: networkpolicies },
+             versions: [{ name: v1, served: true, storage: true, schema: { openAPIV3Schema: { type: object } } }] } }",
+    );
+    let closed = set(cluster, "closed", |redis| {
+        redis
+            + "---\n{ apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: { name: \
+               closed, namespace: shop }, spec: { podSelector: {} } }"
+    });
+    let other = cluster.folder.path().join("other");
+    fs::write(&other, "contexts: [{ name: other, context: { cluster: other } }]").expect("written");
+    let silent_proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
+
+    let mut command = delete_pod(cluster, &closed);
+    command
+        .env("KUBECONFIG", format!("{}:{}", other.display(), tester(cluster)))
+        .env("HTTPS_PROXY", format!("http://{}", silent_proxy.local_addr().expect("an address")))
+        .env("NO_PROXY", "127.0.0.1,localhost,");
+    assert_ends(command.output(), 0, &[]);
+}
+
+pub(crate) fn leaves_out_what_the_role_forbids(cluster: &Cluster) {
+    apply(
+        cluster,
+        "{ apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: { name: high }, value: 9 }",
+    );
+    let forbidden = set(cluster, "forbidden", |redis| {
+        let redis = with_pod_fields(&with_class(&redis, "fast"), "priorityClassName: high");
+        format!("{redis}---\n{QUOTA}")
+    });
+    let remarks = [
+        "the cluster's class high is used",
+        "the cluster's class standard stands in",
+        "this user may not create it",
+    ];
+    assert_ends(delete_pod(cluster, &forbidden).output(), 0, &remarks);
+}
+
+pub(crate) fn fits_a_quota(cluster: &Cluster) {
+    cluster.kubectl(["create", "namespace", "limited"]);
+    apply(cluster, &QUOTA.replace("shop", "limited"));
+    let limited =
+        set(cluster, "limited", |redis| with_limits(&redis, "{ cpu: 500m, memory: 128Mi }"));
+    assert_ends(delete_pod(cluster, &limited).args(["--namespace", "limited"]).output(), 0, &[]);
+}
+
+pub(crate) fn names_a_missing_default_class(cluster: &Cluster) {
+    let mut command = delete_pod(cluster, &set(cluster, "plain", identity));
+    let mark = |value| {
+        let annotation = format!("storageclass.kubernetes.io/is-default-class={value}");
+        cluster.kubectl(["annotate", "--overwrite", "storageclass", "standard", &annotation]);
+    };
+    mark(false);
+    let output = command.output();
+    mark(true);
+    assert_ends(output, 4, &["the cluster has no default storage class"]);
+}
+
+pub(crate) fn waits_for_an_autoscaler(cluster: &Cluster) {
+    // Without an autoscaler, a pod without a node gets half of this.
+    const LATE: Duration = Duration::from_secs(45);
+
+    let late = set(cluster, "late", |redis| with_limits(&redis, "{ example.org/room: 1 }"));
+    let mut run = delete_pod(cluster, &late).spawn().expect("the program");
+    let mut pending_since = None;
+    until("the pod to be pending for long", || {
+        let pods = cluster.kubectl(["get", "pods", "--all-namespaces", "--selector", "app=redis"]);
+        let is_late = pods.contains("Pending")
+            && pending_since.get_or_insert_with(Instant::now).elapsed() > LATE;
+        is_late || run.try_wait().expect("a child").is_some()
+    });
+
+    let node = format!("{}-control-plane", cluster.name);
+    let room = r#"{ "status": { "capacity": { "example.org/room": "9" } } }"#;
+    cluster.kubectl(["patch", "node", &node, "--subresource", "status", "--patch", room]);
+    assert_ends(run.wait_with_output(), 0, &[]);
+}
+
+/// With a tool that BusyBox lacks, in an image of another version that has a digest.
+pub(crate) fn has_the_stand_ins_of_this_machine(cluster: &Cluster) {
+    let image = format!("redis:7.2.1-alpine@sha256:{}", "1".repeat(64));
+    let look_up = "initContainers: [{ name: look-up, image: 'redis:7-alpine', command: [getent, hosts, localhost] }]";
+    let pinned = set(cluster, "digest", |redis| {
+        with_pod_fields(&redis, look_up).replace("redis:7-alpine", &image)
+    });
+    let mut command = cluster.run(&[&pinned, "--event", "pod-deleted", "-v"]);
+    command.env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");
+    assert_ends(command.output(), 0, &["runs in its place"]);
+}
