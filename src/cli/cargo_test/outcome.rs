@@ -4,6 +4,7 @@
 //! A test covers one guarantee (a Gherkin Rule) or one event (a built-in disruption). Variants are
 //! scenarios that test a guarantee in an additional way, and they form a separate test.
 
+use redis_conformance_images::EXAMPLES_NEED_LINUX;
 use redis_conformance_report::{Format, RunReport, Style};
 use redis_conformance_scenario::protocol::TestOutcome;
 use redis_conformance_verdicts::{Exit, Outcome, ScenarioResult, Verdict};
@@ -19,7 +20,8 @@ pub(super) fn test_outcome(run: &RunReport, is_variant: bool) -> TestOutcome {
         .scenarios
         .iter()
         .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
-    let is_optional = is_variant && !run.strict && are_all_unsupported;
+    let is_excused = is_variant || verdict.scenarios.iter().any(lacks_example_server);
+    let is_optional = is_excused && !run.strict && are_all_unsupported;
     if run_exit.exit != Exit::Conformant && !is_optional {
         let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
         return TestOutcome::Failed { report: report.unwrap_or_default() };
@@ -56,6 +58,11 @@ fn why_untested(verdict: &Verdict) -> Option<String> {
 
     let target_limits = Vec::from_iter(target_limits).join("; ");
     Some(format!("{untested} of {} scenarios not tested: {target_limits}", verdict.scenarios.len()))
+}
+
+/// Whether the scenario needs an example server that this machine cannot give to a cluster.
+fn lacks_example_server(scenario: &ScenarioResult) -> bool {
+    matches!(&scenario.outcome, Outcome::Unsupported { reason, .. } if reason.contains(EXAMPLES_NEED_LINUX))
 }
 
 /// Describes the checks that the scenarios left out. `None` if there are none.
