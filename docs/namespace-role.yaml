@@ -20,6 +20,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
+  # Optional: without it, a run cuts no links between pods.
+  - apiGroups: [""]
+    resources: [pods/ephemeralcontainers]
+    verbs: [patch]
   - apiGroups: [""]
     resources: [configmaps, persistentvolumeclaims, secrets, serviceaccounts, services]
     verbs: [get, list, watch, create, patch, delete]

@@ -90,12 +90,7 @@ pub(crate) fn is_used(cluster: &Cluster) {
     let beside = beside.and_then(std::process::Child::wait_with_output).expect("the program");
     let report_of_theirs = report(&output);
     for (guarantee, scenarios) in &outcomes(&report_of_theirs) {
-        // Without rights on nodes no container can be killed there; a pod in our namespace can be
-        // deleted.
-        let fits = |(outcome, words): &(String, String)| match guarantee.as_str() {
-            "GEN-1" => outcome == "unsupported" && words.contains("node-faults"),
-            _ => outcome == "passed",
-        };
+        let fits = |(outcome, _): &(String, String)| outcome == "passed";
         assert!(!scenarios.is_empty() && scenarios.iter().all(fits), "{guarantee}: {scenarios:?}");
     }
     assert_eq!(output.status.code(), Some(0));

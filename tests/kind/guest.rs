@@ -57,7 +57,8 @@ fn with_class(redis: &str, class: &str) -> String {
 
 fn apply(cluster: &Cluster, manifests: &str) {
     let file = cluster.folder.path().join("applied.yaml");
-    fs::write(&file, manifests).expect("written");
+    // kubectl takes a file that begins with a brace for JSON.
+    fs::write(&file, format!("---\n{manifests}")).expect("written");
     cluster.kubectl(["apply", "--filename", file.to_str().expect("text")]);
 }
 
@@ -254,6 +255,11 @@ pub(crate) fn fits_a_quota(cluster: &Cluster) {
     let limited =
         set(cluster, "limited", |redis| with_limits(&redis, "{ cpu: 500m, memory: 128Mi }"));
     assert_ends(delete_pod(cluster, &limited).args(["--namespace", "limited"]).output(), 0, &[]);
+
+    let own = set(cluster, "own-quota", |redis| {
+        format!("{}---\n{QUOTA}", with_limits(&redis, "{ cpu: 500m, memory: 128Mi }"))
+    });
+    assert_ends(cluster.run(&[&own, "--event", "pod-deleted"]).output(), 0, &[]);
 }
 
 pub(crate) fn names_a_missing_default_class(cluster: &Cluster) {
@@ -298,4 +304,53 @@ pub(crate) fn has_the_stand_ins_of_this_machine(cluster: &Cluster) {
     let mut command = cluster.run(&[&pinned, "--event", "pod-deleted", "-v"]);
     command.env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");
     assert_ends(command.output(), 0, &["runs in its place"]);
+}
+
+pub(crate) fn kills_and_terminates(cluster: &Cluster) {
+    let redis = set(cluster, "plain", identity);
+    let events = ["--event", "container-killed", "--event", "container-terminated", "--strict"];
+    assert_ends(as_tester(cluster, &[&redis]).args(events).output(), 0, &["shareProcessNamespace"]);
+}
+
+const FAILOVER_AND_QUORUM: &str = "Feature: Sentinels
+  @SHOP-1
+  Rule: A replica takes over
+    Scenario: the master is stopped
+      Given Redis runs
+      And clients keep writing keys
+      When the master is stopped
+      Then another Redis is master within 60 seconds
+
+  @SHOP-2
+  Rule: Without a quorum there is no failover
+    Scenario: the Sentinels are cut off
+      Given Redis runs
+      When the Sentinels are cut off from each other
+      And the master is stopped
+      Then the same Redis stays master for twice as long as a failover takes
+";
+
+/// Makes the cluster's DNS answer at once for outside names. Without a network their lookups time
+/// out, and a Sentinel stalls while it looks for a master that is gone.
+fn refuse_outside_names(cluster: &Cluster) {
+    let corefile = ".:53 {\n health\n ready\n kubernetes cluster.local\n}\n";
+    let patch = json!({ "data": { "Corefile": corefile } }).to_string();
+    let in_system =
+        |words: &[&str]| cluster.kubectl([words, &["--namespace", "kube-system"]].concat());
+    in_system(&["patch", "configmap", "coredns", "--patch", &patch]);
+    in_system(&["rollout", "restart", "deployment/coredns"]);
+    in_system(&["rollout", "status", "deployment/coredns"]);
+}
+
+pub(crate) fn stops_and_cuts_off(cluster: &Cluster) {
+    refuse_outside_names(cluster);
+    let sentinels = include_str!("../../fixtures/survival/control-handover/redis.yaml");
+    set(cluster, "sentinels/k8s", |_| sentinels.replace("redis:7.0.15", "redis:7-alpine"));
+    let folder = cluster.folder.path().join("sentinels");
+    let config = "systems: { shop: { features: shop.feature, manifests: k8s } }";
+    fs::write(folder.join("redis-conformance.yaml"), config).expect("written");
+    fs::write(folder.join("shop.feature"), FAILOVER_AND_QUORUM).expect("written");
+
+    let mut command = as_tester(cluster, &["shop", "--strict"]);
+    assert_ends(command.current_dir(folder).output(), 0, &["2 guarantees hold"]);
 }

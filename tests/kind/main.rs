@@ -73,6 +73,8 @@ const ALL: &[Test] = &[
         "on_kind::a_guest_leaves_out_what_its_role_forbids",
         Small(guest::leaves_out_what_the_role_forbids),
     ),
+    ("on_kind::a_guest_kills_and_terminates", Small(guest::kills_and_terminates)),
+    ("on_kind::a_guest_stops_and_cuts_off", Small(guest::stops_and_cuts_off)),
     ("on_kind::a_guest_fits_a_quota", Small(guest::fits_a_quota)),
     ("on_kind::a_guest_names_a_missing_default_class", Small(guest::names_a_missing_default_class)),
     ("on_kind::a_guest_waits_for_an_autoscaler", Small(guest::waits_for_an_autoscaler)),

@@ -33,7 +33,7 @@ pub mod supply;
 pub mod tools;
 
 pub use canary::{GREETED, GREETER_PORT, POLICY_DELAY};
-pub use multicall::{ADMISSION_COMMAND, GLUTTON, GREETER, PAUSE, VISITOR, multicall};
+pub use multicall::{ADMISSION_COMMAND, DROP_COMMAND, GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::{NODE_IMAGE, NODE_PROGRAMS};
 use redis::RedisServer;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};

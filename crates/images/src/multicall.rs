@@ -23,6 +23,9 @@ pub const VISITOR: &str = "__visitor";
 /// The hidden command of an init container that waits until it can connect to the host and port in
 /// the next two arguments.
 pub const ADMISSION_COMMAND: &str = "__admission";
+/// The hidden command that makes a pod drop the packets of the addresses in the next argument, a
+/// JSON list.
+pub const DROP_COMMAND: &str = "__drop";
 
 /// The memory that [`exceed_memory_limit`] allocates. It is little enough not to harm a machine
 /// that enforces no limits.

@@ -48,7 +48,9 @@ impl ClusterScenario {
     /// Returns the handle that controls the nodes. An existing cluster has none.
     pub(super) fn nodes(&self) -> Result<&Nodes, Unsupported> {
         let Some(nodes) = &self.cluster.info.nodes else {
-            let reason = "the nodes of this cluster cannot be stopped or started".into();
+            let reason =
+                "the nodes of an existing cluster cannot be stopped or started; use --target kind"
+                    .into();
             return Err(Unsupported { capability: Capability::NodeFaults, reason });
         };
         Ok(nodes)

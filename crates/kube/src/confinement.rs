@@ -37,6 +37,10 @@ impl ClusterScenario {
             admitted.extend(if is_sent { guest.admit(object)? } else { Some(object.clone()) });
         }
 
+        for object in admitted.iter_mut().filter(|object| object.owning_custom_resource().is_none())
+        {
+            self.share_process_namespace(object, applied);
+        }
         for class in &guest.missing_classes {
             let is_namespaced = false;
             let class = json!({ "kind": "StorageClass", "metadata": { "name": class } });

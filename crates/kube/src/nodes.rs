@@ -1,7 +1,7 @@
 //! Controls the nodes of kind and k3d, which are containers in this machine's Docker.
 //!
-//! Through the `docker` command, it powers nodes off, loads packet filters on them, and sends
-//! signals to the processes of their pods. The run's journal is the file that records how to undo
+//! Through the `docker` command, it powers nodes off, loads packet filters on them, and runs
+//! commands there. The run's journal is the file that records how to undo
 //! such faults; the command `clean` reads it after a killed run.
 
 use super::{
@@ -9,20 +9,8 @@ use super::{
     journal::Journal,
     program::{HostProgram, QUICK_COMMAND_TIMEOUT},
 };
-use redis_conformance_target::{Kill, TargetError, links};
+use redis_conformance_target::{TargetError, links};
 use std::net::Ipv4Addr;
-
-/// Prints `/proc/PID/stat` for each process of the container whose id is `$1`. That id is part of
-/// the name of each process's cgroup.
-const LIST_PROCESSES_SCRIPT: &str = r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
-
-/// Sends the signal `$1` to the process ids that follow. It tolerates a process that has ended
-/// since it was listed, such as the short-lived process of a readiness probe.
-const SIGNAL_EACH_SCRIPT: &str =
-    r#"signal=$1; shift; for pid; do kill "$signal" "$pid" || [ ! -e "/proc/$pid" ] || exit; done"#;
-
-/// The state in `/proc/PID/stat` of a process that was stopped by a signal.
-const STOPPED_STATE: char = 'T';
 
 /// A handle for controlling the nodes of a cluster that runs in Docker.
 #[derive(Clone, Debug)]
@@ -30,75 +18,9 @@ pub struct Nodes {
     docker: HostProgram,
 }
 
-/// The fields of `/proc/PID/stat` that we use.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct ProcessStat {
-    pid: u32,
-    state: char,
-    /// The start time, in clock ticks since boot.
-    start_ticks: u64,
-}
-
 impl Nodes {
     pub(super) fn new(docker: HostProgram) -> Self {
         Self { docker }
-    }
-
-    /// Sends a signal to the main process of a container.
-    pub(super) async fn signal_main_process(
-        &self,
-        node: &str,
-        container_id: &str,
-        kill: Kill,
-    ) -> Result<(), TargetError> {
-        let processes = self.processes(node, container_id).await?;
-        let main = main_process(&processes).ok_or_else(|| no_process(node, container_id))?;
-
-        let signal = match kill {
-            Kill::Term => "-TERM",
-            Kill::Kill => "-KILL",
-        };
-        self.run_on_node(node, &["kill", signal, &main.pid.to_string()]).await?;
-        Ok(())
-    }
-
-    /// Stops every process of a container. A process that starts in the meantime keeps running.
-    pub(super) async fn freeze(&self, node: &str, container_id: &str) -> Result<(), TargetError> {
-        self.signal_every_process(node, container_id, "-STOP").await
-    }
-
-    /// Continues every process of a frozen container.
-    pub(super) async fn thaw(&self, node: &str, container_id: &str) -> Result<(), TargetError> {
-        self.signal_every_process(node, container_id, "-CONT").await
-    }
-
-    async fn signal_every_process(
-        &self,
-        node: &str,
-        container_id: &str,
-        signal: &str,
-    ) -> Result<(), TargetError> {
-        let processes = self.processes(node, container_id).await?;
-        if processes.is_empty() {
-            return Err(no_process(node, container_id));
-        }
-
-        let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
-        // The second `sh` becomes the script's `$0`.
-        let mut command = vec!["sh", "-c", SIGNAL_EACH_SCRIPT, "sh", signal];
-        command.extend(pids.iter().map(String::as_str));
-        self.run_on_node(node, &command).await?;
-        Ok(())
-    }
-
-    /// Whether the main process of a container exists and is stopped.
-    pub(super) async fn is_frozen(
-        &self,
-        node: &str,
-        container_id: &str,
-    ) -> Result<bool, TargetError> {
-        let processes = self.processes(node, container_id).await?;
-        Ok(main_process(&processes).is_some_and(|main| main.state == STOPPED_STATE))
     }
 
     /// Returns the nodes sorted by IP address, lowest first.
@@ -166,17 +88,11 @@ impl Nodes {
         Ok(())
     }
 
-    async fn processes(
+    pub(super) async fn run_on_node(
         &self,
         node: &str,
-        container_id: &str,
-    ) -> Result<Vec<ProcessStat>, TargetError> {
-        let command = ["sh", "-c", LIST_PROCESSES_SCRIPT, "sh", container_id];
-        let output = self.run_on_node(node, &command).await?;
-        Ok(output.lines().filter_map(parse_stat).collect())
-    }
-
-    async fn run_on_node(&self, node: &str, command: &[&str]) -> Result<String, TargetError> {
+        command: &[&str],
+    ) -> Result<String, TargetError> {
         self.run_docker("reaching into a node", &[&["exec", node], command].concat()).await
     }
 
@@ -207,10 +123,6 @@ impl Nodes {
     }
 }
 
-fn no_process(node: &str, container_id: &str) -> TargetError {
-    TargetError::Missing(format!("process of container {container_id} on {node}"))
-}
-
 /// Parses a line such as `/kind-worker 172.18.0.3`. The address comes first in the result, so that
 /// results sort by it.
 fn parse_address_and_name(line: &str) -> (Option<Ipv4Addr>, String) {
@@ -220,39 +132,9 @@ fn parse_address_and_name(line: &str) -> (Option<Ipv4Addr>, String) {
     (address, name)
 }
 
-/// Returns the main process of a container, which is its oldest.
-fn main_process(processes: &[ProcessStat]) -> Option<&ProcessStat> {
-    processes.iter().min_by_key(|process| (process.start_ticks, process.pid))
-}
-
-/// Parses `PID (NAME) STATE …`. The name may contain anything, including spaces and parentheses.
-fn parse_stat(line: &str) -> Option<ProcessStat> {
-    // The start time is the 22nd field of the line, and so the 20th after the name.
-    const START_TIME_INDEX: usize = 19;
-
-    let (pid_and_name, rest) = line.rsplit_once(')')?;
-    let (pid, _name) = pid_and_name.split_once(' ')?;
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    Some(ProcessStat {
-        pid: pid.parse().ok()?,
-        state: fields.first()?.chars().next()?,
-        start_ticks: fields.get(START_TIME_INDEX)?.parse().ok()?,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_process_is_read_whatever_its_name() {
-        let line = "812 (a (b) c) T 790 812 812 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 5 0 98765 1 2 3";
-        assert_eq!(
-            parse_stat(line),
-            Some(ProcessStat { pid: 812, state: 'T', start_ticks: 98765 })
-        );
-        assert_eq!(parse_stat("812 (cut"), None);
-    }
 
     #[test]
     fn nodes_are_reported_with_their_addresses() {

@@ -1,4 +1,5 @@
-//! Cuts network links between pods with nftables rules on the cluster's nodes.
+//! Cuts network links between pods with nftables rules on the cluster's nodes. On an existing
+//! cluster, `pod_filters` does it instead.
 //!
 //! Each scenario has its own nftables table, which is removed when the scenario ends. Before a node
 //! gets the table, its removal is recorded as a pending repair in the run's journal, so that it can
@@ -13,7 +14,7 @@ impl ClusterScenario {
     /// Checks whether links can be cut on this cluster. The inner error says why not.
     pub(super) async fn check_partition_support(&self) -> Result<Result<(), String>, TargetError> {
         let Some(docker_nodes) = &self.cluster.info.nodes else {
-            return Ok(Err("the nodes of this cluster are not accessible".into()));
+            return self.check_pod_filters().await;
         };
 
         // All nodes run the same image, so it is enough to check one.
@@ -34,6 +35,12 @@ impl ClusterScenario {
         current: &mut CutLinks,
         wanted: CutLinks,
     ) -> Result<(), TargetError> {
+        if self.cluster.is_existing() {
+            self.replace_pod_filters(current, &wanted).await?;
+            *current = wanted;
+            return Ok(());
+        }
+
         let before = current.by_node();
         let after = wanted.by_node();
         let nodes: BTreeSet<&String> = before.keys().chain(after.keys()).collect();

@@ -16,7 +16,7 @@ use kube::{
     api::{AttachParams, AttachedProcess, LogParams},
 };
 use redis_conformance_base::wait::at_most;
-use redis_conformance_manifest::ObjectKey;
+use redis_conformance_manifest::{ObjectKey, json};
 use redis_conformance_target::{
     Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
 };
@@ -250,7 +250,7 @@ impl ClusterScenario {
         };
         self.get(&key)
             .await?
-            .filter(|pod| ContainerStatus::for_container(pod, &container.container).is_running())
+            .filter(|pod| is_running(pod, &container.container))
             .ok_or_else(|| TargetError::Missing(format!("running container {container}")))
     }
 
@@ -270,6 +270,13 @@ impl ClusterScenario {
         }
         Err(TargetError::Missing(format!("node of {container}")))
     }
+}
+
+fn is_running(pod: &Value, container: &str) -> bool {
+    let mut ephemeral = json::list(pod, "/status/ephemeralContainerStatuses").iter();
+    ContainerStatus::for_container(pod, container).is_running()
+        || ephemeral
+            .any(|status| status["name"] == container && json::has(status, "/state/running"))
 }
 
 fn command_error(

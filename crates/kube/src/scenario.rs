@@ -21,7 +21,6 @@ use super::{
     workers::{control_plane_survives, is_reserved_node},
 };
 use async_trait::async_trait;
-use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Api,
@@ -30,7 +29,7 @@ use kube::{
 use redis_conformance_manifest::{Object, ObjectKey, Place, is_built_in, json};
 use redis_conformance_target::{
     Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
-    Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
+    Process, Signalled, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
     status::ContainerStatus,
 };
 use serde_json::{Value, json};
@@ -82,11 +81,13 @@ pub(super) struct ClusterScenarioState {
     /// The changes to the cluster that must be undone, oldest first, each with its id in the run's
     /// journal.
     pub(super) pending_repairs: Vec<(Debt, RepairAction)>,
+    /// The pods whose processes the scenario may kill or freeze.
+    pub(super) signalled: Option<Signalled>,
     /// The recorded logs of containers that the scenario has killed.
     pub(super) recorded_logs: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
     /// The node and the ID of each frozen container. The API server forgets both when the pod is
     /// deleted.
-    frozen: BTreeMap<ContainerRef, ContainerOnNode>,
+    pub(super) frozen: BTreeMap<ContainerRef, ContainerOnNode>,
     /// Whether the scenario has asked how much space there is for data, and so may fill its
     /// volumes. If so, they are deleted when it ends, and not left until the cluster is deleted.
     pub(super) fills_volumes: bool,
@@ -262,28 +263,6 @@ impl ClusterScenario {
         !self.state().cluster_scoped_objects.contains(&(key.kind.clone(), cluster_name.to_owned()))
     }
 
-    /// Kills the frozen containers of a deleted pod at once. Its kubelet would take several seconds
-    /// to do that.
-    async fn kill_frozen(&self, pod: &ObjectKey) {
-        let is_in_pod = |container: &ContainerRef| {
-            container.namespace == pod.namespace && container.pod == pod.name
-        };
-        let frozen: Vec<_> =
-            self.state().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
-
-        let kills = frozen.iter().map(|(_, container)| async move {
-            self.nodes()?.signal_main_process(&container.node, &container.id, Kill::Kill).await
-        });
-        for error in join_all(kills).await.into_iter().filter_map(Result::err) {
-            // A kill can fail, for example if the node is off. The pod is deleted all the same, so
-            // that is only worth a warning.
-            let has_exited_already = matches!(error, TargetError::Missing(_));
-            if !has_exited_already {
-                tracing::warn!(%error, "a frozen container of {pod} is left to its kubelet");
-            }
-        }
-    }
-
     /// Deletes the scenario's namespaces, or only its objects in the namespace of `--namespace`.
     /// Continues after an error, and returns the first one.
     async fn clean_up_namespaces(&self, namespaces: &BTreeSet<String>) -> Result<(), TargetError> {
@@ -438,6 +417,13 @@ impl Target for ClusterScenario {
             self.note_retained_volumes().await?;
         }
 
+        // A shell in the container can be reached only while its pod exists.
+        let is_immediate = grace == Some(Duration::ZERO);
+        let kills_frozen = is_immediate && key.kind == "Pod";
+        if kills_frozen && self.cluster.is_existing() {
+            self.kill_frozen(key).await;
+        }
+
         let mut parameters = DeleteParams::background();
         parameters.grace_period_seconds =
             grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
@@ -445,8 +431,7 @@ impl Target for ClusterScenario {
         let response =
             response.map_err(classify_request_error(key, &Place::default(), &self.names))?;
 
-        let is_immediate = grace == Some(Duration::ZERO);
-        if is_immediate && key.kind == "Pod" {
+        if kills_frozen {
             self.kill_frozen(key).await;
         }
 
@@ -555,29 +540,24 @@ impl Target for ClusterScenario {
         })
     }
 
+    fn prepare_for_signals(&self, signalled: Signalled) {
+        self.state().signalled = Some(signalled);
+    }
+
     async fn kill(&self, container: &ContainerRef, signal: Kill) -> Result<(), TargetError> {
-        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
-        // Start recording before the kill: the kubelet may discard an exited container's log.
-        self.record_log(container).await?;
-        self.nodes()?.signal_main_process(&node, &id, signal).await
+        self.kill_container(container, signal).await
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
-        self.nodes()?.freeze(&node, &id).await?;
-        self.state().frozen.insert(container.clone(), ContainerOnNode { node, id });
-        Ok(())
+        self.freeze_container(container).await
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
-        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
-        self.nodes()?.is_frozen(&node, &id).await
+        self.is_stopped(container).await
     }
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
-        self.state().frozen.remove(container);
-        self.nodes()?.thaw(&node, &id).await
+        self.thaw_container(container).await
     }
 
     async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {

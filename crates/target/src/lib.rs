@@ -190,6 +190,15 @@ pub enum Kill {
     Kill,
 }
 
+/// The pods whose processes a scenario may kill or freeze.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signalled {
+    /// Those that run a Redis or a Sentinel.
+    Servers,
+    /// Those of the applications too.
+    Everything,
+}
+
 /// An instruction that overrides a container's restart policy.
 ///
 /// It applies at once to a container that has exited, and otherwise after the next exit.
@@ -391,7 +400,11 @@ pub trait Target: Send + Sync {
     /// Identifies the container's current main process.
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError>;
 
-    /// Sends the signal to the container's main process from its node.
+    /// Announces, before anything is applied, that [`Self::kill`] or [`Self::freeze`] may follow. A
+    /// target without access to its nodes must prepare the pods for that.
+    fn prepare_for_signals(&self, _signalled: Signalled) {}
+
+    /// Sends the signal to the container's main process.
     async fn kill(&self, container: &ContainerRef, signal: Kill) -> Result<(), TargetError>;
 
     /// Overrides the restart policy that decides whether the container starts again. Sends no

@@ -122,6 +122,15 @@ impl CutLinks {
         self.by_node().into_values().flatten().collect()
     }
 
+    /// Returns the packet loss of all links, grouped by the receiving pod.
+    pub fn by_receiver(&self) -> BTreeMap<ObjectKey, LossByAddressPair> {
+        let mut pods: BTreeMap<ObjectKey, LossByAddressPair> = BTreeMap::new();
+        for (link, cut) in &self.0 {
+            pods.entry(link.to.clone()).or_default().extend(cut.losses.clone());
+        }
+        pods
+    }
+
     /// Returns the packet loss of all links, grouped by the node of the receiving pod.
     pub fn by_node(&self) -> BTreeMap<String, LossByAddressPair> {
         let mut nodes: BTreeMap<String, LossByAddressPair> = BTreeMap::new();

@@ -13,3 +13,4 @@ pub use super::cluster::{Source, reach};
 pub use existing::Existing;
 pub(super) use managed::delete;
 pub use managed::{ClusterTool, Made, Maker, ManagedCluster};
+pub(super) use rights::may_add_ephemeral_containers;

@@ -47,6 +47,9 @@ const NAMESPACED_RULES: &[RequiredRule] = &[
     needs("rbac.authorization.k8s.io", &["rolebindings", "roles"], READ_WRITE),
 ];
 
+/// The rule for cutting links between pods. A run also begins without it.
+const PARTITION_RULES: &[RequiredRule] = &[needs("", &["pods/ephemeralcontainers"], &["patch"])];
+
 const fn needs(
     group: &'static str,
     resources: &'static [&'static str],
@@ -130,6 +133,19 @@ pub(super) async fn check(client: &Client, fixed_namespace: Option<&str>) -> any
         missing.join("\n")
     );
     Ok(())
+}
+
+/// Whether the user may add an ephemeral container to pods, in a namespace or in the whole cluster.
+pub(crate) async fn may_add_ephemeral_containers(
+    client: &Client,
+    namespace: Option<&str>,
+) -> anyhow::Result<bool> {
+    for right in rights_in(PARTITION_RULES) {
+        if !review_access(client, right, namespace).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Returns each right that a run needs, with its namespace. `None` means the whole cluster.
@@ -240,8 +256,8 @@ mod tests {
     }
 
     #[rstest]
-    #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES])]
-    #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES])]
+    #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES, PARTITION_RULES])]
+    #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES, PARTITION_RULES])]
     #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES])]
     fn the_roles_that_we_hand_out_give_what_is_needed_and_no_more(
         #[case] text: &str,

@@ -18,7 +18,7 @@ use super::{
     keeper::KeeperArguments,
     process::{name_process, pid_of},
     run_directory::RunDirectory,
-    runtime::{cgroup, container, facts, syncs},
+    runtime::{blackhole, cgroup, container, facts, syncs},
     scope, status,
     status::{InheritedPipe, StartupStage, StartupStatus},
     this_node::{NODE, NODE_ARGUMENT, NodeArguments, ThisNode},
@@ -37,6 +37,7 @@ use nix::{
     unistd::{Pid, setsid},
 };
 use redis_conformance_base::{open_files, process::read_start_time};
+use redis_conformance_images::DROP_COMMAND;
 use std::{
     env,
     ffi::OsString,
@@ -84,6 +85,7 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
         NODE_ARGUMENT => with_parsed_json(&operand, |parsed| run_as_node(parsed, rest, run)),
         container::INIT => container::init(&operand),
         container::EXEC => container::exec(&operand),
+        DROP_COMMAND => with_parsed_json(&operand, |senders: Vec<_>| blackhole::main(&senders)),
         cgroup::PROBE => cgroup::probe(&operand),
         syncs::SYNCS_SUBCOMMAND => syncs::main(&operand, &rest),
         _ => return None,

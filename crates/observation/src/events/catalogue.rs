@@ -27,7 +27,7 @@ pub(super) const CONTAINER_KILLED: EventSpec = EventSpec {
     name: "container-killed",
     help: "The container gets SIGKILL and restarts in its pod.",
     compose_name: Some("kill, up"),
-    traits: EventTraits { hits_one_service: true, ..EventTraits::NONE },
+    traits: EventTraits { kills_or_freezes: true, hits_one_service: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Container,
     graceful: false,
@@ -129,7 +129,11 @@ pub(super) const FAILOVER: EventSpec = EventSpec {
     help: "The master crashes and stays away until a replica takes over, twice; then a master \
            freezes and resumes. A replica may be deleted between the crashes.",
     compose_name: Some("failover"),
-    traits: EventTraits { master_fault: Some(MasterFault::Down), ..EventTraits::NONE },
+    traits: EventTraits {
+        master_fault: Some(MasterFault::Down),
+        kills_or_freezes: true,
+        ..EventTraits::NONE
+    },
     needs: EventNeeds::Replicas,
     destroys: Destroys::Pod,
     graceful: false,
@@ -283,7 +287,7 @@ pub(super) const BACKUP_RESTORED: EventSpec = EventSpec {
     help: "A snapshot replaces the data files where an init container or a Job puts its backup, \
            and Redis restarts. Runs only if there is one.",
     compose_name: Some("backup restored"),
-    traits: EventTraits::NONE,
+    traits: EventTraits { kills_or_freezes: true, ..EventTraits::NONE },
     needs: EventNeeds::Restore,
     destroys: Destroys::Container,
     graceful: false,

@@ -86,6 +86,8 @@ pub struct EventTraits {
     pub hits_one_service: bool,
     /// How the event takes the master away, if it is a test of failover.
     pub master_fault: Option<MasterFault>,
+    /// Whether the event sends SIGKILL or SIGSTOP to a server.
+    pub kills_or_freezes: bool,
     /// Set if the event may start a new pod while the old Redis still runs.
     pub replacement: Option<PodReplacement>,
     /// The resource that the event fills with data, if any.
@@ -107,6 +109,7 @@ impl EventTraits {
         compose_name_without_volume: None,
         hits_one_service: false,
         master_fault: None,
+        kills_or_freezes: false,
         replacement: None,
         fills: None,
         needs_spare_nodes: false,

@@ -36,6 +36,12 @@ pub enum Property {
 
     /// It breaks something on purpose.
     InjectsFault,
+    /// Its last argument is a `{fault}`, such as `killed`.
+    InjectsNamedFault,
+    /// It sends SIGKILL or SIGSTOP to a Redis.
+    KillsOrFreezesRedis,
+    /// It sends SIGKILL to an application.
+    KillsApplication,
     /// It ends a lasting fault.
     Heals,
     /// It applies manifests, perhaps over a running deployment, and does not wait for them.

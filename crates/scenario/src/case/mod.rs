@@ -366,7 +366,7 @@ impl Case {
 
     /// Like [`Self::injected_events`], but also includes an event of several faults if a step
     /// injects only its last fault.
-    fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
+    pub(crate) fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
         self.injected_events().chain(self.events_in_steps(Property::InjectsEndOfEvent))
     }
 

@@ -31,6 +31,7 @@ pub mod redis;
 pub(crate) mod requests;
 mod resolve;
 pub mod runbook;
+mod signals;
 pub mod stage;
 mod stated_metrics;
 pub mod survival;

@@ -532,6 +532,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    fn prepare_for_signals(&self, signalled: redis_conformance_target::Signalled) {
+        self.inner.prepare_for_signals(signalled);
+    }
+
     fn new_node_timeout(&self) -> Duration {
         self.inner.new_node_timeout()
     }

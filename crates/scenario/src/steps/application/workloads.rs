@@ -63,7 +63,7 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> StepResul
     await_new_processes(world, &workload, &old_pods, killed_container).await
 }
 
-declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "workload"));
+declare!(the_workload_is_killed: InjectsFault, KillsApplication, NeedsApplications, Names(1, "workload"));
 /// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and
 /// is ready.
 #[when(expr = "the workload {string} is killed")]

@@ -423,7 +423,7 @@ async fn there_is_a_master_again(world: &mut World) -> StepResult {
     await_any_master(world).await.map(drop)
 }
 
-declare!(the_master_stands_still: InjectsFault);
+declare!(the_master_stands_still: InjectsFault, KillsOrFreezesRedis);
 /// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets
 /// it continue.
 #[when("the master is frozen for half of down-after-milliseconds")]

@@ -131,11 +131,13 @@ pub(super) async fn inject_fault(
                  --event failover`",
             ));
         }
-        world.stage.assumptions.mark_topic(VerdictTopic::Stop);
     }
 
     // A stopped Compose service keeps its container, so it may lose only what a kill would lose.
     let is_compose_stop = kind == RedisFaultKind::Stop && world.stage.redis()?.is_from_compose;
+    if is_compose_stop {
+        world.stage.assumptions.mark_topic(VerdictTopic::Stop);
+    }
     let similar_kind = if is_compose_stop { RedisFaultKind::Kill } else { kind };
 
     // The built-in scenarios are about Kubernetes, which restarts a container that has ended. Only
@@ -146,6 +148,7 @@ pub(super) async fn inject_fault(
     let outcome = world.inject_with(Some(similar_kind.event()), inject).await?;
 
     if outcome.was_graceful {
+        world.stage.assumptions.mark_topic(VerdictTopic::Stop);
         world.record_not_checked(
             "a crash".into(),
             "was not tested: this cluster can only end the pod gracefully",
@@ -238,7 +241,7 @@ fn last_fault_or_healing_time(world: &World) -> StepResult<Instant> {
         .ok_or_else(|| Failure::broken("no earlier step injected a fault"))
 }
 
-declare!(a_victim_is_hit: InjectsFault);
+declare!(a_victim_is_hit: InjectsFault, InjectsNamedFault);
 /// Injects the fault and waits for proof that it happened. A victim that is frozen, stopped or
 /// isolated stays so until it is healed.
 #[when(expr = "{victim} is {fault}")]

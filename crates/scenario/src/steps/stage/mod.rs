@@ -106,6 +106,8 @@ pub struct ScenarioStage {
     pub(super) refused_objects: Vec<RefusedObject>,
     /// A storage class that must not be created, because the scenario tests its absence.
     pub(in crate::steps) absent_class: Option<String>,
+    /// The pods whose processes the steps may kill or freeze.
+    pub(in crate::steps) signalled: Option<redis_conformance_target::Signalled>,
     tree_copy: Option<TreeCopy>,
 }
 
@@ -145,6 +147,7 @@ impl ScenarioStage {
             reads_only_files: false,
             refused_objects: Vec::new(),
             absent_class: None,
+            signalled: None,
             tree_copy: None,
         }
     }
@@ -247,6 +250,9 @@ impl ScenarioStage {
         }
 
         let target = self.environments.take(&self.case).await?;
+        if let Some(signalled) = self.signalled {
+            target.prepare_for_signals(signalled);
+        }
         self.unrecorded_target = Some(Arc::clone(&target));
         let target: Arc<dyn Target> =
             Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));

@@ -293,9 +293,20 @@ impl ScenarioStage {
         let classes = target.list("StorageClass", None).await?;
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
 
-        let completed =
+        let mut completed =
             complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
-        self.assumptions.extend(changes::for_generated_objects(set, &completed.set));
+        let mut generated = changes::for_generated_objects(set, &completed.set);
+
+        // A target that may create no class uses one of its own instead, and records that.
+        if target.capability(Capability::StorageClasses).await.is_err() {
+            let is_of_class = |text: &str| {
+                let kinds = ["PriorityClass ", "StorageClass "];
+                kinds.iter().any(|kind| text.starts_with(kind)) && text.contains(" is in no file")
+            };
+            generated.retain(|assumption| !is_of_class(&assumption.text));
+            completed.remarks.retain(|remark| !is_of_class(remark));
+        }
+        self.assumptions.extend(generated);
         Ok(completed)
     }
 

@@ -70,8 +70,10 @@ impl World {
     /// Creates the state of a case before its first step.
     #[must_use]
     pub fn of(case: Case, environments: Arc<Environments>, evidence: Evidence) -> Self {
+        let mut stage = ScenarioStage::new(case, environments, evidence);
+        stage.signalled = crate::steps::signals::signalled_pods(&stage.case);
         Self {
-            stage: ScenarioStage::new(case, environments, evidence),
+            stage,
             data: ScenarioData::default(),
             fault_timeline: FaultTimeline::default(),
             engine: SurvivalState::default(),

@@ -100,7 +100,7 @@ fn explain_exit(failure: Failure, place: Option<Place>) -> Failure {
         .fixed_by("Set `AbortOnConnectFail` to false.")
 }
 
-declare!(every_redis_is_frozen: InjectsFault);
+declare!(every_redis_is_frozen: InjectsFault, KillsOrFreezesRedis);
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
 #[when("every Redis is frozen")]
 async fn every_redis_is_frozen(world: &mut World) -> StepResult {

@@ -104,7 +104,7 @@ async fn the_server_is_deleted(world: &mut World, server_name: String) -> StepRe
     Ok(())
 }
 
-declare!(the_server_is_killed: InjectsFault);
+declare!(the_server_is_killed: InjectsFault, KillsApplication);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
 async fn the_server_is_killed(world: &mut World, server_name: String) -> StepResult {
