@@ -78,6 +78,21 @@ fn a_password_beside_a_client_of_unknown_address(
     assert!(!output.1.contains("made-up"), "{}", output.1);
 }
 
+#[test]
+fn a_client_that_imports_a_whole_secret_need_not_use_its_new_password() {
+    let secret =
+        "apiVersion: v1\nkind: Secret\nmetadata: {name: shop}\nstringData: {PASS: made-up-1}\n";
+    let client = CLIENT.replace("env: [", "envFrom: [{secretRef: {name: shop}}], env: [");
+    let with_password = REDIS.replace(
+        "'yes']",
+        "'yes', --requirepass, '$(PASS)'], env: [{name: PASS, valueFrom: {secretKeyRef: {name: shop, key: PASS}}}]",
+    );
+
+    let before = [("a/r.yaml", REDIS), ("a/c.yaml", &client), ("a/s.yaml", secret)];
+    let output = between(&before, &[("a/r.yaml", &with_password)], &[]);
+    expect(&output, 4, "its first password. No file holds the value of REDIS_URL");
+}
+
 #[rstest]
 #[case::once("[ -f /data/r.conf ] || ", true)]
 #[case::always("", false)]

@@ -63,9 +63,14 @@ fn blank_lines_start_no_pod() {
 #[case::unrelated("docs/theme", 0)]
 #[case::in_a_folder_of_manifests("deploy/queue/theme", 4)]
 #[case::named_by_a_kustomization("vendor/shared", 4)]
+#[case::loaded_by_a_chart_at_the_top("charts/queue", 4)]
 #[case::named_after_redis("vendor/redis-chart", 4)]
 fn a_submodule_that_is_not_checked_out(#[case] path: &str, #[case] exit: i32) {
-    let shop = history(&[("k/kustomization.yaml", "resources: [../vendor/shared]\n")], &[]);
+    let mut files = vec![("k/kustomization.yaml", "resources: [../vendor/shared]\n")];
+    if path.starts_with("charts/") {
+        files.push(("Chart.yaml", "{apiVersion: v2, name: shop, version: 1.0.0}\n"));
+    }
+    let shop = history(&files, &[]);
     let entry = format!("160000,{},{path}", "1".repeat(40));
     git(shop.path(), &["update-index", "--add", "--cacheinfo", &entry]);
     git(shop.path(), &["commit", "--quiet", "--message", "Add a submodule"]);

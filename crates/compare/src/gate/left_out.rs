@@ -51,8 +51,13 @@ fn may_read(side: &ComparedSide<'_>, submodule: &Path) -> bool {
 }
 
 /// Whether the submodule lies in or above a path of the command line, or in a folder whose
-/// subfolders are all read. The top of the repository does not count as such a folder.
+/// subfolders are all read. Of the top of the repository, only those that Helm loads are.
 fn is_in_deployment(side: &ComparedSide<'_>, submodule: &Path) -> bool {
+    let has_chart_at_top = side.version.repository_top.join("Chart.yaml").is_file();
+    if has_chart_at_top && ["charts", "templates"].iter().any(|name| submodule.starts_with(name)) {
+        return true;
+    }
+
     let candidates = side.survey.candidates.values().filter(|candidate| {
         !matches!(candidate.kind, CandidateKind::Compose | CandidateKind::Kustomization)
     });

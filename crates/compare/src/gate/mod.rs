@@ -3,7 +3,7 @@
 //!
 //! The version before the change is called the base. [`compare`] copies both versions out of git.
 //! [`test_versions`] then has four stages: it lists the edits (`edits.rs`), plans the runs
-//! (`plan.rs`), runs them (`schedule.rs`), and accounts for each edit (`account.rs`).
+//! (`plan.rs`), runs them (`schedule.rs`), and accounts for each edit (`account/`).
 //!
 //! A system is a named deployment with guarantees, which are Gherkin Rules. A set is one deployment
 //! or system in both versions. The results go into [`Changes`], together with remarks (notes for

@@ -8,11 +8,11 @@ use crate::{
 };
 use redis_conformance_manifest::{Edit, FactSource, Workload, roles::Volume};
 use redis_conformance_observation::persistence::StorageKind;
-use redis_conformance_verdicts::finding::Finding;
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 use serde_json::json;
 
 pub(super) const RULE: CauseRule = CauseRule {
-    id: "data-on-no-volume",
+    id: rule_ids::DATA_ON_NO_VOLUME,
     title: "No volume holds the data directory",
     category: Category::NoVolume,
     explanation: "No volume holds the data directory, so its files go with the container. A claim \

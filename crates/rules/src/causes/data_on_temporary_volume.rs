@@ -15,10 +15,10 @@ use redis_conformance_observation::{
     persistence::StorageKind,
     view::{HealthView, Member},
 };
-use redis_conformance_verdicts::finding::Finding;
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 pub(crate) const RULE: CauseRule = CauseRule {
-    id: "data-on-temporary-volume",
+    id: rule_ids::DATA_ON_TEMPORARY_VOLUME,
     title: "The data is on a volume that can be lost or left behind",
     category: Category::NoVolume,
     explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath \

@@ -66,6 +66,8 @@ pub(super) struct ComparedEvent {
     has_race: bool,
     /// Whether all writes from before the event were lost.
     lost_everything: bool,
+    /// Whether the run showed that no volume keeps the data.
+    lacks_volume: bool,
     /// Whether writes that were made during the event are lost.
     pub(super) loses_in_flight: bool,
     /// Whether Redis did not start at all, so that no event was tried.
@@ -95,12 +97,12 @@ impl ComparedEvent {
     /// Corrects the `turn` of an event that only the change brings up. `old_results` are the other
     /// results of the base.
     ///
-    /// A base without a memory bound is never full, and evicts nothing. If it keeps its data when
-    /// its pod is deleted, eviction is a new harm in place of unbounded growth.
+    /// A base without a memory bound is never full, and evicts nothing. If a volume keeps its
+    /// data, eviction is a new harm in place of unbounded growth.
     pub(super) fn adjust_for_new_event(&self, turn: Turn, old_results: &[Self]) -> Turn {
         let of_same_redis = || old_results.iter().filter(|old| old.key.redis == self.key.redis);
         let was_temporary =
-            of_same_redis().any(|old| old.event == Event::PodDeleted && old.lost_everything);
+            of_same_redis().any(|old| old.event == Event::PodDeleted && old.lacks_volume);
         let starts_to_evict = turn == Turn::NewAndBad
             && self.fills_memory()
             && self.result == Found::Fate(survival::Fate::Loses);
@@ -337,6 +339,11 @@ pub(super) fn event_results(verdict: &Verdict) -> Vec<ComparedEvent> {
     results
 }
 
+fn shows_missing_volume(finding: &Finding) -> bool {
+    let ids = [rule_ids::DATA_ON_NO_VOLUME, rule_ids::DATA_ON_TEMPORARY_VOLUME];
+    finding.basis == Basis::Observed && ids.contains(&finding.id.as_str())
+}
+
 /// Reduces the result of one event to the facts that a comparison needs. `all_findings` holds the
 /// findings of the whole verdict.
 fn summarize(
@@ -401,6 +408,7 @@ fn summarize(
         has_untested_finding: findings.iter().any(|finding| finding.severity == Severity::Untested),
         doubt,
         has_race: findings.iter().copied().any(is_race),
+        lacks_volume: result.details.findings.iter().any(shows_missing_volume),
         lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
         loses_in_flight: result.worst.lost_in_flight().is_some(),
         never_started: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,

@@ -362,17 +362,27 @@ fn every_block_names_the_entry_that_accepts_it() {
 }
 
 #[rstest]
-#[case::in_place_of_a_kill(Event::MemoryFull, Fate::Keeps, Exit::Undecided)]
-#[case::in_place_of_growth(Event::PodDeleted, Fate::Keeps, Exit::Undecided)]
-#[case::of_temporary_data(Event::PodDeleted, Fate::Loses, Exit::Conformant)]
+#[case::in_place_of_a_kill(Event::MemoryFull, Fate::Keeps, None, Exit::Undecided)]
+#[case::in_place_of_growth(Event::PodDeleted, Fate::Keeps, None, Exit::Undecided)]
+#[case::beside_a_loss_on_a_claim(Event::PodDeleted, Fate::Loses, None, Exit::Undecided)]
+#[case::of_temporary_data(
+    Event::PodDeleted,
+    Fate::Loses,
+    Some("data-on-temporary-volume"),
+    Exit::Conformant
+)]
 fn eviction_is_not_ranked_against_another_harm(
     #[case] event: Event,
     #[case] fate: Fate,
+    #[case] cause: Option<&str>,
     #[case] exit: Exit,
 ) {
     let evicts = Survival { lost: 256, ..Survival::sample(Event::MemoryFull, Fate::Loses, None) };
     let mut after = vec![evicts.with("eviction-drops-data", Severity::Warning, "It evicts.")];
     let mut old = Survival::sample(event, fate, None);
+    if let Some(cause) = cause {
+        old = old.with(cause, Severity::Warning, "The data goes with the pod.");
+    }
     if event == Event::MemoryFull {
         old = old.with("out-of-memory", Severity::Error, "It is killed.");
     } else {

@@ -40,11 +40,14 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     losses
 }
 
-/// Returns `None` unless the files show that clients need another password after the change.
+/// Returns `None` unless clients may need another password after the change.
 fn describe_password_edit(old: &Redis, new: &Redis) -> Option<&'static str> {
     let new_password = new.password.as_ref()?;
     let Some(old_password) = &old.password else { return Some("its first password") };
-    let differs = old_password.value.as_ref()? != new_password.value.as_ref()?;
+    let differs = match (&old_password.value, &new_password.value) {
+        (Some(old_value), Some(new_value)) => old_value != new_value,
+        _ => old_password.source != new_password.source,
+    };
     differs.then_some("another password")
 }
 
@@ -55,7 +58,8 @@ fn has_unknown_address(connection: &AppConnection) -> bool {
     is_open && connection.dial.is_none() && connection.unknown.is_some()
 }
 
-/// Whether the client has a variable from the entry that holds the password of Redis.
+/// Whether the client names the entry that holds the password of Redis. `envFrom` does not count,
+/// because it imports a new entry that the client knows nothing about.
 fn reads_password_of_redis(connection: &AppConnection, redis: &ComparedRedis<'_>) -> bool {
     let view = &redis.pair.new;
     let source = redis.new.password.as_ref().and_then(|password| password.source.as_ref());
@@ -63,7 +67,14 @@ fn reads_password_of_redis(connection: &AppConnection, redis: &ComparedRedis<'_>
         return false;
     };
 
-    let mut variables =
-        client.containers().flat_map(|container| view.index.environment(&container));
-    variables.any(|variable| variable.source.as_ref() == Some(source))
+    for container in client.containers() {
+        let variables = view.index.environment(&container);
+        for variable in variables.iter().filter(|variable| variable.source.as_ref() == Some(source))
+        {
+            if container.items("env").any(|(_, entry)| entry["name"] == variable.name) {
+                return true;
+            }
+        }
+    }
+    false
 }
