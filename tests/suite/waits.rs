@@ -86,6 +86,27 @@ fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {
     );
 }
 
+/// The event takes less time than the probe's delay, and the pod is ready all the while.
+#[rstest::rstest]
+#[case::a_command_on_another_port("exec: {command: [redis-cli, -p, '6380', ping]}", true)]
+#[case::http_to_redis("httpGet: {port: 6379}", true)]
+#[case::a_command_that_passes("exec: {command: [redis-cli, ping]}", false)]
+#[case::a_program_that_the_stand_in_lacks("exec: {command: [/health/ping]}", false)]
+fn a_liveness_probe_that_fails_is_awaited(#[case] handler: &str, #[case] kills: bool) {
+    let delay = if kills { 8 } else { 600 };
+    let liveness =
+        format!("livenessProbe: {{{handler}, initialDelaySeconds: {delay}, failureThreshold: 1}}");
+    let report = report(verify(0, &liveness, "--event pod-deleted"));
+
+    let mut findings = report["findings"].as_array().into_iter().flatten();
+    let error = findings.find(|finding| finding["severity"] == "error");
+    assert_eq!(
+        json!([error.map(|error| &error["id"]), report["exit"]["code"]]),
+        if kills { json!(["probe-kills-redis", 1]) } else { json!([null, 0]) },
+        "{report:#}"
+    );
+}
+
 #[rstest::rstest]
 #[case::it_crashes("args: [--apendonly, 'yes']", "--jobs 1", "misspelt-setting")]
 #[ignore = "slow: waits for the end of a start"]

@@ -24,6 +24,7 @@ mod group;
 mod info;
 mod inject;
 pub mod listening;
+mod liveness;
 mod logs;
 mod open_logins;
 mod operator;
@@ -224,7 +225,8 @@ impl SurvivalRun {
     }
 
     /// Waits until the deployment is healthy or cannot become so, and finds its topology. If there
-    /// is a `limit`, the pods must be ready within it.
+    /// is a `limit`, the pods must be ready within it. Otherwise they get the time that their
+    /// manifests allow, and their liveness probes must not restart them.
     pub async fn start(
         plan: SurvivalPlan,
         target: Arc<dyn Target>,
@@ -281,6 +283,13 @@ impl SurvivalRun {
 
         // Wait until no problem of any kind is left. This is the state before the event.
         let before = run.settle(&mut progress, NO_STEADY_TIME, |_any_problem| true).await?;
+        if limit.is_none()
+            && before.problems.is_empty()
+            && let Some(killed) = Box::pin(run.await_liveness_restart(&before.view.members)).await?
+        {
+            run.record_initial_state(killed);
+            return Ok(run);
+        }
         run.expected.masters = Some(before.view.masters().count());
         run.add_shards(&before.view).await?;
 

@@ -19,9 +19,32 @@ const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
 const DEFAULT_INITIAL_DELAY_SECONDS: u64 = 0;
 const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
 
+const COMMAND_NOT_FOUND: i32 = 127;
+
 /// Returns a numeric field of a probe. `default` is Kubernetes' value for a field that is not set.
 pub(super) fn field_or(value: Option<i32>, default: u64) -> u64 {
     value.map_or(default, |value| u64::from(value.unsigned_abs()))
+}
+
+pub(super) fn period_seconds(spec: &ProbeSpec) -> u64 {
+    field_or(spec.period_seconds, DEFAULT_PERIOD_SECONDS)
+}
+
+fn timeout_seconds(spec: &ProbeSpec) -> u64 {
+    field_or(spec.timeout_seconds, DEFAULT_TIMEOUT_SECONDS)
+}
+
+/// Returns how long a probe may fail after a start, if each of its rounds takes `round_s` seconds.
+pub(super) fn tolerated_ms(spec: &ProbeSpec, round_s: u64) -> u64 {
+    let initial_delay_s = field_or(spec.initial_delay_seconds, DEFAULT_INITIAL_DELAY_SECONDS);
+    let failure_threshold = field_or(spec.failure_threshold, DEFAULT_FAILURE_THRESHOLD);
+    (initial_delay_s + failure_threshold * round_s).saturating_mul(1000)
+}
+
+/// Returns the command of an `exec` probe. It is empty for any other probe.
+pub(super) fn exec_command(spec: &ProbeSpec) -> Vec<&str> {
+    let words = spec.exec.iter().flat_map(|exec| exec.command.iter().flatten());
+    words.map(String::as_str).collect()
 }
 
 impl SurvivalRun {
@@ -62,15 +85,8 @@ impl SurvivalRun {
         spec: &ProbeSpec,
         is_in_same_state: &impl AsyncFn() -> Result<bool>,
     ) -> Result<Probe> {
-        let period_s = field_or(spec.period_seconds, DEFAULT_PERIOD_SECONDS);
-        let timeout_s = field_or(spec.timeout_seconds, DEFAULT_TIMEOUT_SECONDS);
-        let command: Vec<&str> = match &spec.exec {
-            Some(exec) => exec.command.iter().flatten().map(String::as_str).collect(),
-            None => Vec::new(),
-        };
-
-        let passes = if !command.is_empty() {
-            let passes = self.exec_probe(member, &command, Duration::from_secs(timeout_s)).await?;
+        let passes = if !exec_command(spec).is_empty() {
+            let passes = self.exec_probe(member, spec).await?;
             if is_in_same_state().await? { passes } else { None }
         } else if spec.tcp_socket.is_some() {
             // Redis accepts connections while it loads and while it refuses writes.
@@ -80,23 +96,25 @@ impl SurvivalRun {
         };
 
         // A probe without a result may use up its timeout in every round.
-        let round_s = if passes.is_some() { period_s } else { period_s.max(timeout_s) };
-        let initial_delay_s = field_or(spec.initial_delay_seconds, DEFAULT_INITIAL_DELAY_SECONDS);
-        let failure_threshold = field_or(spec.failure_threshold, DEFAULT_FAILURE_THRESHOLD);
-        let tolerated_s = initial_delay_s + failure_threshold * round_s;
-        Ok(Probe { kind: kind.into(), passes, allows_ms: tolerated_s.saturating_mul(1000) })
+        let period_s = period_seconds(spec);
+        let round_s = if passes.is_some() { period_s } else { period_s.max(timeout_seconds(spec)) };
+        Ok(Probe { kind: kind.into(), passes, allows_ms: tolerated_ms(spec, round_s) })
     }
 
-    /// Returns whether the command succeeds. `None` if it times out or the container is gone.
-    async fn exec_probe(
+    /// Returns whether the probe's command succeeds. `None` if it times out, if its program is
+    /// missing, or if the container is gone.
+    pub(super) async fn exec_probe(
         &self,
         member: &Member,
-        command: &[&str],
-        timeout: Duration,
+        spec: &ProbeSpec,
     ) -> Result<Option<bool>> {
+        let command = exec_command(spec);
+        let timeout = Duration::from_secs(timeout_seconds(spec));
         let container = self.deployment.container(member);
-        let execution = self.target().exec(&container, command, b"");
+        let execution = self.target().exec(&container, &command, b"");
         match wait::at_most(timeout, "a probe", execution).await {
+            // The real image may have a program that its stand-in lacks.
+            Some(Ok(output)) if output.code == COMMAND_NOT_FOUND => Ok(None),
             Some(Ok(output)) => Ok(Some(output.code == 0)),
             // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy.
             Some(Err(TargetError::Missing(_))) | None => Ok(None),
