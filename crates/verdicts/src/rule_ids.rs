@@ -16,6 +16,7 @@ pub const EMPTY_MASTER_WIPES_REPLICAS: &str = "empty-master-wipes-replicas";
 pub const FLUX_VARIABLE_UNSET: &str = "flux-variable-unset";
 pub const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
 pub const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
+pub const OUT_OF_MEMORY: &str = "out-of-memory";
 pub const PODS_OVERLAP: &str = "pods-overlap";
 pub const REFERENCE_MISSING: &str = "reference-missing";
 pub const SETTING_WITHOUT_EFFECT: &str = "setting-without-effect";

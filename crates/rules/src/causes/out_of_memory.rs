@@ -15,10 +15,10 @@ use redis_conformance_observation::{
     view::ProblemKind,
     wordings::Logged,
 };
-use redis_conformance_verdicts::finding::Finding;
+use redis_conformance_verdicts::{finding::Finding, rule_ids};
 
 pub(crate) const RULE: CauseRule = CauseRule {
-    id: "out-of-memory",
+    id: rule_ids::OUT_OF_MEMORY,
     title: "A container can exceed its memory limit and be killed",
     explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for \
                   buffers and for the fork that saves.",

@@ -68,6 +68,8 @@ pub(super) struct ComparedEvent {
     lost_everything: bool,
     /// Whether the run showed that no volume keeps the data.
     lacks_volume: bool,
+    /// The container's memory limit in bytes, if a full Redis outgrows it.
+    outgrown_limit: Option<u64>,
     /// Whether writes that were made during the event are lost.
     pub(super) loses_in_flight: bool,
     /// Whether Redis did not start at all, so that no event was tried.
@@ -195,6 +197,12 @@ impl ComparedEvent {
         let syncs_less_often = self.has_observed_warning(rule_ids::APPENDFSYNC_NO)
             && old.has_observed_warning(rule_ids::APPENDFSYNC_EVERYSEC);
         if turn == Turn::AsBad && syncs_less_often {
+            turn = Turn::Worse;
+        }
+
+        // Both versions are OOM-killed when they are full, but the base holds more data until then.
+        let limits = self.outgrown_limit.zip(old.outgrown_limit);
+        if turn == Turn::AsBad && limits.is_some_and(|(new, old)| new < old) {
             turn = Turn::Worse;
         }
 
@@ -386,6 +394,10 @@ fn summarize(
     let cannot_run =
         result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven;
 
+    let runs_out_of_memory = findings.iter().any(|finding| finding.id == rule_ids::OUT_OF_MEMORY);
+    let capacity = result.details.capacity.as_ref();
+    let memory_limit = capacity.and_then(|capacity| capacity.memory_limit_bytes);
+
     let purpose = result.details.purpose.as_ref();
     let workers = result.details.workers.iter();
     ComparedEvent {
@@ -408,8 +420,9 @@ fn summarize(
         has_untested_finding: findings.iter().any(|finding| finding.severity == Severity::Untested),
         doubt,
         has_race: findings.iter().copied().any(is_race),
-        lacks_volume: result.details.findings.iter().any(shows_missing_volume),
+        lacks_volume: result.worst.details.findings.iter().any(shows_missing_volume),
         lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
+        outgrown_limit: if runs_out_of_memory { memory_limit } else { None },
         loses_in_flight: result.worst.lost_in_flight().is_some(),
         never_started: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
         is_accepted,

@@ -27,8 +27,9 @@ impl Changes {
     /// fails the change, and the severity `Untested` leaves it undecided. A warning gets no result
     /// of its own.
     pub fn add_predicted_loss(&mut self, reported: Reported) {
+        let system = reported.system.clone();
         self.findings.push(reported);
-        self.add_result_of_prediction(self.findings.len() - 1);
+        self.add_result_of_prediction(self.findings.len() - 1, system);
     }
 
     /// Adds a finding that `check` has only after the change, unless a run has judged its cause. An
@@ -51,7 +52,7 @@ impl Changes {
         }
         self.old_finding_indices.remove(&index);
         self.old_cause_indices.remove(&index);
-        self.add_result_of_prediction(index);
+        self.add_result_of_prediction(index, reported.system);
     }
 
     /// Whether the finding already decides a result, or a run has shown that it is no regression:
@@ -65,8 +66,8 @@ impl Changes {
         is_error && self.turned(&[Turn::Worse]).any(|change| change.findings.contains(&index))
     }
 
-    fn add_result_of_prediction(&mut self, finding_index: usize) {
-        let Reported { finding, system, of_compose: is_from_compose, .. } =
+    fn add_result_of_prediction(&mut self, finding_index: usize, system: String) {
+        let Reported { finding, of_compose: is_from_compose, .. } =
             &mut self.findings[finding_index];
         if *is_from_compose {
             self.of_compose.insert(system.clone());
@@ -84,7 +85,7 @@ impl Changes {
 
         if let Some(turn) = turn {
             self.changes.push(Change {
-                system: system.clone(),
+                system,
                 subject: finding.subject.clone(),
                 what: APPLYING.into(),
                 before: None,

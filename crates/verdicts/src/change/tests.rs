@@ -9,6 +9,7 @@ use super::{
     *,
 };
 use redis_conformance_manifest::applications::{Use, UseOrigin};
+use redis_conformance_observation::capacity::Capacity;
 use rstest::rstest;
 
 fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
@@ -382,6 +383,7 @@ fn eviction_is_not_ranked_against_another_harm(
     let mut old = Survival::sample(event, fate, None);
     if let Some(cause) = cause {
         old = old.with(cause, Severity::Warning, "The data goes with the pod.");
+        old.details.findings[0].basis = Basis::Observed;
     }
     if event == Event::MemoryFull {
         old = old.with("out-of-memory", Severity::Error, "It is killed.");
@@ -390,9 +392,27 @@ fn eviction_is_not_ranked_against_another_harm(
     }
 
     let changes = compared(&Verdict::of_events([old]), &Verdict::of_events(after));
-    assert_eq!(changes.exit(false).exit, exit);
+    assert_eq!(changes.exit(false).exit, exit, "{:?}", changes.changes);
     let entries = changes.suggested_accept_entries(false);
     assert_eq!(entries.contains(&("eviction-drops-data", Some("k8s"))), exit == Exit::Undecided);
+}
+
+#[rstest]
+#[case::lower(128, Exit::Violated)]
+#[case::the_same(256, Exit::Conformant)]
+#[case::higher(512, Exit::Conformant)]
+fn a_base_that_runs_out_of_memory_excuses_no_lower_limit(#[case] mib: u64, #[case] exit: Exit) {
+    let killed_at = |mib: u64| {
+        let mut result = Survival::sample(Event::MemoryFull, Fate::Keeps, None);
+        let memory_limit_bytes = Some(mib << 20);
+        result.details.capacity = Some(Capacity { memory_limit_bytes, ..Capacity::default() });
+        Verdict::of_events([result.with("out-of-memory", Severity::Error, "It is killed.")])
+    };
+
+    let changes = compared(&killed_at(256), &killed_at(mib));
+    assert_eq!(changes.exit(false).exit, exit);
+    let entries = changes.suggested_accept_entries(false);
+    assert_eq!(entries.contains(&("out-of-memory", Some("k8s"))), exit == Exit::Violated);
 }
 
 #[rstest]
