@@ -128,10 +128,15 @@ pub(super) const ANNOTATION_DOMAINS: &str = "\
 
 /// The fields that an operator's resource must not set, at any depth. The run cannot change the
 /// objects that the operator creates from them.
-pub(super) const FIELDS_REFUSED_FOR_OPERATORS: &str =
-    "externalIPs hostIPC hostNetwork hostPID hostPath hostPort nodePort privileged volumeName";
+pub(super) const FIELDS_REFUSED_FOR_OPERATORS: &str = "awsElasticBlockStore azureDisk azureFile cephfs externalIPs gcePersistentDisk glusterfs hostIPC \
+     hostNetwork hostPID hostPath hostPort iscsi nfs nodePort privileged rbd volumeName";
 /// The values that an operator's resource must not have in any field.
-pub(super) const VALUES_REFUSED_FOR_OPERATORS: &str = "LoadBalancer NodePort";
+pub(super) const VALUES_REFUSED_FOR_OPERATORS: &str =
+    "LoadBalancer NodePort system-cluster-critical system-node-critical";
+/// The domains of the controllers whose resources stand for a Redis in a cloud account. Applying
+/// one can create or adopt the real instance, and the cleanup can delete it.
+pub(super) const CLOUD_DOMAINS: &str =
+    "aiven.io azure.com cnrm.cloud.google.com crossplane.io services.k8s.aws upbound.io";
 
 const HEAD: Field = ("apiVersion kind status", Allowed);
 const OTHERS: Field = ("*", Allowed);

@@ -13,8 +13,8 @@ mod tests;
 
 use crate::host_folders::HostFolders;
 use allowed::{
-    Change, Effects, Field, HARMLESS, IS_MILDER, MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, PLAIN,
-    Treatment, treatment_of,
+    CLOUD_DOMAINS, Change, Effects, Field, HARMLESS, IS_MILDER, MAY_STOP_APPLICATIONS,
+    MAY_STOP_CLIENTS, PLAIN, Treatment, treatment_of,
 };
 use classes::{ClassChoice, claim_specs, no_class_error};
 pub(super) use classes::{Classes, DeclaredStorage};
@@ -80,6 +80,9 @@ impl<'a> Guest<'a> {
             Some(Treatment::Applied(fields)) => fields,
             Some(Treatment::Optional(_)) => PLAIN,
             Some(Treatment::LeftOut(effects)) => return Ok(self.leave_out(written, effects)),
+            None if is_in_cloud_account(written) => {
+                return Ok(self.leave_out(written, MAY_STOP_APPLICATIONS));
+            }
             None if is_operator_resource(written) => {
                 require_no_refusal(written, &Review::of_operator_resource(&written.json))?;
                 return Ok(Some(written.clone()));
@@ -174,6 +177,12 @@ pub(super) fn without_permission(object: &Object) -> Option<Vec<Assumption>> {
         return None;
     };
     Some(left_out(object, "left out, because this user may not create it", effects))
+}
+
+/// Whether the object stands for a Redis that a controller manages outside the cluster.
+fn is_in_cloud_account(object: &Object) -> bool {
+    let is_of_cloud = CLOUD_DOMAINS.split(' ').any(|domain| object.group().ends_with(domain));
+    is_of_cloud && is_operator_resource(object)
 }
 
 fn left_out(object: &Object, reason: &str, effects: Effects) -> Vec<Assumption> {

@@ -328,6 +328,8 @@ fn what_stays_inside_is_sent_as_written(#[case] written: String) {
 #[case::ingress("networking.k8s.io/v1", "Ingress")]
 #[case::webhook("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration")]
 #[case::alerts("monitoring.coreos.com/v1", "PrometheusRule")]
+#[case::memorystore("redis.cnrm.cloud.google.com/v1beta1", "RedisInstance")]
+#[case::crossplane("redis.gcp.upbound.io/v1beta1", "Instance")]
 #[case::same_name_in_another_group("serving.knative.dev/v1", "Service")]
 fn a_kind_that_is_not_listed_is_left_out(#[case] version: &str, #[case] kind: &str) {
     let (sent, records) =
@@ -348,6 +350,10 @@ fn a_kind_that_is_not_listed_is_left_out(#[case] version: &str, #[case] kind: &s
 #[case::operator(
     "{apiVersion: a.io/v1, kind: Redis, metadata: {name: a}, spec: {service: {as: LoadBalancer}}}".into(),
     "as of Redis"
+)]
+#[case::share_of_an_operator(
+    "{apiVersion: a.io/v1, kind: Redis, metadata: {name: a}, spec: {volume: {nfs: {server: a}}}}".into(),
+    "nfs of Redis"
 )]
 #[case::invalid_as_written(
     service("type: NodePort, clusterIP: None, ports: [{port: 1}]"),
