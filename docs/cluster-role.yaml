@@ -50,6 +50,10 @@ rules:
   - apiGroups: ["rbac.authorization.k8s.io"]
     resources: [rolebindings, roles]
     verbs: [get, list, watch, create, patch, delete]
+  # Optional: without it, a run cannot keep its claims away from unclaimed volumes.
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [list]
   - apiGroups: ["storage.k8s.io"]
     resources: [storageclasses]
     verbs: [get, list, watch]

@@ -2,7 +2,7 @@
 #   kubectl apply -f docs/namespace-role.yaml --namespace NAMESPACE
 #   kubectl create rolebinding redis-conformance --role redis-conformance --serviceaccount NAMESPACE:NAME --namespace NAMESPACE
 #   kubectl create clusterrolebinding redis-conformance-sees --clusterrole redis-conformance-sees --serviceaccount NAMESPACE:NAME
-# A run takes the namespace for itself, and only if it holds nobody's work; of the cluster it sees nodes and storage classes.
+# A run takes the namespace for itself, and only if it holds nobody's work; of the cluster it sees nodes, volumes and storage classes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -57,6 +57,10 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
+  # Optional: without it, a run cannot keep its claims away from unclaimed volumes.
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [list]
   - apiGroups: ["storage.k8s.io"]
     resources: [storageclasses]
     verbs: [get, list, watch]

@@ -5,12 +5,15 @@ use crate::{
     existing::{images_are_there, kubeconfig},
     refusals::set,
 };
+use redis_conformance::targets::image::CLIENT_IMAGE;
+use redis_conformance_testing::registry::{LOGIN, Registry};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
     convert::identity,
     fs,
     net::TcpListener,
+    path::PathBuf,
     process::{Command, Output, Stdio},
     time::{Duration, Instant},
 };
@@ -100,6 +103,21 @@ fn delete_pod(cluster: &Cluster, set: &str) -> Command {
     as_tester(cluster, &[set, "--event", "pod-deleted"])
 }
 
+/// Writes the system `shop` with these manifests and this feature, and returns its folder.
+fn system(
+    cluster: &Cluster,
+    name: &str,
+    feature: &str,
+    change: impl FnOnce(String) -> String,
+) -> PathBuf {
+    set(cluster, &format!("{name}/k8s"), change);
+    let folder = cluster.folder.path().join(name);
+    let config = "systems: { shop: { features: shop.feature, manifests: k8s, start: [] } }";
+    fs::write(folder.join("redis-conformance.yaml"), config).expect("written");
+    fs::write(folder.join("shop.feature"), feature).expect("written");
+    folder
+}
+
 /// Checks the exit code of a run, and that its report has these texts.
 #[track_caller]
 pub(crate) fn assert_ends(output: std::io::Result<Output>, code: i32, texts: &[&str]) {
@@ -177,8 +195,9 @@ pub(crate) fn changes_nothing_outside(cluster: &Cluster) {
 
 pub(crate) fn has_its_own_host_folders(cluster: &Cluster) {
     let pinned = set(cluster, "pinned", |redis| redis.replace(CLAIM, HOST_PATH));
-    let events = ["--event", "pod-deleted", "--event", "container-terminated"];
-    assert_ends(cluster.run(&[&pinned]).args(events).output(), 0, &[]);
+    let events = ["pod-deleted", "container-killed", "container-terminated", "rollout"];
+    let events = events.map(|event| ["--event", event]);
+    assert_ends(cluster.run(&[&pinned]).args(events.as_flattened()).output(), 0, &[]);
     assert!(!on_node(cluster, "find /srv /var/tmp").contains("appendonly"));
 }
 
@@ -206,6 +225,92 @@ pub(crate) fn names_or_deletes_a_retained_volume(cluster: &Cluster) {
     assert_ends(output, 0, &[&format!("PersistentVolume {name} stays")]);
 }
 
+/// Neither an unclaimed volume of the claim's class, nor the secrets of a CSI driver.
+pub(crate) fn takes_no_volume_of_others(cluster: &Cluster) {
+    apply(
+        cluster,
+        "{ apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: { name: spare },
+           provisioner: rancher.io/local-path, volumeBindingMode: WaitForFirstConsumer }
+---
+{ apiVersion: v1, kind: PersistentVolume, metadata: { name: orders },
+  spec: { storageClassName: spare, accessModes: [ReadWriteOnce], capacity: { storage: 9Gi }, hostPath: { path: /srv/orders } } }",
+    );
+    let spare = set(cluster, "spare", |redis| {
+        let store = "volumes: [{ name: store, csi: { driver: secrets-store.csi.k8s.io } }, ";
+        with_class(&redis, "spare")
+            .replace("volumes: [", store)
+            .replace("volumeMounts: [", "volumeMounts: [{ name: store, mountPath: /store }, ")
+    });
+
+    let output = delete_pod(cluster, &spare).output();
+    let phase = cluster.kubectl(["get", "pv", "orders", "--output", "jsonpath={.status.phase}"]);
+    cluster.kubectl(["delete", "pv", "orders"]);
+    assert_eq!(phase, "Available");
+    assert_ends(output, 0, &["the cluster's class standard stands in", "csi: an empty folder"]);
+}
+
+/// The images of Redis and of the client are both in a registry that wants a login.
+pub(crate) fn pulls_with_a_login(cluster: &Cluster) {
+    images_are_there(cluster);
+    let node = format!("{}-control-plane", cluster.name);
+    let gateway = "{{.NetworkSettings.Networks.kind.Gateway}}";
+    let address = succeeds(Command::new("docker").args(["inspect", "--format", gateway, &node]));
+    let is_private = true;
+    let registry = Registry::start_at(String::from_utf8_lossy(&address.stdout).trim(), is_private);
+    let host = &registry.host;
+    on_node(
+        cluster,
+        &format!(
+            r#"set -e; mkdir -p /etc/containerd/certs.d/{host}
+            echo 'server = "http://{host}"' > /etc/containerd/certs.d/{host}/hosts.toml
+            for image in redis:7-alpine {CLIENT_IMAGE}:latest; do
+              ctr -n k8s.io images push --local --plain-http --user "$(echo {LOGIN} | base64 -d)" \
+                {host}/library/$image docker.io/library/$image
+            done"#
+        ),
+    );
+
+    let login = json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": { "name": "login", "namespace": "shop" },
+        "type": "kubernetes.io/dockerconfigjson",
+        "stringData": { ".dockerconfigjson": json!({ "auths": { host: { "auth": LOGIN } } }).to_string() },
+    });
+    let private = set(cluster, "private", |redis| {
+        let redis = redis.replace("redis:7-alpine", &format!("{host}/library/redis:7-alpine"));
+        format!("{}---\n{login}", with_pod_fields(&redis, "imagePullSecrets: [{ name: login }]"))
+    });
+    let client = ["--client-image", &format!("{host}/library/{CLIENT_IMAGE}")];
+    assert_ends(delete_pod(cluster, &private).args(client).output(), 0, &[]);
+}
+
+const KILL: &str = "Feature: Baskets
+  @SHOP-1
+  Rule: Customers keep their baskets when Redis restarts
+    Scenario: Redis is killed
+      Given Redis runs
+      And clients have written keys
+      When Redis is killed
+      Then Redis recovers within 60 seconds
+      And no acknowledged writes are lost
+";
+
+const SCALED_APPLICATION: &str = "---
+{ apiVersion: apps/v1, kind: Deployment, metadata: { name: web, namespace: shop },
+  spec: { selector: { matchLabels: { app: web } },
+    template: { metadata: { labels: { app: web } }, spec: { containers: [{ name: web, image: 'registry.invalid/web:1' }] } } } }
+---
+{ apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: { name: web, namespace: shop },
+  spec: { scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: web }, maxReplicas: 3 } }
+";
+
+pub(crate) fn leaves_out_an_autoscaler(cluster: &Cluster) {
+    let folder = system(cluster, "scaled", KILL, |redis| redis + SCALED_APPLICATION);
+    let mut command = as_tester(cluster, &["shop", "--strict"]);
+    assert_ends(command.current_dir(folder).output(), 0, &["1 guarantee holds"]);
+}
+
 /// With a proxy for other hosts, two kubeconfigs, and a second kind `NetworkPolicy` as of Calico.
 pub(crate) fn connects_as_kubectl(cluster: &Cluster) {
     apply(
@@ -224,12 +329,17 @@ pub(crate) fn connects_as_kubectl(cluster: &Cluster) {
     fs::write(&other, "contexts: [{ name: other, context: { cluster: other } }]").expect("written");
     let silent_proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
 
-    let mut command = delete_pod(cluster, &closed);
-    command
-        .env("KUBECONFIG", format!("{}:{}", other.display(), tester(cluster)))
-        .env("HTTPS_PROXY", format!("http://{}", silent_proxy.local_addr().expect("an address")))
-        .env("NO_PROXY", "127.0.0.1,localhost,");
-    assert_ends(command.output(), 0, &[]);
+    let mut with_role = delete_pod(cluster, &closed);
+    with_role.env("KUBECONFIG", format!("{}:{}", other.display(), tester(cluster)));
+    let mut as_administrator = delete_pod(cluster, &closed);
+    as_administrator.env("KUBECONFIG", cluster.kubeconfig());
+    let on_kind = cluster.run(&[&closed, "--event", "pod-deleted"]);
+
+    let proxy = format!("http://{}", silent_proxy.local_addr().expect("an address"));
+    for mut command in [with_role, as_administrator, on_kind] {
+        command.env("HTTPS_PROXY", &proxy).env("NO_PROXY", "127.0.0.1,localhost,");
+        assert_ends(command.output(), 0, &[]);
+    }
 }
 
 pub(crate) fn leaves_out_what_the_role_forbids(cluster: &Cluster) {
@@ -345,12 +455,28 @@ fn refuse_outside_names(cluster: &Cluster) {
 pub(crate) fn stops_and_cuts_off(cluster: &Cluster) {
     refuse_outside_names(cluster);
     let sentinels = include_str!("../../fixtures/survival/control-handover/redis.yaml");
-    set(cluster, "sentinels/k8s", |_| sentinels.replace("redis:7.0.15", "redis:7-alpine"));
-    let folder = cluster.folder.path().join("sentinels");
-    let config = "systems: { shop: { features: shop.feature, manifests: k8s } }";
-    fs::write(folder.join("redis-conformance.yaml"), config).expect("written");
-    fs::write(folder.join("shop.feature"), FAILOVER_AND_QUORUM).expect("written");
+    let folder = system(cluster, "sentinels", FAILOVER_AND_QUORUM, |_| {
+        sentinels.replace("redis:7.0.15", "redis:7-alpine")
+    });
 
     let mut command = as_tester(cluster, &["shop", "--strict"]);
     assert_ends(command.current_dir(folder).output(), 0, &["2 guarantees hold"]);
+}
+
+pub(crate) fn gives_no_verdict_on_a_changed_stop(cluster: &Cluster) {
+    // Process 1 ignores SIGTERM, and a shell beside it cannot send the SIGKILL that would follow.
+    let wrapped = set(cluster, "wrapped", |redis| {
+        let command = "command: [sh, -c, 'redis-server --appendonly yes; true']";
+        with_pod_fields(&redis, "terminationGracePeriodSeconds: 3")
+            .replace(r#"args: [--appendonly, "yes"]"#, command)
+    });
+    let terminated = as_tester(cluster, &[&wrapped, "--event", "container-terminated"]).output();
+    assert_ends(terminated, 4, &["SIGTERM did not stop it within 3 s"]);
+
+    // The crashed master comes back as a master, so the event also deletes a replica gracefully.
+    refuse_outside_names(cluster);
+    let sentinels = include_str!("../../fixtures/survival/monitor-by-name/redis.yaml");
+    let by_name = set(cluster, "by-name", |_| sentinels.replace("redis:7.2", "redis:7-alpine"));
+    let failover = as_tester(cluster, &[&by_name, "--event", "failover", "--strict"]).output();
+    assert_ends(failover, 4, &["that changes process 1"]);
 }

@@ -57,30 +57,9 @@ enum Place {
 use Place::{Common, Own, Small};
 
 const ALL: &[Test] = &[
-    // These two come first, so that their clusters do not run beside the shared one.
+    // These come first, so that their clusters do not run beside the shared one.
     ("on_kind::a_failover_runs_as_in_the_manual", Own(manual::on_kind)),
     ("on_kind::an_operator_runs_as_in_the_manual", Own(manual::with_an_operator)),
-    (
-        "on_kind::a_guest_changes_nothing_outside_its_namespaces",
-        Small(guest::changes_nothing_outside),
-    ),
-    (
-        "on_kind::a_guest_names_or_deletes_a_retained_volume",
-        Small(guest::names_or_deletes_a_retained_volume),
-    ),
-    ("on_kind::a_guest_connects_as_kubectl", Small(guest::connects_as_kubectl)),
-    (
-        "on_kind::a_guest_leaves_out_what_its_role_forbids",
-        Small(guest::leaves_out_what_the_role_forbids),
-    ),
-    ("on_kind::a_guest_kills_and_terminates", Small(guest::kills_and_terminates)),
-    ("on_kind::a_guest_stops_and_cuts_off", Small(guest::stops_and_cuts_off)),
-    ("on_kind::a_guest_fits_a_quota", Small(guest::fits_a_quota)),
-    ("on_kind::a_guest_names_a_missing_default_class", Small(guest::names_a_missing_default_class)),
-    ("on_kind::a_guest_waits_for_an_autoscaler", Small(guest::waits_for_an_autoscaler)),
-    ("on_kind::a_scenario_has_its_own_host_folders", Small(guest::has_its_own_host_folders)),
-    ("on_kind::a_stand_in_is_as_on_this_machine", Small(guest::has_the_stand_ins_of_this_machine)),
-    ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     (
         "on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken",
         Own(alone::keeps_its_node),
@@ -89,6 +68,34 @@ const ALL: &[Test] = &[
     ("on_kind::a_stuck_worker_is_found", Own(alone::finds_a_stuck_worker)),
     ("on_kind::an_application_that_was_built_here_runs", Own(alone::runs_a_built_application)),
     ("on_kind::helm_deletes_a_moved_claim_where_gate_says_so", Own(helm::moves_a_claim)),
+    (
+        "on_kind::a_guest_changes_nothing_outside_its_namespaces",
+        Small(guest::changes_nothing_outside),
+    ),
+    (
+        "on_kind::a_guest_names_or_deletes_a_retained_volume",
+        Small(guest::names_or_deletes_a_retained_volume),
+    ),
+    ("on_kind::a_guest_takes_no_volume_of_others", Small(guest::takes_no_volume_of_others)),
+    ("on_kind::a_guest_pulls_from_a_private_registry", Small(guest::pulls_with_a_login)),
+    ("on_kind::a_guest_needs_no_right_to_autoscalers", Small(guest::leaves_out_an_autoscaler)),
+    ("on_kind::a_guest_connects_as_kubectl", Small(guest::connects_as_kubectl)),
+    (
+        "on_kind::a_guest_leaves_out_what_its_role_forbids",
+        Small(guest::leaves_out_what_the_role_forbids),
+    ),
+    ("on_kind::a_guest_kills_and_terminates", Small(guest::kills_and_terminates)),
+    ("on_kind::a_guest_stops_and_cuts_off", Small(guest::stops_and_cuts_off)),
+    (
+        "on_kind::a_guest_gives_no_verdict_on_a_stop_that_it_has_changed",
+        Small(guest::gives_no_verdict_on_a_changed_stop),
+    ),
+    ("on_kind::a_guest_fits_a_quota", Small(guest::fits_a_quota)),
+    ("on_kind::a_guest_names_a_missing_default_class", Small(guest::names_a_missing_default_class)),
+    ("on_kind::a_guest_waits_for_an_autoscaler", Small(guest::waits_for_an_autoscaler)),
+    ("on_kind::a_scenario_has_its_own_host_folders", Small(guest::has_its_own_host_folders)),
+    ("on_kind::a_stand_in_is_as_on_this_machine", Small(guest::has_the_stand_ins_of_this_machine)),
+    ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     ("on_kind::a_scenario_finds_nothing_of_the_one_before", Common(repeated::inherits_nothing)),
     ("on_kind::a_kept_cluster_gets_no_image_twice", Common(repeated::loads_no_image_twice)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),

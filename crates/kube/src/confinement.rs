@@ -6,16 +6,19 @@
 use super::{
     cluster::Cluster,
     error::cluster_failure,
-    guest::{Classes, Guest},
+    guest::{Classes, Guest, claim_specs, folders_for_files, unclaimed_volumes},
     helper_pod::{NOBODY_UID, restricted_pod, wait_for_namespace_setup},
+    host_folders::may_be_file,
     kinds::ServedKind,
     scenario::{ClusterScenario, not_owned_error},
 };
-use kube::api::PostParams;
-use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload, json};
+use kube::api::{ListParams, PostParams};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, Place, Roles, Workload, is_operator_resource, json,
+};
 use redis_conformance_target::{Applied, Target as _, TargetError};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl ClusterScenario {
     /// Returns the copies of the objects that may go to this cluster, and records how they differ.
@@ -25,7 +28,7 @@ impl ClusterScenario {
         applied: &mut Applied,
     ) -> Result<Vec<Object>, TargetError> {
         if !self.cluster.is_existing() {
-            return Ok(objects.iter().map(|object| self.with_own_folders(object)).collect());
+            return Ok(self.with_own_folders(objects, applied));
         }
 
         let mut guest = self.guest(objects).await?;
@@ -79,7 +82,12 @@ impl ClusterScenario {
             }
             admitted.json
         } else {
-            self.with_own_folders(&named[0]).json
+            let mut applied = Applied::default();
+            let moved = self.with_own_folders(&named, &mut applied).remove(0);
+            for remark in applied.remarks {
+                self.cluster.remark(format!("in a patch of {remark}"));
+            }
+            moved.json
         };
 
         // The object has other names on the cluster.
@@ -89,12 +97,23 @@ impl ClusterScenario {
         Ok(confined)
     }
 
-    fn with_own_folders(&self, object: &Object) -> Object {
-        let mut copy = object.clone();
-        if self.host_folders.move_data_folders(&mut copy) {
-            self.cluster.note_host_folders();
+    fn with_own_folders(&self, objects: &[Object], applied: &mut Applied) -> Vec<Object> {
+        let mut copies = objects.to_vec();
+        for (written, copy) in objects.iter().zip(&mut copies) {
+            let moved = self.host_folders.move_data_folders(copy);
+            if !moved.is_empty() {
+                self.cluster.note_host_folders();
+            }
+
+            let mut files: Vec<&str> = moved.iter().map(String::as_str).collect();
+            files.retain(|at| written.at(at).is_some_and(may_be_file));
+            if !files.is_empty() && Workload::of(written).is_some() {
+                for record in folders_for_files(written, &files, &servers_and_claims(objects)) {
+                    applied.add_reported_assumption(record);
+                }
+            }
         }
-        copy
+        copies
     }
 
     fn note_host_folders(&self, admitted: &[Object]) {
@@ -115,18 +134,44 @@ impl ClusterScenario {
             }
         }
         let storage = self.list("StorageClass", None).await?;
-        let roles = Roles::of(&ManifestSet { objects: objects.to_vec(), remarks: Vec::new() });
+        let unclaimed = if objects.iter().any(may_claim_volume) {
+            self.cluster.unclaimed_volumes().await?
+        } else {
+            BTreeMap::new()
+        };
 
         // A later apply may have a claim without the class that an earlier one has left out.
         let mut state = self.state();
         state.declared_storage.add(objects);
-        state.servers.extend(roles.servers().map(|server| server.id.workload.clone()));
-        let classes = Classes { storage, priority, declared: state.declared_storage.clone() };
+        state.servers.extend(servers_and_claims(objects));
+        let declared = state.declared_storage.clone();
+        let classes = Classes { storage, unclaimed, priority, declared };
         Ok(Guest::new(&self.host_folders, classes, state.servers.clone()))
     }
 }
 
 impl Cluster {
+    /// Returns a volume for each class that a new claim could bind. A user who may not list volumes
+    /// gets a remark instead.
+    async fn unclaimed_volumes(&self) -> Result<BTreeMap<String, String>, TargetError> {
+        let kind = self.kind("PersistentVolume")?;
+        match kind.api("").list(&ListParams::default()).await {
+            Ok(listed) => {
+                let volumes: Vec<Value> = listed.iter().map(|one| kind.object_json(one)).collect();
+                Ok(unclaimed_volumes(&volumes, self.info.lent.as_deref()))
+            }
+            Err(kube::Error::Api(status)) if status.is_forbidden() => {
+                self.remark(
+                    "this user may not list PersistentVolumes, so a claim of the run can bind an \
+                     unclaimed one; apply the current role"
+                        .into(),
+                );
+                Ok(BTreeMap::new())
+            }
+            Err(error) => Err(cluster_failure("listing the volumes", error)),
+        }
+    }
+
     /// Whether the cluster has a priority class. The documented roles may not read these classes,
     /// so this creates a pod with it as a dry run.
     async fn has_priority_class(&self, name: &str) -> Result<bool, TargetError> {
@@ -149,6 +194,28 @@ impl Cluster {
             Err(error) => Err(cluster_failure(action(), error)),
         }
     }
+}
+
+/// Returns the workloads that run a Redis or a Sentinel, and the claims that they mount.
+fn servers_and_claims(objects: &[Object]) -> BTreeSet<ObjectKey> {
+    let set = ManifestSet { objects: objects.to_vec(), remarks: Vec::new() };
+    let mut keys = BTreeSet::new();
+    for server in Roles::of(&set).servers() {
+        let key = &server.id.workload;
+        keys.insert(key.clone());
+
+        let Some(workload) = set.get(key).and_then(Workload::of) else { continue };
+        for (_, volume) in workload.object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+            keys.extend(volume["persistentVolumeClaim"]["claimName"].as_str().map(|name| {
+                ObjectKey { kind: "PersistentVolumeClaim".into(), name: name.into(), ..key.clone() }
+            }));
+        }
+    }
+    keys
+}
+
+fn may_claim_volume(object: &Object) -> bool {
+    !claim_specs(object).is_empty() || is_operator_resource(object)
 }
 
 fn priority_class_names(objects: &[Object]) -> BTreeSet<&str> {

@@ -16,6 +16,8 @@ const KERNEL_PATHS: &[&str] = &["/dev", "/proc", "/sys"];
 /// The time zone and the CA certificates of a node, which pods only read.
 const SETTINGS_PATHS: &[&str] =
     &["/etc/localtime", "/etc/ssl/certs", "/etc/timezone", "/usr/share/zoneinfo"];
+/// The folders of a node that hold more files and sockets than data.
+const SYSTEM_PATHS: &[&str] = &["/bin", "/etc", "/run", "/sbin", "/usr", "/var/run"];
 
 /// The private folder of one scenario. It has the same path on every node.
 #[derive(Clone, Debug)]
@@ -50,8 +52,8 @@ impl HostFolders {
     }
 
     /// Moves the folders of a workload or a PersistentVolume, except those of the node's system.
-    /// Returns whether there were any.
-    pub(super) fn move_data_folders(&self, object: &mut Object) -> bool {
+    /// Returns the JSON pointers to the sources that have moved.
+    pub(super) fn move_data_folders(&self, object: &mut Object) -> Vec<String> {
         let volumes = match Workload::of(object) {
             Some(workload) => {
                 let list = format!("{}/volumes", workload.pod_spec());
@@ -61,16 +63,18 @@ impl HostFolders {
             None => Vec::new(),
         };
 
-        let mut has_moved = false;
+        let mut moved = Vec::new();
         for volume in volumes {
-            if let Some(source) = object.json.pointer_mut(&format!("{volume}/hostPath"))
+            let at = format!("{volume}/hostPath");
+            if let Some(source) = object.json.pointer_mut(&at)
                 && !is_of_kernel(source)
                 && !is_node_setting(source)
+                && self.move_inside(source)
             {
-                has_moved |= self.move_inside(source);
+                moved.push(at);
             }
         }
-        has_moved
+        moved
     }
 }
 
@@ -93,6 +97,12 @@ pub(super) fn is_of_kernel(source: &Value) -> bool {
 /// Whether a `hostPath` source is the node's time zone or its CA certificates.
 pub(super) fn is_node_setting(source: &Value) -> bool {
     is_below(source, SETTINGS_PATHS)
+}
+
+/// Whether a `hostPath` source has no type, and a path that suggests a file or a socket.
+pub(super) fn may_be_file(source: &Value) -> bool {
+    let has_extension = Path::new(json::text(source, "/path")).extension().is_some();
+    json::text(source, "/type").is_empty() && (has_extension || is_below(source, SYSTEM_PATHS))
 }
 
 fn is_below(source: &Value, folders: &[&str]) -> bool {
@@ -125,7 +135,7 @@ mod tests {
             (json!({ "kind": "PersistentVolume", "spec": source }), "/spec"),
         ] {
             let mut object = Object::made(json, Place::default());
-            let has_moved = HostFolders::new("r", 7).move_data_folders(&mut object);
+            let has_moved = !HostFolders::new("r", 7).move_data_folders(&mut object).is_empty();
             assert_eq!(object.str_at(&format!("{pointer}/hostPath/path")), Some(applied));
             assert_eq!(written_path(applied).as_deref(), has_moved.then_some(written));
         }

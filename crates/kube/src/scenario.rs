@@ -74,7 +74,7 @@ pub(super) struct ClusterScenarioState {
     pub(super) earlier_event_uids: BTreeSet<String>,
     /// The storage classes and volumes of the manifests. An existing cluster gets none of them.
     pub(super) declared_storage: DeclaredStorage,
-    /// The workloads that run a Redis or a Sentinel on an existing cluster.
+    /// The workloads that run a Redis or a Sentinel on an existing cluster, and their claims.
     pub(super) servers: BTreeSet<ObjectKey>,
     /// The names of the scenario's volumes that their class would keep.
     pub(super) retained_volumes: BTreeSet<String>,

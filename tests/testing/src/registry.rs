@@ -1,4 +1,4 @@
-//! Debian's `docker-registry` on loopback.
+//! Debian's `docker-registry` on this machine.
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -21,7 +21,7 @@ const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// A registry that ends when it is dropped.
 pub struct Registry {
-    /// `127.0.0.1:PORT`.
+    /// `ADDRESS:PORT`.
     pub host: String,
     process: Child,
     log: Receiver<Value>,
@@ -32,12 +32,17 @@ pub struct Registry {
 impl Registry {
     /// Starts an empty registry. A private one requires [`LOGIN`].
     pub fn start(is_private: bool) -> Self {
+        Self::start_at("127.0.0.1", is_private)
+    }
+
+    /// Like [`Self::start`], at another address of this machine.
+    pub fn start_at(address: &str, is_private: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let mut config = json!({
             "version": 0.1,
             "log": { "level": "debug", "formatter": "json", "accesslog": { "disabled": true } },
             "storage": { "filesystem": { "rootdirectory": folder.path() } },
-            "http": { "addr": "127.0.0.1:0" },
+            "http": { "addr": format!("{address}:0") },
         });
         if is_private {
             config["auth"] = json!({ "htpasswd": { "realm": "tests", "path": "htpasswd" } });

@@ -23,35 +23,60 @@ pub(super) struct Change {
     /// Says what the copy has instead. It follows the names of the fields in a remark.
     pub(super) instead: &'static str,
     pub(super) effects: Effects,
+    /// Says how to get a verdict, if the change can cost one.
+    pub(super) remedy: &'static str,
 }
 
-const INTERNAL_SERVICE: Change = Change {
-    instead: "left out, so the Service is a ClusterIP that only pods can reach",
-    effects: HARMLESS,
-};
-const NO_HOST_NETWORK: Change =
-    Change { instead: "left out, so no port opens on a node", effects: CUTS_BOTH_WAYS };
-pub(super) const POD_ADDRESS: Change = Change {
-    instead: "the pod's address stands in for the node's, where other servers may listen",
-    effects: &[(Hinders, Any)],
-};
+impl Change {
+    const fn new(instead: &'static str, effects: Effects) -> Self {
+        Self { instead, effects, remedy: ON_KIND }
+    }
+}
+
+/// The remedy for most changes.
+pub(super) const ON_KIND: &str = "--target kind runs it as written";
+const WITH_FILES: &str =
+    "supply by --with FILE a copy that gets its files from a ConfigMap or Secret";
+
+const INTERNAL_SERVICE: Change =
+    Change::new("left out, so the Service is a ClusterIP that only pods can reach", HARMLESS);
+const NO_HOST_NETWORK: Change = Change::new("left out, so no port opens on a node", CUTS_BOTH_WAYS);
+pub(super) const POD_ADDRESS: Change = Change::new(
+    "the pod's address stands in for the node's, where other servers may listen",
+    &[(Hinders, Any)],
+);
 const NO_PRIVILEGE: Change =
-    Change { instead: "left out, so the pod has no rights on its node", effects: MAY_STOP_START };
-pub(super) const NO_KERNEL_TUNING: Change = Change {
-    instead: "left out, because it would change the kernel of a node",
-    effects: &[(Hinders, Start), (Decides, Kernel)],
-};
+    Change::new("left out, so the pod has no rights on its node", MAY_STOP_START);
+pub(super) const NO_KERNEL_TUNING: Change = Change::new(
+    "left out, because it would change the kernel of a node",
+    &[(Hinders, Start), (Decides, Kernel)],
+);
 pub(super) const PRIVATE_FOLDER: Change =
-    Change { instead: "an empty folder of this run stands in for it", effects: HARMLESS };
+    Change::new("an empty folder of this run stands in for it", HARMLESS);
+pub(super) const FOLDER_FOR_FILE: Change = Change {
+    instead: "an empty folder of this run stands in for what may be a file",
+    effects: MAY_STOP_START,
+    remedy: WITH_FILES,
+};
+/// A volume without a source is an `emptyDir`.
+const NO_DRIVER: Change = Change {
+    instead: "an empty folder stands in for it, so no driver fetches secrets or attaches storage",
+    effects: CUTS_BOTH_WAYS,
+    remedy: WITH_FILES,
+};
+pub(super) const ONE_NODE: Change = Change {
+    instead: "ReadWriteOnce stands in for it, so pods on different nodes cannot share the volume",
+    effects: CUTS_BOTH_WAYS,
+    remedy: "name a class of the cluster that serves several nodes",
+};
 pub(super) const NO_KERNEL_FOLDER: Change =
-    Change { instead: "an empty folder stands in for the node's kernel", effects: MAY_STOP_START };
-pub(super) const READ_ONLY: Change = Change { instead: "mounted read-only", effects: HARMLESS };
-const NEW_VOLUME: Change =
-    Change { instead: "left out, so the claim gets a new volume", effects: HARMLESS };
+    Change::new("an empty folder stands in for the node's kernel", MAY_STOP_START);
+pub(super) const READ_ONLY: Change = Change::new("mounted read-only", HARMLESS);
+const NEW_VOLUME: Change = Change::new("left out, so the claim gets a new volume", HARMLESS);
 const OWN_NAMESPACE: Change =
-    Change { instead: "left out, so it repels no pods of other namespaces", effects: HARMLESS };
+    Change::new("left out, so it repels no pods of other namespaces", HARMLESS);
 pub(super) const NO_CONTROLLERS: Change =
-    Change { instead: "left out, so no controller of the cluster acts on it", effects: HARMLESS };
+    Change::new("left out, so no controller of the cluster acts on it", HARMLESS);
 
 /// What happens to the value of a field.
 #[derive(Clone, Copy, Debug)]
@@ -128,8 +153,9 @@ pub(super) const ANNOTATION_DOMAINS: &str = "\
 
 /// The fields that an operator's resource must not set, at any depth. The run cannot change the
 /// objects that the operator creates from them.
-pub(super) const FIELDS_REFUSED_FOR_OPERATORS: &str = "awsElasticBlockStore azureDisk azureFile cephfs externalIPs gcePersistentDisk glusterfs hostIPC \
-     hostNetwork hostPID hostPath hostPort iscsi nfs nodePort privileged rbd volumeName";
+pub(super) const FIELDS_REFUSED_FOR_OPERATORS: &str = "\
+    awsElasticBlockStore azureDisk azureFile cephfs externalIPs gcePersistentDisk glusterfs \
+    hostIPC hostNetwork hostPID hostPath hostPort iscsi nfs nodePort privileged rbd volumeName";
 /// The values that an operator's resource must not have in any field.
 pub(super) const VALUES_REFUSED_FOR_OPERATORS: &str =
     "LoadBalancer NodePort system-cluster-critical system-node-critical";
@@ -299,8 +325,9 @@ const VOLUME: &[Field] = &[
     ("configMap downwardAPI emptyDir image name persistentVolumeClaim projected secret", Allowed),
     ("ephemeral", Fields(&[("volumeClaimTemplate", Fields(CLAIM))])),
     ("hostPath", HostFolder),
+    ("csi", Removed(NO_DRIVER)),
     (
-        "awsElasticBlockStore azureDisk azureFile cephfs cinder csi fc flexVolume flocker \
+        "awsElasticBlockStore azureDisk azureFile cephfs cinder fc flexVolume flocker \
          gcePersistentDisk gitRepo glusterfs iscsi nfs photonPersistentDisk portworxVolume quobyte \
          rbd scaleIO storageos vsphereVolume",
         Refused,

@@ -4,7 +4,7 @@
 use redis_conformance_manifest::{Object, Workload, json, pointer};
 use redis_conformance_target::{Capability, DEFAULT_CLASS, Unsupported};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The provisioner of a class that creates no volumes. Its claims take volumes that exist.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -14,6 +14,9 @@ const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 pub(crate) struct Classes {
     /// The cluster's StorageClass objects.
     pub(crate) storage: Vec<Value>,
+    /// A volume that no claim has, by the name of its class. A new claim of that class may bind it,
+    /// write to it, and delete it at the end.
+    pub(crate) unclaimed: BTreeMap<String, String>,
     /// The priority classes that the manifests name and the cluster has.
     pub(crate) priority: BTreeSet<String>,
     /// The storage that the manifests would bring.
@@ -46,10 +49,11 @@ impl DeclaredStorage {
 pub(super) enum ClassChoice {
     AsWritten,
     /// The claim gets a class of the cluster. With `had_volume`, it was meant for a volume that
-    /// exists.
+    /// exists. With `was_shared`, it asked for a volume on several nodes.
     Replaced {
         class: String,
         had_volume: bool,
+        was_shared: bool,
     },
     /// Neither the cluster nor the manifests have the class of this name, so the claim must stay
     /// pending.
@@ -69,19 +73,25 @@ impl Classes {
             Some(name) => self.storage.iter().find(|class| name_of(class) == name),
             None => default,
         };
-        if live.is_some_and(creates_volumes) {
+        if live.is_some_and(|class| self.gives_new_volumes(class)) {
             return Ok(ClassChoice::AsWritten);
         }
 
-        let had_volume = self.declared.of_volumes.contains(name) || written == Some("");
+        let had_volume = self.declared.of_volumes.contains(name)
+            || written == Some("")
+            || live.is_some_and(|class| self.risk_of(class).is_some());
         let is_provided = had_volume || live.is_some() || self.declared.of_classes.contains(name);
         if !is_provided && written.is_some() {
             return Ok(ClassChoice::Missing(name.to_owned()));
         }
 
-        let mut usable = default.into_iter().chain(&self.storage).filter(|c| creates_volumes(c));
-        let Some(class) = usable.next().map(name_of) else {
-            return Err("none of the cluster's storage classes creates volumes; add one".into());
+        let mut candidates = default.into_iter().chain(&self.storage);
+        let Some(class) = candidates.find(|class| self.gives_new_volumes(class)).map(name_of)
+        else {
+            let mut creating = self.storage.iter().filter(|class| creates_volumes(class));
+            return Err(creating.find_map(|class| self.risk_of(class)).unwrap_or_else(|| {
+                "none of the cluster's storage classes creates volumes; add one".into()
+            }));
         };
         if !is_provided {
             return Err(format!(
@@ -91,11 +101,36 @@ impl Classes {
         }
 
         claim["storageClassName"] = class.into();
-        // A folder on a node accepts every access mode. Most classes accept only this one.
-        if had_volume && claim["accessModes"] != json!(["ReadWriteOncePod"]) {
+        // Most classes serve only one node at a time.
+        let modes = json::list(claim, "/accessModes");
+        let was_shared = modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
+        if was_shared {
             claim["accessModes"] = json!(["ReadWriteOnce"]);
         }
-        Ok(ClassChoice::Replaced { class: class.to_owned(), had_volume })
+        Ok(ClassChoice::Replaced { class: class.to_owned(), had_volume, was_shared })
+    }
+
+    /// Says why the claims that an operator creates for a resource could bind a volume of others.
+    /// They may have the default class, or any class that the resource names.
+    pub(super) fn risk_for_operator(&self, resource: &Value) -> Option<String> {
+        let mut texts = Vec::new();
+        json::every_text(&resource["spec"], &mut texts);
+        self.storage
+            .iter()
+            .filter(|class| is_default(class) || texts.contains(&name_of(class)))
+            .find_map(|class| self.risk_of(class))
+    }
+
+    fn gives_new_volumes(&self, class: &Value) -> bool {
+        creates_volumes(class) && !self.unclaimed.contains_key(name_of(class))
+    }
+
+    fn risk_of(&self, class: &Value) -> Option<String> {
+        let (class, volume) = self.unclaimed.get_key_value(name_of(class))?;
+        Some(format!(
+            "a claim of the class {class} could bind the unclaimed PersistentVolume {volume}; \
+             reserve that with a claimRef, or use --target kind"
+        ))
     }
 
     /// Keeps the priority of a pod spec if the cluster has its class, and removes it otherwise.
@@ -120,6 +155,25 @@ impl Classes {
     }
 }
 
+/// Returns a volume for each class that a new claim could bind. `fixed_namespace` is that of
+/// `--namespace`, where the manifests may have the very claim for which a volume is reserved.
+pub(crate) fn unclaimed_volumes(
+    volumes: &[Value],
+    fixed_namespace: Option<&str>,
+) -> BTreeMap<String, String> {
+    let mut unclaimed = BTreeMap::new();
+    for volume in volumes {
+        let claim = &volume["spec"]["claimRef"];
+        let is_reserved_for_namespace = claim["uid"].is_null()
+            && fixed_namespace.is_some_and(|namespace| claim["namespace"] == namespace);
+        if claim.is_null() || is_reserved_for_namespace {
+            let class = json::text(volume, "/spec/storageClassName");
+            unclaimed.insert(class.to_owned(), name_of(volume).to_owned());
+        }
+    }
+    unclaimed
+}
+
 /// Returns the error for a claim that the cluster cannot serve.
 pub(super) fn no_class_error(object: &Object, claim_spec: &str, reason: &str) -> Unsupported {
     let claim = format!("a storage class for {} at {}", object.key(), object.place_of(claim_spec));
@@ -127,7 +181,7 @@ pub(super) fn no_class_error(object: &Object, claim_spec: &str, reason: &str) ->
 }
 
 /// Returns the JSON pointers to the specs of an object's claims and claim templates.
-pub(super) fn claim_specs(object: &Object) -> Vec<String> {
+pub(crate) fn claim_specs(object: &Object) -> Vec<String> {
     let mut specs = Vec::new();
     if object.kind() == "PersistentVolumeClaim" {
         specs.push("/spec".to_owned());
@@ -144,8 +198,8 @@ pub(super) fn claim_specs(object: &Object) -> Vec<String> {
     specs
 }
 
-fn name_of(class: &Value) -> &str {
-    json::text(class, "/metadata/name")
+fn name_of(object: &Value) -> &str {
+    json::text(object, "/metadata/name")
 }
 
 fn is_default(class: &Value) -> bool {

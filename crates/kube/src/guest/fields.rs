@@ -1,11 +1,11 @@
 //! Holds the fields of one object against the list, and makes the changes that it asks for.
 
 use super::allowed::{
-    ANNOTATION_DOMAINS, Change, FIELDS_REFUSED_FOR_OPERATORS, Field, NO_CONTROLLERS,
-    NO_KERNEL_FOLDER, NO_KERNEL_TUNING, POD_ADDRESS, PRIVATE_FOLDER, READ_ONLY, Rule,
-    VALUES_REFUSED_FOR_OPERATORS, has_word, rule_of,
+    ANNOTATION_DOMAINS, Change, FIELDS_REFUSED_FOR_OPERATORS, FOLDER_FOR_FILE, Field,
+    NO_CONTROLLERS, NO_KERNEL_FOLDER, NO_KERNEL_TUNING, POD_ADDRESS, PRIVATE_FOLDER, READ_ONLY,
+    Rule, VALUES_REFUSED_FOR_OPERATORS, has_word, rule_of,
 };
-use crate::host_folders::{HostFolders, is_node_setting, is_of_kernel};
+use crate::host_folders::{HostFolders, is_node_setting, is_of_kernel, may_be_file};
 use redis_conformance_manifest::{json, pointer};
 use serde_json::Value;
 
@@ -48,28 +48,41 @@ impl Review {
         review
     }
 
-    /// Finds the fields of an operator's resource that would lead out of its namespace.
-    pub(super) fn of_operator_resource(resource: &Value) -> Self {
+    /// Finds the fields of an operator's resource that would lead out of its namespace, and removes
+    /// what it tells other controllers. `group` is its API group.
+    pub(super) fn of_operator_resource(resource: &mut Value, group: &str) -> Self {
         let mut review = Self::default();
-        review.check_for_operator(&resource["spec"], "/spec");
+        let (finalizers, annotations) = ("/metadata/finalizers", "/metadata/annotations");
+        if !json::list(resource, finalizers).is_empty() {
+            pointer::remove(resource, finalizers);
+            review.changed.push((finalizers.to_owned(), NO_CONTROLLERS));
+        }
+        if let Some(value) = resource.pointer_mut(annotations) {
+            review.keep_known_annotations(value, annotations, Some(group));
+        }
+        if let Some(spec) = resource.get_mut("spec") {
+            review.check_for_operator(spec, "/spec", group);
+        }
         review
     }
 
-    fn check_for_operator(&mut self, value: &Value, at: &str) {
+    fn check_for_operator(&mut self, value: &mut Value, at: &str, group: &str) {
         match value {
             Value::Object(map) => {
                 for (name, child) in map {
                     let child_at = pointer::join(at, name);
                     if has_word(FIELDS_REFUSED_FOR_OPERATORS, name) && !is_unset(child) {
                         self.refused.push(child_at);
+                    } else if is_annotations_of_service(&child_at) {
+                        self.keep_known_annotations(child, &child_at, Some(group));
                     } else {
-                        self.check_for_operator(child, &child_at);
+                        self.check_for_operator(child, &child_at, group);
                     }
                 }
             }
             Value::Array(items) => {
-                for (index, item) in items.iter().enumerate() {
-                    self.check_for_operator(item, &format!("{at}/{index}"));
+                for (index, item) in items.iter_mut().enumerate() {
+                    self.check_for_operator(item, &format!("{at}/{index}"), group);
                 }
             }
             Value::String(text) if has_word(VALUES_REFUSED_FOR_OPERATORS, text) => {
@@ -95,7 +108,7 @@ impl Review {
                 self.changed.push((at.to_owned(), change));
                 return false;
             }
-            Rule::Annotations => self.keep_known_annotations(value, at),
+            Rule::Annotations => self.keep_known_annotations(value, at, None),
             Rule::HostFolder => self.make_folder_private(value, at, folders),
             Rule::FieldPath => self.hide_node_address(value, at),
             Rule::Refused => self.refused.push(at.to_owned()),
@@ -139,11 +152,13 @@ impl Review {
         is_allowed
     }
 
-    fn keep_known_annotations(&mut self, value: &mut Value, at: &str) {
+    /// With the API group of an operator, the annotations for that operator stay too.
+    fn keep_known_annotations(&mut self, value: &mut Value, at: &str, group: Option<&str>) {
         let Value::Object(annotations) = value else { return };
         annotations.retain(|key, _| {
-            let is_known =
-                key.split_once('/').is_none_or(|(domain, _)| has_word(ANNOTATION_DOMAINS, domain));
+            let Some((domain, _)) = key.split_once('/') else { return true };
+            let is_known = has_word(ANNOTATION_DOMAINS, domain)
+                || group.is_some_and(|group| has_same_owner(domain, group));
             if !is_known {
                 self.changed.push((pointer::join(at, key), NO_CONTROLLERS));
             }
@@ -157,7 +172,13 @@ impl Review {
             return;
         }
 
-        let change = if is_of_kernel(source) { NO_KERNEL_FOLDER } else { PRIVATE_FOLDER };
+        let change = if is_of_kernel(source) {
+            NO_KERNEL_FOLDER
+        } else if may_be_file(source) {
+            FOLDER_FOR_FILE
+        } else {
+            PRIVATE_FOLDER
+        };
         if folders.move_inside(source) {
             self.changed.push((at.to_owned(), change));
         } else {
@@ -211,6 +232,18 @@ impl Review {
             self.changed.push((format!("{at}{mount}"), READ_ONLY));
         }
     }
+}
+
+/// Whether a pointer into an operator's resource is like `/spec/service/annotations` or
+/// `/spec/serviceAnnotations`.
+fn is_annotations_of_service(at: &str) -> bool {
+    let at = at.to_lowercase();
+    at.contains("service") && at.ends_with("annotations")
+}
+
+/// Whether two domains end in the same two labels.
+fn has_same_owner(domain: &str, other: &str) -> bool {
+    domain.rsplit('.').take(2).eq(other.rsplit('.').take(2))
 }
 
 /// Returns the names of the pod's volumes whose `hostPath` source is wanted.

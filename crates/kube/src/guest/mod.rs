@@ -13,25 +13,22 @@ mod tests;
 
 use crate::host_folders::HostFolders;
 use allowed::{
-    CLOUD_DOMAINS, Change, Effects, Field, HARMLESS, IS_MILDER, MAY_STOP_APPLICATIONS,
-    MAY_STOP_CLIENTS, PLAIN, Treatment, treatment_of,
+    CLOUD_DOMAINS, Change, Effects, FOLDER_FOR_FILE, Field, HARMLESS, IS_MILDER,
+    MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, ON_KIND, ONE_NODE, PLAIN, Treatment, treatment_of,
 };
-use classes::{ClassChoice, claim_specs, no_class_error};
-pub(super) use classes::{Classes, DeclaredStorage};
+use classes::{ClassChoice, no_class_error};
+pub(super) use classes::{Classes, DeclaredStorage, claim_specs, unclaimed_volumes};
 use fields::Review;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use redis_conformance_manifest::{Object, ObjectKey, Workload, is_operator_resource, pointer};
 use redis_conformance_target::{Capability, TargetError, Unsupported};
 use std::collections::BTreeSet;
 
-/// The end of each remark about a change that can cost a verdict.
-const REMEDY: &str = "; --target kind runs it as written";
-
 /// Prepares the objects of one scenario for an existing cluster.
 pub(super) struct Guest<'a> {
     folders: &'a HostFolders,
     classes: Classes,
-    /// The workloads that run a Redis or a Sentinel.
+    /// The workloads that run a Redis or a Sentinel, and the claims that they mount.
     servers: BTreeSet<ObjectKey>,
     /// The differences between the admitted objects and the manifests.
     pub(super) assumed: Vec<Assumption>,
@@ -84,8 +81,10 @@ impl<'a> Guest<'a> {
                 return Ok(self.leave_out(written, MAY_STOP_APPLICATIONS));
             }
             None if is_operator_resource(written) => {
-                require_no_refusal(written, &Review::of_operator_resource(&written.json))?;
-                return Ok(Some(written.clone()));
+                let mut copy = written.clone();
+                let review = Review::of_operator_resource(&mut copy.json, written.group());
+                self.record_review(written, &review)?;
+                return Ok(Some(copy));
             }
             None if written.is_custom_workload() => {
                 return Ok(self.leave_out(written, MAY_STOP_APPLICATIONS));
@@ -109,7 +108,12 @@ impl<'a> Guest<'a> {
         let mut copy = written.clone();
         let pod_spec = Workload::of(written).map(|workload| workload.pod_spec());
         let review = Review::of(&mut copy.json, fields, pod_spec.as_deref(), self.folders);
-        require_no_refusal(written, &review)?;
+        self.record_review(written, &review)?;
+        Ok(copy)
+    }
+
+    fn record_review(&mut self, written: &Object, review: &Review) -> Result<(), Unsupported> {
+        require_no_refusal(written, review)?;
 
         // The fields with the same change share one remark.
         let mut groups: Vec<(Change, Vec<&str>)> = Vec::new();
@@ -120,23 +124,32 @@ impl<'a> Guest<'a> {
             }
         }
         for (change, pointers) in groups {
-            self.record(written, &pointers, change.instead, change.effects);
+            self.record_change(written, &pointers, change);
         }
-        Ok(copy)
+        Ok(())
     }
 
     fn choose_storage_classes(&mut self, object: &mut Object) -> Result<(), Unsupported> {
+        if is_operator_resource(object)
+            && let Some(reason) = self.classes.risk_for_operator(&object.json)
+        {
+            return Err(no_class_error(object, "/spec", &reason));
+        }
+
         for spec in claim_specs(object) {
             let Some(claim) = object.json.pointer_mut(&spec) else { continue };
             let choice = self.classes.fit_claim(claim);
             match choice.map_err(|reason| no_class_error(object, &spec, &reason))? {
                 ClassChoice::AsWritten => {}
                 ClassChoice::Missing(class) => self.missing_classes.extend([class]),
-                ClassChoice::Replaced { class, had_volume } => {
+                ClassChoice::Replaced { class, had_volume, was_shared } => {
                     // A new volume may outlast more than the manifests' own, such as a folder.
                     let effects = if had_volume { IS_MILDER } else { HARMLESS };
                     let instead = format!("the cluster's class {class} stands in for it");
-                    self.record(object, &[&format!("{spec}/storageClassName")], &instead, effects);
+                    self.record(object, &format!("{spec}/storageClassName"), &instead, effects);
+                    if was_shared {
+                        self.record_change(object, &[&format!("{spec}/accessModes")], ONE_NODE);
+                    }
                 }
             }
         }
@@ -148,26 +161,61 @@ impl<'a> Guest<'a> {
         if let Some(pod) = object.json.pointer_mut(&spec)
             && let Some(instead) = self.classes.fit_priority(pod)
         {
-            self.record(object, &[&format!("{spec}/priorityClassName")], &instead, HARMLESS);
+            self.record(object, &format!("{spec}/priorityClassName"), &instead, HARMLESS);
         }
     }
 
-    /// Records one change to the fields at these JSON pointers.
-    fn record(&mut self, object: &Object, pointers: &[&str], instead: &str, effects: Effects) {
-        let mut names: Vec<String> = pointers.iter().map(|at| field_name(at)).collect();
-        names.sort();
-        names.dedup();
-        let names = names.join(", ");
-        let place = object.place_of(pointers.first().copied().unwrap_or_default());
-        let text = format!("{} at {place}: {names}: {instead}", object.key());
-
-        // A change to an application cannot explain what a running Redis does.
-        let is_application =
-            Workload::of(object).is_some() && !self.servers.contains(&object.key());
-        let effects = if is_application && hinders(effects) { MAY_STOP_CLIENTS } else { effects };
-        let subject = format!("{names} of {}", object.report_name());
-        self.assumed.extend(assumptions(&subject, &text, effects));
+    /// Records a change to one field that costs no verdict.
+    fn record(&mut self, object: &Object, at: &str, instead: &str, effects: Effects) {
+        let (subject, text) = describe(object, &[at], instead);
+        self.assumed.extend(assumptions(&subject, &text, effects, ON_KIND));
     }
+
+    /// Records one change to the fields at these JSON pointers.
+    fn record_change(&mut self, object: &Object, pointers: &[&str], change: Change) {
+        self.assumed.extend(records_of_change(object, pointers, change, &self.servers));
+    }
+}
+
+/// Returns the records for `hostPath` sources that may be files and have become folders. That also
+/// happens on kind.
+pub(super) fn folders_for_files(
+    object: &Object,
+    pointers: &[&str],
+    servers: &BTreeSet<ObjectKey>,
+) -> Vec<Assumption> {
+    records_of_change(object, pointers, FOLDER_FOR_FILE, servers)
+}
+
+fn records_of_change(
+    object: &Object,
+    pointers: &[&str],
+    change: Change,
+    servers: &BTreeSet<ObjectKey>,
+) -> Vec<Assumption> {
+    // A change to an application cannot explain what a running Redis does.
+    let has_owner = Workload::of(object).is_some() || object.kind() == "PersistentVolumeClaim";
+    let is_of_application = has_owner && !servers.contains(&object.key());
+    let effects = if is_of_application && hinders(change.effects) {
+        MAY_STOP_CLIENTS
+    } else {
+        change.effects
+    };
+
+    let (subject, text) = describe(object, pointers, change.instead);
+    assumptions(&subject, &text, effects, change.remedy)
+}
+
+/// Returns the subject and the text of the record for a change to these fields.
+fn describe(object: &Object, pointers: &[&str], instead: &str) -> (String, String) {
+    let mut names: Vec<String> = pointers.iter().map(|at| field_name(at)).collect();
+    names.sort();
+    names.dedup();
+    let names = names.join(", ");
+
+    let place = object.place_of(pointers.first().copied().unwrap_or_default());
+    let subject = format!("{names} of {}", object.report_name());
+    (subject, format!("{} at {place}: {names}: {instead}", object.key()))
 }
 
 /// Returns the records for an object that the user's role may not create, or `None` if the run
@@ -187,15 +235,15 @@ fn is_in_cloud_account(object: &Object) -> bool {
 
 fn left_out(object: &Object, reason: &str, effects: Effects) -> Vec<Assumption> {
     let text = format!("{} at {}: {reason}", object.key(), object.place);
-    assumptions(&object.report_name(), &text, effects)
+    assumptions(&object.report_name(), &text, effects, ON_KIND)
 }
 
 fn hinders(effects: Effects) -> bool {
     effects.iter().any(|(effect, _)| *effect == VerdictEffect::Hinders)
 }
 
-fn assumptions(subject: &str, text: &str, effects: Effects) -> Vec<Assumption> {
-    let text = format!("{text}{}", if hinders(effects) { REMEDY } else { "" });
+fn assumptions(subject: &str, text: &str, effects: Effects, remedy: &str) -> Vec<Assumption> {
+    let text = if hinders(effects) { format!("{text}; {remedy}") } else { text.to_owned() };
     let record = |&(effect, topic): &(VerdictEffect, VerdictTopic)| {
         Assumption::new(AssumptionKind::Ignored, effect, subject, &text).about(topic)
     };

@@ -210,6 +210,13 @@ fn claim(fields: &str) -> String {
     )
 }
 
+fn operator(metadata: &str, spec: &str) -> String {
+    format!(
+        "{{apiVersion: databases.a.io/v1, kind: Redis, metadata: {{name: a, {metadata}}}, spec: \
+         {{{spec}}}}}"
+    )
+}
+
 const ONCE: &str = "accessModes: [ReadWriteOnce],";
 
 #[rstest]
@@ -228,6 +235,38 @@ const ONCE: &str = "accessModes: [ReadWriteOnce],";
         ""
     ),
     "hostPath: an empty folder of this run"
+)]
+#[case::host_file(
+    pod("volumes: [{name: a, hostPath: {path: /srv/a.conf}}],", ""),
+    pod(
+        "volumes: [{name: a, hostPath: {path: /var/tmp/redis-conformance-r-1/srv/a.conf, type: \
+         DirectoryOrCreate}}],",
+        ""
+    ),
+    "what may be a file; supply by --with FILE"
+)]
+#[case::secrets_store(
+    pod("volumes: [{name: a, csi: {driver: secrets-store.csi.k8s.io, readOnly: true}}],", ""),
+    pod("volumes: [{name: a}],", ""),
+    "csi: an empty folder stands in for it"
+)]
+#[case::finalizer_of_an_operator(
+    operator("finalizers: [a.io/clean], annotations: {redis.a.io/b: c, copy.example/to: all}", ""),
+    operator("annotations: {redis.a.io/b: c}", ""),
+    "copy.example/to, finalizers: left out"
+)]
+#[case::dns_name_of_an_operator(
+    operator("", "service: {annotations: {dns.example/name: a}}, podAnnotations: {b.io/c: d}"),
+    operator("", "service: {annotations: {}}, podAnnotations: {b.io/c: d}"),
+    "dns.example/name: left out"
+)]
+#[case::class_for_several_nodes(
+    claim("accessModes: [ReadWriteMany], storageClassName: efs,")
+        + "\n---\n{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: a, metadata: \
+           {name: efs}}",
+    claim(&format!("{ONCE} storageClassName: standard,")),
+    "accessModes: ReadWriteOnce stands in for it, so pods on different nodes cannot share the \
+     volume; name a class"
 )]
 #[case::time_zone(
     pod(
@@ -374,6 +413,47 @@ fn a_claim_never_waits_for_a_volume_of_others() {
     guest.classes.storage.pop();
     let error = guest.admit(&parse(&claim(ONCE))[0]).unwrap_err().to_string();
     assert!(error.contains("no default storage class") && error.contains("Name: slow"), "{error}");
+}
+
+#[rstest]
+#[case::unclaimed(json!(null), true)]
+#[case::reserved_for_our_namespace(json!({ "namespace": "lent" }), true)]
+#[case::reserved_for_others(json!({ "namespace": "theirs" }), false)]
+#[case::bound(json!({ "namespace": "lent", "uid": "1" }), false)]
+fn a_claim_avoids_a_class_with_a_volume_that_it_could_bind(
+    #[case] claim_of_volume: Value,
+    #[case] is_avoided: bool,
+) {
+    let spec = json!({ "storageClassName": "standard", "claimRef": claim_of_volume });
+    let volume = json!({ "metadata": { "name": "orders" }, "spec": spec });
+    let folders = folders();
+    let mut guest = guest(&folders, &[]);
+    guest.classes.unclaimed = unclaimed_volumes(&[volume], Some("lent"));
+
+    let sent = guest.admit(&parse(&claim(ONCE))[0]).unwrap().unwrap();
+    assert_eq!(sent.str_at("/spec/storageClassName"), is_avoided.then_some("slow"));
+
+    guest.classes.storage.remove(1);
+    for written in [claim(ONCE), operator("", "")] {
+        let error = guest.admit(&parse(&written)[0]).err().map(|error| error.to_string());
+        assert_eq!(error.is_some_and(|text| text.contains("PersistentVolume orders")), is_avoided);
+    }
+}
+
+#[rstest]
+#[case("/srv/redis", "", false)]
+#[case("/srv/redis.conf", "", true)]
+#[case("/etc/machine-id", "", true)]
+#[case("/etc/redis", "Directory", false)]
+fn a_host_path_that_may_be_a_file_explains_a_failed_start(
+    #[case] path: &str,
+    #[case] path_type: &str,
+    #[case] expected: bool,
+) {
+    let volumes =
+        format!("volumes: [{{name: a, hostPath: {{path: {path}, type: '{path_type}'}}}}],");
+    let (_, records) = admit(&pod(&volumes, "")).unwrap();
+    assert_eq!(records.iter().any(Assumption::explains_failure), expected);
 }
 
 #[rstest]

@@ -231,6 +231,9 @@ mod tests {
     use redis_conformance_manifest::ManifestSet;
     use rstest::rstest;
 
+    /// The rule for keeping claims away from unclaimed volumes. A run also begins without it.
+    const VOLUME_RULES: &[RequiredRule] = &[needs("", &["persistentvolumes"], &["list"])];
+
     fn rule(groups: &[&str], resources: &[&str], verbs: &[&str]) -> ResourceRule {
         let owned = |list: &[&str]| list.iter().map(|&item| item.to_owned()).collect::<Vec<_>>();
         ResourceRule {
@@ -256,9 +259,9 @@ mod tests {
     }
 
     #[rstest]
-    #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES, PARTITION_RULES])]
+    #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES, PARTITION_RULES, VOLUME_RULES])]
     #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES, PARTITION_RULES])]
-    #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES])]
+    #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES, VOLUME_RULES])]
     fn the_roles_that_we_hand_out_give_what_is_needed_and_no_more(
         #[case] text: &str,
         #[case] kind: &str,

@@ -175,6 +175,12 @@ pub async fn terminate_container(
         Ok(_) => Ok(true),
         // The process had exited, but the pod's status did not show that yet.
         Err(FaultError::Target(TargetError::Missing(_))) => Ok(false),
+        Err(FaultError::Target(TargetError::Unsupported(mut lack))) => {
+            let seconds = grace.as_secs();
+            lack.reason =
+                format!("SIGTERM did not stop it within {seconds} s, and {}", lack.reason);
+            Err(TargetError::Unsupported(lack).into())
+        }
         Err(error) => Err(error),
     }
 }

@@ -124,6 +124,7 @@ impl SurvivalRun {
         }
 
         let is_graceful = deletion == Deletion::InOrder;
+        self.tracker.borrow_mut().has_deleted_gracefully |= is_graceful;
         let are_compose_services = workloads
             .iter()
             .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose));

@@ -83,6 +83,8 @@ pub struct RunTracker {
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
     /// cache.
     pub pods_on_stopped_nodes: Vec<String>,
+    /// Whether the run has deleted a pod gracefully, which `failover` does only in some cases.
+    pub has_deleted_gracefully: bool,
     /// Whether a Redis container of a Compose project was stopped, so that its name did not
     /// resolve.
     pub(super) has_stopped_a_redis: bool,

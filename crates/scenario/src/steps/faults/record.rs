@@ -10,7 +10,7 @@
 
 use super::pods::PodWatch;
 use crate::steps::World;
-use redis_conformance_base::assumption::Assumption;
+use redis_conformance_base::assumption::{Assumption, VerdictTopic};
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::observation::InjectedFault;
 use redis_conformance_survival::run::{SurvivalRun, tracker::RecoveryTimes};
@@ -291,6 +291,9 @@ impl World {
         self.stage.assumptions.extend(run.reboot_address_assumption());
         self.stage.assumptions.extend(run.down_address_assumption());
         self.stage.assumptions.extend(run.tracker.borrow().setup_assumptions.clone());
+        if run.tracker.borrow().has_deleted_gracefully {
+            self.stage.assumptions.mark_topic(VerdictTopic::Stop);
+        }
 
         // The tracker may have seen an injection, the effect of an operation, and a healing. The
         // times of the injection and the healing are taken out of it, so that each is recorded only
