@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 
 /// Programs and words of the shell that change the content of no file, except by a redirection.
 const HARMLESS_PROGRAMS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp chmod chown \
-                        continue cut date declare df dig dirname done du echo envsubst esac exit \
-                        export expr false fi for free function getent grep head hostname id jq \
-                        kill local logger ls md5sum mkdir mktemp nc nproc nslookup pgrep ping \
-                        printenv printf ps pwd read readlink readonly realpath return seq set \
-                        sha1sum sha256sum shift shopt sleep stat sync sysctl tail test touch tr \
-                        true type ulimit umask uname uniq unset wait wc which whoami";
+                        continue cut date df dig dirname du echo envsubst exit export expr false \
+                        for free getent grep head hostname id jq kill logger ls md5sum mkdir \
+                        mktemp nc nproc nslookup pgrep ping printenv printf ps pwd read readlink \
+                        realpath return seq set sha1sum sha256sum shift shopt sleep stat sync \
+                        sysctl tail test touch tr true type ulimit umask uname uniq unset wait wc \
+                        which whoami";
 
 /// Arguments with which `redis-cli` leaves the data as it is.
 const HARMLESS_CLI_ARGUMENTS: &[&str] = &[

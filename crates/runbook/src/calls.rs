@@ -5,24 +5,21 @@
 //! This scan lets a run report unsupported calls before it starts a scenario.
 
 use super::verbs::{has_variable_verb, refusal_by_docker, refusal_by_kubectl};
+use redis_conformance_shell::written_commands;
 use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    str::Chars,
 };
 
-/// Words that may come before the name of a program.
-const COMMAND_PREFIXES: &str =
-    "if then elif else while until do ! { {} time sudo exec env command nohup timeout watch xargs";
+/// Programs that run the command in their arguments, besides the wrappers that any script has.
+const LAUNCHERS: [&str; 3] = ["command", "watch", "xargs"];
 const SHELLS: [&str; 4] = ["sh", "bash", "source", "."];
 /// Programs that run commands which are not in a shell script, so we cannot scan them.
 const OPAQUE_RUNNERS: [&str; 8] =
     ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
 /// Larger scripts are not read.
 const MAX_SCRIPT_BYTES: u64 = 1 << 20;
-/// The deepest nesting of command substitutions and subshells that is followed.
-const MAX_DEPTH: usize = 16;
 
 /// The problems that the text of a script shows in its calls.
 #[derive(Default)]
@@ -87,14 +84,9 @@ struct CallScanner<'p> {
 
 impl CallScanner<'_> {
     fn scan_script(&mut self, script: &str) -> ScriptCalls {
-        let script = without_here_documents(script);
-
         let mut calls = ScriptCalls::default();
-        let closing_char = None;
-        let depth = 0;
-        for command in split_commands(&mut script.chars(), closing_char, depth) {
-            let Some(words) = shlex::split(&command) else { continue };
-            // In `sudo timeout 5 kubectl get pods`, three words come before the program.
+        for command in written_commands(script) {
+            let words = command.call();
             let prefix_count = words.iter().take_while(|word| is_prefix(word)).count();
             if let [program, arguments @ ..] = &words[prefix_count..] {
                 let command_calls = self.scan_command(program, arguments);
@@ -206,11 +198,10 @@ fn first_operand(arguments: &[String]) -> Option<usize> {
     arguments.iter().position(|word| !word.starts_with('-') && word != "pipefail")
 }
 
-/// Whether the word may come before a program's name: a keyword, an assignment, or a wrapper such
-/// as `timeout` with its flags and numbers.
+/// Whether the word is a launcher or one of its options, as in `xargs -n 1 -I {} kubectl`.
 fn is_prefix(word: &str) -> bool {
-    COMMAND_PREFIXES.split(' ').any(|prefix| prefix == word)
-        || word.contains('=')
+    LAUNCHERS.contains(&word)
+        || word == "{}"
         || word.starts_with(|first: char| first == '-' || first.is_numeric())
 }
 
@@ -236,100 +227,6 @@ fn read_shell_script(path: &Path) -> Option<String> {
         return None;
     }
     Some(text)
-}
-
-/// Removes the bodies of here-documents, and joins continuation lines.
-fn without_here_documents(script: &str) -> String {
-    let mut lines = script.lines();
-    let mut kept = Vec::new();
-    while let Some(line) = lines.next() {
-        kept.push(line);
-        if let Some(delimiter) = here_document_delimiter(line) {
-            // Skip the lines up to and including the delimiter.
-            lines.find(|line| line.trim() == delimiter);
-        }
-    }
-    kept.join("\n").replace("\\\n", " ")
-}
-
-/// Returns `END` for a line that contains `<<END`, `<<-END` or `<<'END'`.
-fn here_document_delimiter(line: &str) -> Option<&str> {
-    let (_, rest) = line.split_once("<<")?;
-    let is_here_string = rest.starts_with('<');
-    if is_here_string {
-        return None;
-    }
-
-    let word = rest.trim_start_matches('-').split_whitespace().next()?;
-    Some(word.trim_matches(['"', '\'']))
-}
-
-/// Splits a script into commands at each operator outside quotes, and drops its comments.
-///
-/// The function calls itself for a subshell or a command substitution, with the character that
-/// closes it as `closing_char`. The commands of a substitution are listed separately, and a
-/// placeholder replaces them in the surrounding command. For example, `echo $(kubectl get pods)`
-/// gives `kubectl get pods` and `echo $…`.
-fn split_commands(chars: &mut Chars<'_>, closing_char: Option<char>, depth: usize) -> Vec<String> {
-    let may_nest = depth < MAX_DEPTH;
-    let mut commands = Vec::new();
-    let mut command = String::new();
-    let mut open_quote = None;
-
-    while let Some(character) = chars.next() {
-        let follows_dollar = command.ends_with('$') && !command.ends_with("\\$");
-        let opens_substitution = character == '`' || (character == '(' && follows_dollar);
-
-        // `None` means outside all quotes. Escapes and substitutions also work in double quotes.
-        match (character, open_quote) {
-            // A backslash escapes the next character.
-            ('\\', None | Some('"')) => {
-                command.push(character);
-                command.extend(chars.next());
-            }
-            (_, None) if Some(character) == closing_char => break,
-            (_, None | Some('"')) if opens_substitution && may_nest => {
-                // Both forms become `$…`. The `$` of `$(` is already in the command.
-                let (inner_closing_char, placeholder) = match character {
-                    '`' => ('`', "$…"),
-                    _ => (')', "…"),
-                };
-                // `$((count + 1))` is a calculation, and holds no commands.
-                let is_arithmetic = chars.as_str().starts_with('(');
-                let inner_commands = split_commands(chars, Some(inner_closing_char), depth + 1);
-                if !is_arithmetic {
-                    commands.extend(inner_commands);
-                }
-                command.push_str(placeholder);
-            }
-            // A subshell.
-            ('(', None) if may_nest => {
-                commands.push(std::mem::take(&mut command));
-                commands.extend(split_commands(chars, Some(')'), depth + 1));
-            }
-            // A comment: skip the rest of the line.
-            ('#', None) if command.is_empty() || command.ends_with(' ') => {
-                chars.find(|skipped| *skipped == '\n');
-                commands.push(std::mem::take(&mut command));
-            }
-            // An operator ends the command. So does a bracket or backquote that nests too deeply.
-            ('\n' | ';' | '|' | '&' | '(' | ')' | '`', None) => {
-                commands.push(std::mem::take(&mut command));
-            }
-            ('"' | '\'', None) => {
-                open_quote = Some(character);
-                command.push(character);
-            }
-            (_, Some(quote)) if character == quote => {
-                open_quote = None;
-                command.push(character);
-            }
-            _ => command.push(character),
-        }
-    }
-
-    commands.push(command);
-    commands
 }
 
 #[cfg(test)]

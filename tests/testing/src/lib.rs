@@ -5,6 +5,7 @@
 
 pub mod made_up;
 pub mod registry;
+pub mod shell_scripts;
 
 use proptest::test_runner::{Config, RngSeed};
 use serde::de::DeserializeOwned;

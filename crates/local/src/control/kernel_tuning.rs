@@ -7,6 +7,7 @@
 use super::json::{list, strings, text};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use redis_conformance_manifest::Object;
+use redis_conformance_shell::{Operator, written_commands};
 use serde_json::Value;
 use std::path::{Component, Path};
 
@@ -137,17 +138,27 @@ fn only_tunes_kernel(container: &Value, folders: &[&str]) -> bool {
 }
 
 fn script_only_tunes_kernel(script: &str, folders: &[&str]) -> bool {
-    let script = normalize_script(script);
-    // With variables, subshells, background jobs or escapes, we cannot tell what the script does.
-    let has_unsupported_syntax = script.contains(['$', '`', '&', '<', '(', '\\']);
-    if has_unsupported_syntax {
+    // With variables, subshells or input, we cannot tell what the script does.
+    let mut code = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+    if code.any(|line| line.contains(['$', '`', '<', '('])) {
         return false;
     }
 
     let mut sets_any_parameter = false;
-    for command in script.split([';', '\n']) {
-        let words: Vec<&str> =
-            command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+    let mut words: Vec<&str> = Vec::new();
+    for command in &written_commands(script) {
+        words.extend(command.words.iter().map(String::as_str));
+        words.extend(command.output_file.iter().flat_map(|path| [">", path]));
+        match command.followed_by {
+            Operator::Background => return false,
+            Operator::Pipe => {
+                words.push("|");
+                continue;
+            }
+            Operator::End | Operator::And | Operator::Or => {}
+        }
+
+        let words = std::mem::take(&mut words);
         if sets_parameter(&words, folders) {
             sets_any_parameter = true;
         } else if !is_harmless_command(&words, folders) {
@@ -155,20 +166,6 @@ fn script_only_tunes_kernel(script: &str, folders: &[&str]) -> bool {
         }
     }
     sets_any_parameter
-}
-
-/// Drops comment lines, joins continued lines, turns `&&` and `||` into `;`, and makes `>` and `|`
-/// separate words.
-fn normalize_script(script: &str) -> String {
-    let lines: Vec<&str> =
-        script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
-    lines
-        .join("\n")
-        .replace("\\\n", " ")
-        .replace("&&", ";")
-        .replace("||", ";")
-        .replace('>', " > ")
-        .replace('|', " | ")
 }
 
 /// Whether the command sets a kernel parameter, with `sysctl` or by writing into one of `folders`.

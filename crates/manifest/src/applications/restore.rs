@@ -6,13 +6,14 @@ use crate::{
     redis::roles::{Redis, Variable, Volume},
 };
 use redis_conformance_base::products;
+use redis_conformance_shell::{WrittenCommand, written_commands};
 use std::collections::HashMap;
 
 /// Programs whose last argument is the destination.
 const COPY_PROGRAMS: [&str; 11] =
     ["cp", "mv", "install", "rsync", "scp", "rclone", "aws", "gsutil", "gcloud", "mc", "s3cmd"];
-/// Options and operators that are followed by the file to write.
-const OUTPUT_OPTIONS: [&str; 6] = [">", "-o", "-O", "--output", "--file", "--rdb"];
+/// Options that are followed by the file to write.
+const OUTPUT_OPTIONS: [&str; 5] = ["-o", "-O", "--output", "--file", "--rdb"];
 
 /// A container that restores the snapshot of a Redis from a backup.
 #[derive(Clone, Debug)]
@@ -202,36 +203,20 @@ fn converts_snapshot(script: &str) -> bool {
 
 /// Returns the paths that a script copies or downloads to.
 fn written_files(script: &str) -> impl Iterator<Item = String> {
-    script
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'))
-        .flat_map(|line| line.split([';', '&', '|']))
-        .filter_map(written_file)
+    written_commands(script).into_iter().filter_map(written_file)
 }
 
-/// Returns the path that one shell command writes, if it is a copy or has an output option.
-fn written_file(command: &str) -> Option<String> {
-    // Make `>` a word of its own, also in `cat backup>dump.rdb`.
-    let command = command.replace('>', " > ");
-    let words: Vec<&str> =
-        command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
-
-    // The operands end at a redirection. In `cp a b 2>/dev/null`, the `2` has become a word of its
-    // own, and would be taken for the destination.
-    let operands: Vec<&str> = words
-        .iter()
-        .copied()
-        .take_while(|word| *word != ">")
-        .filter(|word| !word.starts_with('-') && *word != "2")
-        .collect();
+/// Returns the path that one shell command writes, if it is a copy or has an output.
+fn written_file(command: WrittenCommand) -> Option<String> {
+    let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
+    let operands: Vec<&str> = words.iter().copied().filter(|word| !word.starts_with('-')).collect();
     let is_copy = words.iter().any(|word| COPY_PROGRAMS.contains(word));
     if is_copy && let [.., source, destination] = operands[..] {
         return copied_file(source, destination);
     }
 
-    let option_index = words.iter().position(|word| OUTPUT_OPTIONS.contains(word))?;
-    let output = *words.get(option_index + 1)?;
-    Some(output.to_owned())
+    let option_value = words.iter().skip_while(|word| !OUTPUT_OPTIONS.contains(word)).nth(1);
+    option_value.map(|path| (*path).to_owned()).or(command.output_file)
 }
 
 /// Returns the path of a copy. A destination without a dot in its name is taken to be a directory.

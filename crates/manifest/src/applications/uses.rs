@@ -579,7 +579,7 @@ fn purpose_from_config(redis: &Redis) -> Option<RedisPurpose> {
     }
 
     if is_append_only(redis) {
-        let evidence = "it has an append-only file on a lasting volume";
+        let evidence = "it has an append-only file on a volume";
         let place = &config.setting("appendonly")?.place;
         return Some(RedisPurpose::inferred(Use::Store, UseOrigin::Settings, evidence, place));
     }

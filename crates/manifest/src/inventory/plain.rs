@@ -12,7 +12,7 @@
 use super::{CandidateKind, DeploymentCandidate, rendered::RenderedPaths};
 use crate::{
     LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-    object::files,
+    object::{files, json},
     redis::{redis_content::is_about_redis, untested},
     render::{
         plan::{RenderPlan, hints_at_redis},
@@ -20,6 +20,7 @@ use crate::{
     },
 };
 use redis_conformance_base::{products::mentions_redis, root::Under as _};
+use serde_json::{Map, Value};
 use std::{
     cell::{LazyCell, OnceCell},
     collections::{BTreeSet, HashMap},
@@ -429,7 +430,9 @@ impl<'a> Grouping<'a> {
                 neighbors.extend(followers.filter(|other| !taken.contains(other.path.as_path())));
             }
             if file.has_redis() {
-                neighbors.extend(others.iter().copied());
+                let is_free =
+                    |other: &&PlainFile| !follows_another(other, file, &main_files, &others);
+                neighbors.extend(others.iter().copied().filter(is_free));
             }
 
             let needed = needed_files(file, without_redefinitions(file, neighbors));
@@ -578,11 +581,55 @@ fn is_lone_follower(file: &PlainFile, main_files: &[&PlainFile]) -> bool {
     !has_master || main_files.iter().any(|&main| are_alternatives(&[main, file]))
 }
 
-/// Keeps the neighbors that redefine no object of `file`, and none of an earlier neighbor.
+/// Whether a file has replicas or Sentinels of another main file than `main`. `others` may hold
+/// the Services by which they name their master.
+fn follows_another(
+    file: &PlainFile,
+    main: &PlainFile,
+    main_files: &[&PlainFile],
+    others: &[&PlainFile],
+) -> bool {
+    file.content() == FileContent::Followers
+        && main_files.len() > 1
+        && !follows(file, main, others)
+        && main_files.iter().any(|other| follows(file, other, others))
+}
+
+fn follows(followers: &PlainFile, main: &PlainFile, others: &[&PlainFile]) -> bool {
+    let supporting = others.iter().copied().filter(|other| other.is_supporting()).collect();
+    let files = without_redefinitions(main, supporting);
+    let roles = Roles::of(&combined_set(files.into_iter().chain([followers, main])));
+
+    let servers_in = |file: &PlainFile| {
+        let path = files::normalize_path(&file.path);
+        roles.servers().filter(move |server| *server.id.place.file == path)
+    };
+    servers_in(followers).any(|follower| servers_in(main).any(|it| follower.names_as_master(it)))
+}
+
+/// Whether one of the Services in `services` selects the pods of a workload in `file`.
+fn has_service_for(services: &PlainFile, file: &PlainFile) -> bool {
+    let mut services = services.written_objects().iter().filter(|it| it.kind() == "Service");
+    services.any(|service| {
+        let selector = json::map(&service.json, "/spec/selector");
+        let mut workloads = file.written_objects().iter().filter_map(Workload::of);
+        !selector.is_empty() && workloads.any(|workload| has_labels(&workload, selector))
+    })
+}
+
+fn has_labels(workload: &Workload<'_>, wanted: &Map<String, Value>) -> bool {
+    let pointer = format!("{}/metadata/labels", workload.template);
+    let labels = json::map(&workload.object.json, &pointer);
+    wanted.iter().all(|(name, value)| labels.get(name) == Some(value))
+}
+
+/// Keeps the neighbors that redefine no object of `file`, and none of an earlier neighbor. Those
+/// with a Service of `file` count as the earliest.
 fn without_redefinitions<'f>(
     file: &PlainFile,
-    neighbors: Vec<&'f PlainFile>,
+    mut neighbors: Vec<&'f PlainFile>,
 ) -> Vec<&'f PlainFile> {
+    neighbors.sort_by_cached_key(|neighbor| !has_service_for(neighbor, file));
     let mut defined: BTreeSet<ObjectKey> = file.keys().collect();
     let mut kept = Vec::new();
     for neighbor in neighbors {

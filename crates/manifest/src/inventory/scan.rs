@@ -442,9 +442,15 @@ fn classify(
     rendered_paths: &RenderedPaths<'_>,
     options: &LoadOptions,
 ) -> FileClass {
-    if let Ok(text) = &text
-        && is_compose_file(path, text, rendered_paths, options.root())
-    {
+    // A Compose file in a wrong encoding is still one, and loading it reports the encoding.
+    let has_services = |text: &str| is_compose_file(path, text, rendered_paths, options.root());
+    let is_compose = match &text {
+        Ok(text) => has_services(text),
+        Err(_) => {
+            files::read_text_in_any_encoding(path, options.root()).is_ok_and(|it| has_services(&it))
+        }
+    };
+    if is_compose {
         return if is_ignored { FileClass::Other } else { FileClass::Compose(path.to_owned()) };
     }
     if rendered_paths.is_read_by_kustomize_or_helm(path) || is_helmfile(path) {

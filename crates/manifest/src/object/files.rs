@@ -67,6 +67,23 @@ pub(crate) fn read_text(path: &Path, base_folder: &BaseFolder) -> Result<String,
         .map_err(|line| ManifestError::NotText { place: Place { line, ..Place::of_file(path) } })
 }
 
+/// Like [`read_text`], but also reads a file in a code page such as Windows-1252. Its letters
+/// beyond ASCII are taken for those of Latin-1.
+pub(crate) fn read_text_in_any_encoding(
+    path: &Path,
+    base_folder: &BaseFolder,
+) -> Result<String, ManifestError> {
+    let result = read_text(path, base_folder);
+    if matches!(result, Err(ManifestError::NotText { .. }))
+        && let Ok(bytes) = File::open(path.under(base_folder)).and_then(read_limited)
+        // A zero byte shows a binary file, such as one that git-crypt has encrypted.
+        && !bytes.contains(&0)
+    {
+        return Ok(bytes.into_iter().map(char::from).collect());
+    }
+    result
+}
+
 /// Reads at most one byte more than the limit, which shows the caller that there is too much.
 fn read_limited(reader: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(INITIAL_BUFFER_BYTES);

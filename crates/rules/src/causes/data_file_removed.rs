@@ -13,6 +13,7 @@ use redis_conformance_manifest::{
     roles::{Script, ScriptCommand},
 };
 use redis_conformance_observation::{events::Event, observation::ShardRecord, wordings::Logged};
+use redis_conformance_shell::written_commands;
 use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
@@ -117,13 +118,10 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
             continue;
         }
 
-        let rm_commands: Vec<&str> = line
-            .split([';', '&'])
-            .map(str::trim)
-            .filter(|part| part.split(' ').any(|word| word == "rm"))
-            .collect();
-        if let [rm_command] = rm_commands[..]
-            && rm_command.starts_with("rm ")
+        let mut rm_commands = written_commands(&line);
+        rm_commands.retain(|command| command.words.iter().any(|word| word == "rm"));
+        if let [only] = &rm_commands[..]
+            && let Some(rm_command) = line.get(only.span.clone()).filter(|it| it.starts_with("rm "))
         {
             return Some(vec![Edit::replace(&place, /* after */ "", rm_command, "true")]);
         }

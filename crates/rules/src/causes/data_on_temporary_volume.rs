@@ -22,9 +22,11 @@ pub(crate) const RULE: CauseRule = CauseRule {
     title: "The data is on a volume that can be lost or left behind",
     category: Category::NoVolume,
     explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath \
-                  stays on its node. An anonymous volume is left behind by `docker compose down`.",
+                  stays on its node, and many hosts empty their `/tmp` at boot. An anonymous \
+                  volume is left behind by `docker compose down`.",
     fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts \
           empty.",
+    predict: |facts| Vec::from_iter(predict_loss_at_boot(facts)),
     confirm,
     check: |facts| check(facts).map(Explanation::fix_endangers_data),
     bad_and_good_example: Some([
@@ -133,6 +135,23 @@ fn mount_advice(directory: &str) -> String {
     format!("Mount this volume at {directory}. Copy the data first: the volume is empty.")
 }
 
+/// Predicts the loss of data in the host's `/tmp`. No run shows it, because the volume that stands
+/// in for that folder outlasts a reboot.
+fn predict_loss_at_boot(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let data = &facts.redis.data;
+    let place = data.place_in_host_tmp(facts.objects, &facts.workload(&facts.redis.server)?)?;
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    let keeps_data = append_only || (saves_snapshots && !facts.usage.is_explicit_cache());
+    if !keeps_data || facts.redis.unknown_dir.is_some() {
+        return None;
+    }
+
+    let why = format!("{} is in /tmp of the host, which many hosts empty at boot", data.dir);
+    let fix = "Use a folder outside /tmp, such as one in /var/lib. Copy the data first: the new \
+               folder starts empty.";
+    Some(facts.blame_redis(why).at(place).fix(fix).fix_endangers_data())
+}
+
 /// Predicts the loss from the manifests alone, for a Redis that does not replicate.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
@@ -190,7 +209,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let object = facts.redis_workload()?;
     let data = &facts.redis.data;
-    if facts.pod_count() != 1 {
+    let workload = facts.workload(&facts.redis.server)?;
+    if facts.pod_count() != 1 || data.place_in_host_tmp(facts.objects, &workload).is_some() {
         return None;
     }
     if object.is_of_compose() {
@@ -203,7 +223,7 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
     }
 
     let volume_name = object.str_at(&format!("{}/name", data.mount))?;
-    let (pointer, _) = facts.workload(&facts.redis.server)?.volume(volume_name)?;
+    let (pointer, _) = workload.volume(volume_name)?;
     let (new_volume, claim_edits) = facts.volume_with_claim(volume_name)?;
     let mut edits = vec![Edit::set(object, &pointer, new_volume)];
     edits.extend(claim_edits);

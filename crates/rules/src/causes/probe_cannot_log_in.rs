@@ -67,7 +67,7 @@ fn describe_wrong_login(
     // The first command calls a script if the probe runs in a shell.
     let has_shell = commands.first()?.calls_recorded_script;
     let redis_cli = commands.iter().find(|command| command.is_redis_cli())?;
-    let sent_password = password_argument(redis_cli);
+    let sent_password = redis_cli.redis_cli()?.password();
     let environment = facts.objects.environment(&facts.container(server)?);
 
     if let Some(argument) = sent_password
@@ -92,12 +92,6 @@ fn describe_wrong_login(
         return Some("no password".to_owned());
     }
     None
-}
-
-/// Returns the argument after `-a` or `--pass`.
-fn password_argument(redis_cli: &ScriptCommand) -> Option<&str> {
-    let arguments = redis_cli.arguments().iter().map(String::as_str);
-    arguments.skip_while(|word| !["-a", "--pass"].contains(word)).nth(1)
 }
 
 /// Whether a command has the password, an unknown value, a URL with a login, or another way to log

@@ -18,6 +18,7 @@ use redis_conformance_manifest::{
     roles::{ParentProcess, Server, server_commands},
 };
 use redis_conformance_observation::{events::Event, observation::ContainerLog, wordings::Logged};
+use redis_conformance_shell::{WrittenCommand, written_commands};
 use redis_conformance_verdicts::{finding::Finding, survival::Cause};
 
 pub(super) const RULE: CauseRule = CauseRule {
@@ -145,8 +146,11 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     for (line, place) in start_lines {
         let command = server_commands(&line).into_iter().next()?;
         let before_program = &line[..command.program_span.start];
-        let command_prefix = before_program.rsplit([';', '&', '|']).next()?;
-        if command_prefix.split_whitespace().any(|word| word == "exec") {
+        let is_exec_of_server = |written: &WrittenCommand| {
+            written.span.contains(&command.program_span.start)
+                && written.words.iter().any(|it| it == "exec")
+        };
+        if written_commands(&line).iter().any(is_exec_of_server) {
             continue;
         }
 

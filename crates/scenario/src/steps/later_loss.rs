@@ -9,8 +9,9 @@
 use crate::steps::{StepResult, World, caveat};
 use redis_conformance_manifest::{
     Container, ObjectIndex, Roles,
-    roles::{HostCall, Script, ScriptCommand, Server, has_words},
+    roles::{HostCall, Script, ScriptCommand, Server, commands_of},
 };
+use redis_conformance_shell::KeyDeletion;
 use redis_conformance_survival::run::peers;
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
@@ -251,45 +252,22 @@ fn is_cron_entry(line: &str) -> bool {
 
 /// Whether the text of a shell script empties a database, or lists and removes keys.
 fn deletes_with_redis_cli(script: &str) -> bool {
-    // `-cli ` matches `redis-cli` and the clients of its forks, such as `valkey-cli`.
-    let cli_lines: Vec<&str> = script
-        .lines()
-        .filter(|line| line.contains("-cli ") && !line.trim_start().starts_with('#'))
-        .collect();
-
-    let sends_any = |names: &[&str]| cli_lines.iter().any(|line| has_any_word(line, names));
-    sends_any(&FLUSH_COMMANDS) || (sends_any(&LIST_COMMANDS) && sends_any(&REMOVE_COMMANDS))
-}
-
-fn has_any_word(line: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| has_words(line, word))
+    find_deleting_command(&commands_of(&["sh", "-c", script].map(Into::into))).is_some()
 }
 
 /// Finds a command that empties a database, or that removes keys which the script has listed.
 fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
-    let cli_commands: Vec<&ScriptCommand> =
-        commands.iter().filter(|command| command.is_redis_cli()).collect();
-
-    // An `ACL` command names `FLUSHALL` only to allow or forbid it.
-    let flush_command = cli_commands
-        .iter()
-        .copied()
-        .find(|command| is_given_any(command, &FLUSH_COMMANDS) && !command.has_argument("acl"));
-    if flush_command.is_some() {
-        return flush_command;
+    let flush = commands.iter().find(|command| command.deleted_keys() == Some(KeyDeletion::All));
+    let lists_keys = |command: &ScriptCommand| {
+        command.redis_cli().is_some()
+            && ["keys", "scan"].iter().any(|it| command.contains_words(it))
+    };
+    if flush.is_some() || !commands.iter().any(lists_keys) {
+        return flush;
     }
 
-    let lists_keys = cli_commands.iter().any(|command| is_given_any(command, &["keys", "scan"]));
-    if !lists_keys {
-        return None;
-    }
-    // The removal may be in any command, as in `redis-cli keys '*' | xargs redis-cli del`.
-    commands.iter().find(|command| is_given_any(command, &["del", "unlink", "expire", "pexpire"]))
-}
-
-/// Whether the command line or the input of the command contains one of these words.
-fn is_given_any(command: &ScriptCommand, words: &[&str]) -> bool {
-    words.iter().any(|word| command.contains_words(word))
+    // Any command may write the requests, as in `… | sed 's/^/DEL /' | redis-cli`.
+    commands.iter().find(|command| KeyDeletion::in_requests(&command.lines().join("\n")).is_some())
 }
 
 #[cfg(test)]

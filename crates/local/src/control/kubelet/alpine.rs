@@ -12,6 +12,7 @@ use super::super::{
 use redis_conformance_base::products;
 use redis_conformance_images::{netcat, shell};
 use redis_conformance_manifest::{ImageRef, ManifestSet, Object, ObjectIndex, Place, Workload};
+use redis_conformance_shell::written_commands;
 use serde_json::Value;
 use std::{io, path::Path};
 
@@ -103,11 +104,12 @@ fn exec_last_command(command: &mut [String]) {
     // The script follows `sh` and `-c`.
     let script = &mut command[shell_index + 2];
 
-    let starts = command_offsets(script.trim_end_matches([' ', ';']));
-    let last_start = starts.last().copied().unwrap_or_default();
-    let sets_trap = starts.iter().any(|&start| program_name(&script[start..]) == "trap");
-    if starts_server(program_name(&script[last_start..])) && !sets_trap {
-        script.insert_str(last_start, "exec ");
+    let commands = written_commands(script);
+    let Some(last) = commands.last().filter(|last| last.call() == last.words) else { return };
+    let ends_script = script.trim_end_matches([' ', ';']).len() <= last.span.end;
+    let sets_trap = commands.iter().any(|command| command.program() == "trap");
+    if starts_server(last.program()) && ends_script && !sets_trap {
+        script.insert_str(last.span.start, "exec ");
     }
 }
 
@@ -116,44 +118,10 @@ fn is_shell_call(program: &str, options: &str) -> bool {
     program.rsplit('/').next() == Some("sh") && options.starts_with('-') && options.ends_with('c')
 }
 
-/// Returns the first word of a command, without its directory.
-fn program_name(command: &str) -> &str {
-    let path = command.split_whitespace().next().unwrap_or_default();
-    path.rsplit('/').next().unwrap_or_default()
-}
-
 fn starts_server(program: &str) -> bool {
     products::is_redis_with_suffix(program, "-server")
         || products::is_redis_with_suffix(program, "-sentinel")
         || program == "docker-entrypoint.sh"
-}
-
-/// Returns the byte offsets at which the commands of a script start: 0, and the offset after each
-/// separator outside quotes and parentheses.
-fn command_offsets(script: &str) -> Vec<usize> {
-    let mut starts = vec![0];
-    let mut open_quote = None;
-    let mut parenthesis_depth = 0_usize;
-    let mut characters = script.char_indices();
-    while let Some((offset, character)) = characters.next() {
-        match (open_quote, character) {
-            // A backslash escapes the next character.
-            (None | Some('"'), '\\') => {
-                characters.next();
-            }
-            // The `&` of a redirection such as `2>&1` is no separator.
-            (None, '>') if script[offset..].starts_with(">&") => {
-                characters.next();
-            }
-            (Some(open), _) if open == character => open_quote = None,
-            (None, '\'' | '"' | '`') => open_quote = Some(character),
-            (None, '(') => parenthesis_depth += 1,
-            (None, ')') => parenthesis_depth = parenthesis_depth.saturating_sub(1),
-            (None, ';' | '&' | '|' | '\n') if parenthesis_depth == 0 => starts.push(offset + 1),
-            _ => {}
-        }
-    }
-    starts
 }
 
 #[cfg(test)]

@@ -175,11 +175,6 @@ impl Guard {
             None => Ok(()),
         }
     }
-
-    /// Whether no reference has been followed to get here.
-    pub(crate) fn is_at_top(&self) -> bool {
-        self.chain.is_empty()
-    }
 }
 
 /// Returns the absolute path of a file or folder, with all links resolved. A path that does not

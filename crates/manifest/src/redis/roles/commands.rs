@@ -1,22 +1,21 @@
 //! Lists the commands that run in a Redis or Sentinel container and in the init containers before
 //! it.
 //!
-//! The rules that check manifests search these commands. Nothing is executed: a [`ScriptReader`]
-//! reads the shell scripts, and follows calls into other mounted scripts. Comments and log messages
-//! are left out. A [`Guard`] limits how much work the reading may take.
+//! The rules that check manifests search these commands. Nothing is executed: the shell scripts are
+//! read, with the mounted scripts that they call. Comments, log messages and branches that never
+//! run are left out.
 
 use super::{
-    disk::WrittenFiles,
+    disk::ContainerMachine,
     environment,
+    launch::{ScriptWord, ServerLaunch, StartedProgram},
     mounted::{self, MountedFile},
     program,
-    script::{
-        ParentProcess, ScriptCommand, ScriptReader, ScriptWord, ServerLaunch, StartedProgram,
-        has_words,
-    },
+    script::{ScriptCommand, ScriptWalk},
     service_links::ServiceLinks,
 };
 use crate::{Container, ObjectIndex, Workload, object::guard::Guard};
+use redis_conformance_shell::{Files, ParentProcess, has_words};
 
 /// The fields of a container that hold a hook or a probe.
 const HANDLER_FIELDS: [&str; 5] =
@@ -45,7 +44,7 @@ impl Script {
     pub fn read_up_to(index: &ObjectIndex<'_>, main_container: &Container<'_>) -> Vec<Self> {
         let links = ServiceLinks::new(index);
         // The containers share these, because an init container may write a script for a later one.
-        let mut written_files = WrittenFiles::new();
+        let mut written_files = Files::default();
         containers_up_to(main_container)
             .iter()
             .map(|container| Self::read(index, &links, container, &mut written_files))
@@ -58,19 +57,13 @@ impl Script {
         let links = ServiceLinks::new(index);
         let environment = environment::variables_within(&guard, index, container);
         let files = mounted::files(index, container);
-        let mut written_files = WrittenFiles::new();
-        let (mut reader, start_command) = program::prepare_reader(
-            &links,
-            container,
-            &environment,
-            &files,
-            &mut written_files,
-            &guard,
-        );
+        let (machine, start_command) =
+            program::prepare_start(index, &links, container, &environment, &files, &guard);
 
-        let mut commands = reader.list_commands(start_command.words);
+        let start = ScriptWalk::new(&machine, start_command.words, Files::default());
+        let mut commands = start.commands();
         for field in HANDLER_FIELDS {
-            commands.extend(reader.list_commands(handler_words(container, field)));
+            commands.extend(handler_walk(&machine, container, field, &start).commands());
         }
         commands
     }
@@ -104,24 +97,21 @@ impl Script {
         index: &ObjectIndex<'_>,
         links: &ServiceLinks<'_>,
         container: &Container<'_>,
-        written_files: &mut WrittenFiles,
+        written_files: &mut Files,
     ) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, index, container);
         let files = mounted::files(index, container);
-        let (mut reader, start_command) =
-            program::prepare_reader(links, container, &environment, &files, written_files, &guard);
+        let (machine, start_command) =
+            program::prepare_start(index, links, container, &environment, &files, &guard);
 
-        // The reader collects launches and missing scripts across all its calls, so each is looked
-        // at before later commands add to it. Only the start counts for the launches.
-        let start = reader.list_commands(start_command.words);
-        let launches = std::mem::take(&mut reader.launches);
-        let post_start = reader.list_commands(handler_words(container, "lifecycle/postStart"));
-
+        let walk = ScriptWalk::new(&machine, start_command.words, std::mem::take(written_files));
+        let start = walk.commands();
+        let post_start = handler_walk(&machine, container, "lifecycle/postStart", &walk);
+        let pre_stop = handler_walk(&machine, container, "lifecycle/preStop", &walk);
         // If a part of the start is hidden in the image, it may call any of the mounted scripts.
-        let may_run_any_script =
-            start_command.is_configured_by_image || !reader.missing_scripts.is_empty();
-        let pre_stop = reader.list_commands(handler_words(container, "lifecycle/preStop"));
+        let may_run_any_script = start_command.is_configured_by_image
+            || [&walk, &post_start].iter().any(|walk| walk.missing_script().is_some());
 
         let mut possible_at_start = Vec::new();
         let mut other_files = Vec::new();
@@ -129,16 +119,18 @@ impl Script {
             if !is_script(file) {
                 other_files.push(file.clone());
             } else if may_run_any_script || is_named_by(file, &start) {
-                possible_at_start.extend(commands_of_file(&mut reader, file));
+                possible_at_start.extend(commands_of_file(&machine, file));
             }
         }
 
+        let launches = walk.launches();
+        *written_files = walk.0.files.for_next_machine();
         Self {
             pointer: container.pointer.clone(),
             is_init: container.init,
             start,
-            post_start,
-            pre_stop,
+            post_start: post_start.commands(),
+            pre_stop: pre_stop.commands(),
             possible_at_start,
             launches,
             non_script_files: other_files,
@@ -205,23 +197,26 @@ fn containers_up_to<'s>(main_container: &Container<'s>) -> Vec<Container<'s>> {
     containers
 }
 
-/// Returns the words of the `exec` command of a hook or a probe.
-fn handler_words(container: &Container<'_>, field: &str) -> Vec<ScriptWord> {
-    let mut words = Vec::new();
+/// Walks the `exec` command of a hook or a probe, which finds the files that the start has written.
+fn handler_walk(
+    machine: &ContainerMachine<'_>,
+    container: &Container<'_>,
+    field: &str,
+    start: &ScriptWalk,
+) -> ScriptWalk {
+    let mut words: Vec<ScriptWord> = Vec::new();
     for (pointer, item) in container.items(&format!("{field}/exec/command")) {
         if let Some(word) = item.as_str() {
             words.push((word.to_owned(), container.workload.object.place_of(&pointer)));
         }
     }
-    words
+    ScriptWalk::new(machine, words, start.0.files.clone())
 }
 
-/// Returns the commands that `sh FILE` would run.
-fn commands_of_file(reader: &mut ScriptReader<'_>, file: &MountedFile) -> Vec<ScriptCommand> {
-    reader.list_commands(vec![
-        ("sh".to_owned(), file.place.clone()),
-        (file.path.clone(), file.place.clone()),
-    ])
+/// Returns the commands that `sh FILE` may run with any arguments.
+fn commands_of_file(machine: &ContainerMachine<'_>, file: &MountedFile) -> Vec<ScriptCommand> {
+    let words = ["sh", &file.path].map(|word| (word.to_owned(), file.place.clone()));
+    ScriptWalk::new(machine, words.to_vec(), Files::default()).commands_of_all_branches()
 }
 
 fn is_script(file: &MountedFile) -> bool {

@@ -6,18 +6,22 @@
 //! `$HOSTNAME`) is enclosed in the marks [`UNRESOLVED_START`] and [`UNRESOLVED_END`]. A [`Guard`]
 //! stops include cycles and limits how much is read.
 
-use super::{
-    disk::TextParts,
-    unresolved::{
-        UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
-    },
-};
+use super::launch::place_of;
 use crate::{
     Place,
     object::guard::{Guard, GuardError},
 };
 use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
-use std::{borrow::Cow, collections::BTreeMap, iter::Peekable, str::Chars};
+use redis_conformance_shell::{
+    Piece, Text, UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved,
+    without_marks,
+};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    iter::Peekable,
+    str::Chars,
+};
 
 /// Redis's default `save` points, as (seconds, changes).
 const DEFAULT_SAVE_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000)];
@@ -26,6 +30,10 @@ const DEFAULT_SAVE_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000
 /// `slave` is the old word of Redis, and `primary` the word of Valkey.
 const ALIASES: [(&str, &str); 3] =
     [("slave", "replica"), ("primaryauth", "masterauth"), ("primaryuser", "masteruser")];
+
+/// The settings of which each line counts, and not only the last.
+const REPEATED_SETTINGS: [&str; 6] =
+    ["client-output-buffer-limit", "loadmodule", "rename-command", "save", "sentinel", "user"];
 
 /// Returns the one name under which a setting is known here: `replicaof` for `slaveof`.
 #[must_use]
@@ -72,6 +80,8 @@ pub struct Config {
     /// hostPath. That volume is empty in a test run, so the file is missing there.
     pub outside: Option<Unknown>,
     unknown_lines: Vec<UnknownLine>,
+    /// The settings whose value depends on the branch that a start script takes.
+    undecided: BTreeMap<String, Unknown>,
     /// The number of lines so far, known or unknown. It gives each new line its `order`.
     line_count: usize,
     longest_file: Option<LongestFile>,
@@ -95,7 +105,7 @@ struct LongestFile {
 }
 
 /// Returns the content of the file at a path, or `None` if there is no such file.
-pub(super) type OpenFile<'o> = &'o dyn Fn(&str) -> Option<TextParts>;
+pub(super) type OpenFile<'o> = &'o dyn Fn(&str) -> Option<Text>;
 
 impl Config {
     /// Returns the line of a setting that is in force, which is the last one.
@@ -168,6 +178,10 @@ impl Config {
             return Some(Unknown { why, place: setting.place.clone() });
         }
 
+        if let Some(reason) = self.undecided.get(usual_setting_name(name).as_ref()) {
+            return Some(reason.clone());
+        }
+
         // An unknown line, such as the `include` of a missing file, may set anything. It matters if
         // it comes after the setting's own line, or if the setting has no line.
         let overriding_line = self
@@ -220,13 +234,113 @@ impl Config {
     }
 
     fn append_line(&mut self, name: &str, values: &[String], place: Place) {
-        self.line_count += 1;
         let is_unresolved = values.iter().any(|value| has_unresolved_part(value));
         let values = values.iter().map(|value| without_marks(value)).collect();
-        let setting = Setting { values, place, open: is_unresolved, order: self.line_count };
+        let setting = Setting { values, place, open: is_unresolved, order: 0 };
+        self.append_setting(&usual_setting_name(&name.to_lowercase()), setting);
+    }
 
-        let name = usual_setting_name(&name.to_lowercase()).into_owned();
-        self.settings.entry(name).or_default().push(setting);
+    fn append_setting(&mut self, name: &str, setting: Setting) {
+        let turns_snapshots_off = name == "save" && setting.values.concat().is_empty();
+        if !REPEATED_SETTINGS.contains(&name) || turns_snapshots_off {
+            self.undecided.remove(name);
+        }
+
+        self.line_count += 1;
+        let setting = Setting { order: self.line_count, ..setting };
+        self.settings.entry(name.to_owned()).or_default().push(setting);
+    }
+
+    /// Returns the values of the lines of a setting that count.
+    fn effective_values(&self, name: &str) -> Vec<&[String]> {
+        let count = if REPEATED_SETTINGS.contains(&name) { usize::MAX } else { 1 };
+        self.settings(name).iter().rev().take(count).map(|line| line.values.as_slice()).collect()
+    }
+
+    /// Returns why each setting is unknown that may differ between two branches of a start script.
+    /// Both hold only the lines that they add to `self`.
+    fn differences(&self, branches: [&Self; 2]) -> BTreeMap<String, Unknown> {
+        let mut differences = BTreeMap::new();
+        let names = branches
+            .iter()
+            .flat_map(|branch| branch.settings.keys().chain(branch.undecided.keys()));
+        for name in names.collect::<BTreeSet<_>>() {
+            let is_repeated = REPEATED_SETTINGS.contains(&name.as_str());
+            let [first, second] = branches.map(|branch| {
+                if is_repeated || branch.setting(name).is_some() { branch } else { self }
+            });
+
+            let mut reason =
+                [branches[0], branches[1], first, second].iter().find_map(|it| it.unknown(name));
+            if first.effective_values(name) != second.effective_values(name)
+                && let Some(setting) = branches.iter().find_map(|branch| branch.setting(name))
+            {
+                let why = format!("{name} depends on a branch of its start script");
+                reason.get_or_insert(Unknown { why, place: setting.place.clone() });
+            }
+            differences.extend(reason.map(|reason| (name.clone(), reason)));
+        }
+        differences
+    }
+
+    /// Makes each setting unknown that another way to start the server may give another value.
+    pub(super) fn doubt_differences(&mut self, other: &Self) {
+        self.undecided.extend(Self::default().differences([self, other]));
+        // These are left for the settings that neither writes.
+        let unknown_lines = other.unknown_lines.iter().cloned();
+        self.unknown_lines.splice(..0, unknown_lines.map(|line| UnknownLine { order: 0, ..line }));
+    }
+
+    /// Appends the lines of both branches of a start script, so that rules find all that it may
+    /// write. A setting stays known only if it is the same after each of them.
+    fn append_branches(&mut self, branches: [Self; 2]) {
+        let differences = self.differences(branches.each_ref());
+        for line in branches.iter().flat_map(|branch| &branch.unknown_lines) {
+            self.add_unknown_line(line.reason.why.clone(), line.reason.place.clone());
+        }
+
+        let [mut first, second] = branches;
+        first.settings.retain(|name, _| {
+            differences.contains_key(name) || !second.settings.contains_key(name)
+        });
+        for branch in [first, second] {
+            for (name, lines) in branch.settings {
+                lines.into_iter().for_each(|line| self.append_setting(&name, line));
+            }
+            self.files.extend(branch.files);
+            self.missing.extend(branch.missing);
+            self.include_cycle = self.include_cycle.take().or(branch.include_cycle);
+            if let Some(file) = branch.longest_file {
+                self.note_file(file);
+            }
+        }
+        self.undecided.extend(differences);
+    }
+
+    fn note_file(&mut self, file: LongestFile) {
+        if self.longest_file.as_ref().is_none_or(|longest| longest.length < file.length) {
+            self.longest_file = Some(file);
+        }
+    }
+
+    /// Appends a file or the standard input. It has several pieces if a script has put it together,
+    /// as with `echo … >> redis.conf`.
+    pub(super) fn read_text(&mut self, text: &Text, guard: &Guard, open_file: OpenFile<'_>) {
+        for piece in text.pieces() {
+            match piece {
+                Piece::Lines(lines, line_above) => {
+                    let origin = place_of(line_above);
+                    let start = Place { line: origin.line.max(1), ..origin.clone() };
+                    self.note_file(LongestFile { length: lines.len(), start });
+                    self.read(lines, &origin, /* is_argument */ false, guard, open_file);
+                }
+                Piece::Either(texts) => self.append_branches(texts.each_ref().map(|text| {
+                    let mut branch = Self::default();
+                    branch.read_text(text, guard, open_file);
+                    branch
+                })),
+            }
+        }
     }
 
     /// Appends the lines of a text and of the files that it includes. A missing file is recorded.
@@ -317,7 +431,7 @@ impl Config {
         open_file: OpenFile<'_>,
     ) -> Result<(), GuardError> {
         let guard = guard.follow(path)?;
-        let Some(parts) = open_file(path) else {
+        let Some(text) = open_file(path) else {
             let why = format!(
                 "its configuration is in {}, which no file of these manifests holds",
                 without_marks(path)
@@ -327,18 +441,9 @@ impl Config {
             return Ok(());
         };
 
-        guard.spend_texts(parts.iter().flat_map(|(text, _)| text.lines()))?;
+        guard.spend_texts(text.all_lines().iter().flat_map(|(lines, _)| lines.lines()))?;
         self.files.push(path.to_owned());
-
-        // A file has several parts if a script has put it together, as with `echo … >> redis.conf`.
-        for (text, origin) in parts {
-            if self.longest_file.as_ref().is_none_or(|longest| longest.length < text.len()) {
-                let start = Place { line: origin.line.max(1), ..origin.clone() };
-                self.longest_file = Some(LongestFile { length: text.len(), start });
-            }
-            let is_argument = false;
-            self.read(&text, &origin, is_argument, &guard, open_file);
-        }
+        self.read_text(&text, &guard, open_file);
         Ok(())
     }
 
@@ -497,13 +602,15 @@ fn is_taken_as_value(arguments: &[(String, Place)], index: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::redis::roles::launch::location_of;
     use rstest::rstest;
 
     fn config(text: &str) -> Config {
         let mut config = Config::default();
         let included = |path: &str| {
-            (path == "/b.conf")
-                .then(|| vec![("port 7000\nappendonly yes\n".to_owned(), Place::of_file("b.conf"))])
+            (path == "/b.conf").then(|| {
+                Text::new("port 7000\nappendonly yes\n", location_of(&Place::of_file("b.conf")))
+            })
         };
         config.read(
             text,

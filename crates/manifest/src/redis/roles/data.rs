@@ -1,8 +1,8 @@
 //! Finds the volume behind a directory of a container, such as the data directory of Redis. This
 //! decides whether the files in that directory outlive the pod.
 
-use super::unresolved::has_unresolved_part;
 use crate::{Container, Object, ObjectIndex, ObjectKey, Place, Workload, json};
+use redis_conformance_shell::normalize_path;
 use serde_json::Value;
 
 /// The default storage classes of kind, minikube, k3s, Docker Desktop and AKS.
@@ -207,30 +207,59 @@ impl Data {
     /// Whether the directory is on a hostPath of the pod, or on a claim that may bind a hostPath
     /// without node affinity.
     pub fn may_be_on_host_path(&self, index: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
-        match &self.volume {
-            Volume::HostPath { .. } => true,
+        matches!(self.volume, Volume::HostPath { .. })
+            || self.bindable_volumes(index, workload).into_iter().any(Object::is_unpinned_host_path)
+    }
+
+    /// Returns the location that puts the directory into `/tmp` of its host, if one does.
+    pub fn place_in_host_tmp(
+        &self,
+        index: &ObjectIndex<'_>,
+        workload: &Workload<'_>,
+    ) -> Option<Place> {
+        const HOST_PATH: &str = "/hostPath/path";
+        let object = workload.object;
+        if let Volume::HostPath { path } = &self.volume {
+            let (pointer, _) = workload.volume(object.str_at(&format!("{}/name", self.mount))?)?;
+            return is_within(path, "/tmp").then(|| object.place_of(&(pointer + HOST_PATH)));
+        }
+
+        let pointer = format!("/spec{HOST_PATH}");
+        let volumes = self.bindable_volumes(index, workload);
+        let is_in_tmp = |volume: &&Object| is_within(json::text(&volume.json, &pointer), "/tmp");
+        match volumes.first() {
+            Some(volume) if volumes.iter().all(is_in_tmp) => Some(volume.place_of(&pointer)),
+            _ => object.host_tmp_bind(&self.mount_path).cloned(),
+        }
+    }
+
+    /// Returns the `PersistentVolume`s of the manifests that the directory's claim may bind.
+    fn bindable_volumes<'s>(
+        &self,
+        index: &ObjectIndex<'s>,
+        workload: &Workload<'_>,
+    ) -> Vec<&'s Object> {
+        let claim = match &self.volume {
             Volume::Claim { name, object: Some(key) } => {
-                index.get(key).is_some_and(|claim| may_bind_host_path(index, &claim.json, name))
+                index.get(key).map(|it| (&it.json, name.clone()))
             }
             Volume::Template { name } => {
-                let Some((_, template)) = workload.claim_template(name) else { return false };
-                may_bind_host_path(index, template, &first_claim_name(workload, name))
+                workload.claim_template(name).map(|(_, it)| (it, first_claim_name(workload, name)))
             }
-            _ => false,
-        }
+            _ => None,
+        };
+        let Some((claim, name)) = claim else { return Vec::new() };
+        index
+            .manifests
+            .of_kind("PersistentVolume")
+            .filter(|it| may_bind(claim, &name, it))
+            .collect()
     }
 }
 
 /// Returns the name of the claim that a claim template gives the first pod of a StatefulSet.
 fn first_claim_name(workload: &Workload<'_>, template_name: &str) -> String {
     format!("{template_name}-{}-0", workload.object.name())
-}
-
-fn may_bind_host_path(index: &ObjectIndex<'_>, claim: &Value, claim_name: &str) -> bool {
-    index
-        .manifests
-        .of_kind("PersistentVolume")
-        .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, claim_name, volume))
 }
 
 /// Whether Kubernetes may bind the claim to this `PersistentVolume`. If either names a partner,
@@ -277,21 +306,6 @@ fn describe_existing_volume(
     // `storageClassName: ""` turns dynamic provisioning off, so the claim can only bind a volume
     // that the cluster has already.
     if class == Some("") { Some("a PersistentVolume that is in no file".to_owned()) } else { None }
-}
-
-/// Returns the path with a leading slash, and without `.`, `..` and extra slashes.
-pub(super) fn normalize_path(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
-        // A variable may stand for several folders, so `..` cannot undo it.
-        let is_known = |part: &&str| !part.contains('$') && !has_unresolved_part(part);
-        if part == ".." && parts.iter().all(is_known) {
-            parts.pop();
-        } else {
-            parts.push(part);
-        }
-    }
-    format!("/{}", parts.join("/"))
 }
 
 /// Whether the path `inner` is the directory `outer`, or lies below it.

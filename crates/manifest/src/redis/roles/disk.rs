@@ -1,49 +1,134 @@
-//! Models the files that a container finds at its start: mounted ones, and those that the scripts
-//! of its pod have written. Nothing is executed; the model lets us read a Redis config file that a
-//! start script builds.
+//! Describes a container to the reader of shell: its variables, its mounts and what its image
+//! holds. Nothing is executed; this lets us read a Redis config file that a start script builds.
 
 use super::{
-    data::normalize_path,
+    environment,
+    launch::{location_of, server_words},
     mounted::{self, MountedFile},
-    unresolved::{UNRESOLVED_START, has_unresolved_part, mark_unresolved},
 };
-use crate::{Container, ImageFamily, Place, object::guard::Guard};
-use redis_conformance_base::glob::Glob;
-use std::collections::BTreeMap;
+use crate::{Container, ImageFamily, ObjectIndex, object::json};
+use redis_conformance_shell::{
+    Entry, Files, Machine, Text, Word, has_unresolved_part, mark_unresolved, normalize_path,
+    resolve_path,
+};
+use std::{collections::BTreeMap, path::Path};
 
-/// The `PATH` of the usual images.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Variables that the kubelet, the shell or the image sets.
+pub(crate) const PREDEFINED_VARIABLES: &[&str] = &[
+    "BASH_VERSION",
+    "EUID",
+    "HOME",
+    "HOSTNAME",
+    "IFS",
+    "LANG",
+    "LINENO",
+    "LOGNAME",
+    "OLDPWD",
+    "OPTARG",
+    "OPTIND",
+    "PATH",
+    "PPID",
+    "PWD",
+    "RANDOM",
+    "SECONDS",
+    "SHELL",
+    "TERM",
+    "TMPDIR",
+    "UID",
+    "USER",
+];
 
-/// The content of a file or the output of a command, in parts that come from different locations.
-/// Each part has the location of the line above its first line.
-pub(super) type TextParts = Vec<(String, Place)>;
+/// The top folders in which an official image, or the runtime, has files.
+const IMAGE_FOLDERS: &str = ".dockerenv bin boot data dev etc home lib lib64 media mnt opt proc root run sbin srv sys tmp usr var";
+/// The usual places for a configuration, which an official image leaves empty.
+const CONFIG_FOLDERS: [&str; 4] =
+    ["/etc/redis", "/etc/valkey", "/usr/local/etc/redis", "/usr/local/etc/valkey"];
+/// The directory in which the official images start.
+const DATA_FOLDER: &str = "/data";
 
-/// The files that the scripts of a pod have written, by [`ContainerDisk::key`].
-pub(super) type WrittenFiles = BTreeMap<String, TextParts>;
-
-/// The files as one container sees them.
-pub(super) struct ContainerDisk<'d> {
-    /// `None` for a script that is read without a container.
-    pub(super) container: Option<&'d Container<'d>>,
-    pub(super) mounted: &'d [MountedFile],
-    pub(super) written: &'d mut WrittenFiles,
-    /// `None` before a script's first `cd`.
-    pub(super) directory: Option<ChangedDirectory>,
-    /// The full path of each file that this container has written, by the path in its script.
-    written_paths: BTreeMap<String, String>,
+/// One container as its scripts find it. The default is a container of which nothing is known.
+#[derive(Default)]
+pub(super) struct ContainerMachine<'m> {
+    container: Option<&'m Container<'m>>,
+    mounted: &'m [MountedFile],
+    /// The deepest comes first.
+    mounts: Vec<Mount>,
+    /// A value that only the running container knows is unresolved.
+    variables: BTreeMap<String, String>,
+    /// Whether the manifests name all variables, except the predefined ones.
+    has_all_variables: bool,
+    /// Whether the image is known to hold no script or configuration of its own.
+    has_plain_image: bool,
+    /// Whether the image's `docker-entrypoint.sh` starts another program than Redis. Most official
+    /// images have a script of that name.
+    pub(super) has_other_entrypoint: bool,
 }
 
-/// Where a script's `cd` commands have led.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ChangedDirectory {
-    /// A relative path starts at the directory in which the container starts.
-    pub(super) path: String,
-    /// The location of the last `cd`.
-    pub(super) place: Place,
-    /// The path to which `cd -` returns.
-    previous_path: String,
-    /// Whether a `cd` was in a branch or a function, and so may not have run.
-    is_conditional: bool,
+struct Mount {
+    path: String,
+    /// The path by which all containers of the pod know the mounted folder.
+    shared_path: String,
+    /// What is at a path of the volume that the manifests give no file.
+    other_entry: Entry,
+}
+
+impl<'m> ContainerMachine<'m> {
+    pub(super) fn new(
+        index: &ObjectIndex<'_>,
+        container: &'m Container<'m>,
+        mounted: &'m [MountedFile],
+        variables: BTreeMap<String, String>,
+    ) -> Self {
+        let mut mounts = Vec::new();
+        for (_, mount) in container.items("volumeMounts") {
+            let name = json::text(mount, "/name");
+            mounts.push(Mount {
+                path: normalize_path(json::text(mount, "/mountPath")),
+                shared_path: format!("/volumes/{name}/{}", json::text(mount, "/subPath")),
+                other_entry: mounted::other_entry(index, &container.workload, name),
+            });
+        }
+        mounts.sort_by_key(|mount| mount.path.len());
+        mounts.reverse();
+
+        let has_plain_image = has_plain_image(container);
+        Self {
+            container: Some(container),
+            mounted,
+            mounts,
+            variables,
+            has_all_variables: has_plain_image && environment::has_all_sources(index, container),
+            has_plain_image,
+            has_other_entrypoint: false,
+        }
+    }
+
+    /// Returns the mount that holds a path, and the rest of the path.
+    fn mount_of<'p>(&self, path: &'p str) -> Option<(&Mount, &'p str)> {
+        self.mounts.iter().find_map(|mount| Some((mount, path_below(path, &mount.path)?)))
+    }
+
+    fn entry_of_image(&self, path: &str) -> Entry {
+        let top_folder = path.split('/').nth(1).unwrap_or_default();
+        let may_be_in_image = IMAGE_FOLDERS.split(' ').any(|folder| folder == top_folder)
+            && !CONFIG_FOLDERS.iter().any(|folder| path_below(path, folder).is_some());
+
+        if path == "/" || path == "/tmp" {
+            Entry::Folder
+        } else if self.has_plain_image && !may_be_in_image && !has_unresolved_part(path) {
+            Entry::Missing
+        } else if self.has_plain_image || matches!(top_folder, "tmp" | "data") {
+            Entry::Leftover
+        } else {
+            Entry::Unknown
+        }
+    }
+}
+
+/// Whether the image is known to set no variable that a script reads, and to hold no configuration.
+pub(super) fn has_plain_image(container: &Container<'_>) -> bool {
+    let image = container.image();
+    image.is_official() || image.is_busybox_or_alpine()
 }
 
 /// Returns the directory in which a container starts, or `None` if only its image knows.
@@ -54,7 +139,7 @@ fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
 
     let image = container.image();
     if image.is_official() {
-        Some("/data")
+        Some(DATA_FOLDER)
     } else if image.family() == Some(ImageFamily::Bitnami) || image.is_busybox_or_alpine() {
         Some("/")
     } else {
@@ -62,219 +147,129 @@ fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
     }
 }
 
-/// Joins a relative path to the directory. A path that begins with an unknown value may be
-/// absolute, and is left as it is.
-pub(super) fn resolve_path(directory: &str, path: &str) -> String {
-    if path.starts_with(['/', UNRESOLVED_START]) {
-        path.to_owned()
-    } else {
-        format!("{directory}/{path}")
-    }
+/// Returns the rest of a path that is the folder or lies below it.
+fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
+    path.strip_prefix(folder).filter(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-impl<'d> ContainerDisk<'d> {
-    pub(super) fn new(
-        container: Option<&'d Container<'d>>,
-        mounted: &'d [MountedFile],
-        written: &'d mut WrittenFiles,
-    ) -> Self {
-        Self { container, mounted, written, directory: None, written_paths: BTreeMap::new() }
+impl Machine for ContainerMachine<'_> {
+    fn variable(&self, name: &str) -> Option<String> {
+        let may_be_set = !self.has_all_variables
+            || PREDEFINED_VARIABLES.contains(&name)
+            || matches!(name, "REDIS_VERSION" | "VALKEY_VERSION")
+            || name.starts_with("KUBERNETES_");
+        self.variables.get(name).cloned().or_else(|| may_be_set.then(|| mark_unresolved(name)))
     }
 
-    /// Models `cd TARGET`. `is_conditional` says whether the command may not run.
-    pub(super) fn change_directory(&mut self, target: &str, place: Place, is_conditional: bool) {
-        let current = self.directory.as_ref();
-        let previous_path = current.map_or(".", |current| &current.path).to_owned();
-        let path = match current {
-            Some(current) if target == "-" => current.previous_path.clone(),
-            Some(current) => resolve_path(&current.path, target),
-            None => target.to_owned(),
-        };
-
-        let is_conditional = is_conditional || current.is_some_and(|it| it.is_conditional);
-        self.directory = Some(ChangedDirectory { path, place, previous_path, is_conditional });
+    fn directory(&self) -> String {
+        self.container
+            .and_then(initial_directory)
+            .map_or_else(|| mark_unresolved("PWD"), Into::into)
     }
 
-    /// Returns the working directory, which may have unresolved parts.
-    pub(super) fn working_directory(&self) -> String {
-        let is_init = self.container.is_some_and(|container| container.init);
-        let initial = match self.container.and_then(initial_directory) {
-            Some(directory) => directory.to_owned(),
-            // A guess could put the files of an init container on a volume of the server.
-            None if is_init => mark_unresolved("PWD"),
-            // The unknown image of a server is probably built on that of Redis.
-            None => "/data".to_owned(),
-        };
+    fn entry(&self, path: &str) -> Entry {
+        if let Some(file) = self.mounted.iter().find(|file| file.path == path) {
+            return Entry::File(Text::new(&file.content, location_of(&file.place)));
+        }
 
-        match &self.directory {
-            Some(directory) => resolve_path(&initial, &directory.path),
-            None => initial,
+        let files = self.mounted.iter().map(|file| &file.path);
+        let mut known_paths = files.chain(self.mounts.iter().map(|mount| &mount.path));
+        if known_paths.any(|known| path_below(known, path).is_some_and(|rest| !rest.is_empty())) {
+            return Entry::Folder;
+        }
+
+        match self.mount_of(path) {
+            // The mount of a single file has an extension.
+            Some((_, "")) if Path::new(path).extension().is_none() => Entry::Folder,
+            Some((_, "")) => Entry::Leftover,
+            Some((mount, _)) => mount.other_entry.clone(),
+            None => self.entry_of_image(path),
         }
     }
 
-    fn absolute_path(&self, path: &str) -> String {
-        normalize_path(&resolve_path(&self.working_directory(), path))
+    fn known_files(&self) -> Vec<&str> {
+        self.mounted.iter().map(|file| file.path.as_str()).collect()
     }
 
-    /// Returns the full path of an existing file, which may have unresolved parts.
-    pub(super) fn find_file(&self, path: &str) -> Option<String> {
-        let absolute = self.absolute_path(path);
-        if self.content(&absolute).is_some() {
-            return Some(absolute);
-        }
-
-        // The reader applies each `cd`, even one that never runs. So the script probably means the
-        // file that it has written by the same path.
-        self.written_paths.get(path).cloned()
-    }
-
-    /// Like [`Self::find_file`], but a guessed path may also mean the only mounted file of that
-    /// name. So the `seed.sh` of `cd "$(dirname "$0")"; sh seed.sh` is found.
-    pub(super) fn find_script(&self, path: &str) -> Option<String> {
-        let found = self.find_file(path);
-        if found.is_some() || !self.is_guessed(path) {
-            return found;
-        }
-
-        let mut namesakes = self.mounted.iter().filter(|it| file_name(&it.path) == file_name(path));
-        let script = namesakes.next()?;
-        if namesakes.next().is_some() { None } else { Some(script.path.clone()) }
-    }
-
-    /// Whether the path may lead elsewhere in the running container than in this model.
-    pub(super) fn is_guessed(&self, path: &str) -> bool {
-        if has_unresolved_part(&self.absolute_path(path)) {
-            return true;
-        }
-        if path.starts_with('/') {
-            return false;
-        }
-
-        let has_known_start = self.container.and_then(initial_directory).is_some();
-        match &self.directory {
-            Some(directory) if directory.is_conditional => true,
-            Some(directory) if directory.path.starts_with('/') => false,
-            _ => !has_known_start,
+    fn shared_path(&self, path: &str) -> String {
+        match self.mount_of(path) {
+            Some((mount, rest)) => normalize_path(&format!("{}/{rest}", mount.shared_path)),
+            None => format!("{}{path}", self.container.map_or("", |container| &container.pointer)),
         }
     }
 
-    /// Looks a bare name up in the folders of the container's `PATH`, and then in the usual ones.
-    pub(super) fn find_in_path(&self, name: &str, search_path: Option<&str>) -> Option<String> {
-        if name.contains('/') {
-            return None;
-        }
-
-        let folders = search_path.into_iter().chain([DEFAULT_PATH]).flat_map(|it| it.split(':'));
-        let mut paths = folders.map(|folder| format!("{}/{name}", folder.trim_end_matches('/')));
-        paths.find(|path| self.content(path).is_some())
-    }
-
-    /// Returns the content of the file at a path, or `None` if there is no such file. For a pattern
-    /// such as `/etc/redis/*.conf`, it joins the mounted files that match, in alphabetical order.
-    pub(super) fn open(&self, path: &str) -> Option<TextParts> {
-        if !path.contains(['*', '?']) {
-            return self.content(&self.find_file(path)?);
-        }
-
-        let pattern = Glob::shell(&self.absolute_path(path));
-        let mut paths: Vec<&str> = self
-            .mounted
-            .iter()
-            .map(|file| file.path.as_str())
-            .filter(|path| pattern.matches(path))
-            .collect();
-        paths.sort_unstable();
-        Some(paths.into_iter().filter_map(|path| self.content(path)).flatten().collect())
-    }
-
-    fn content(&self, path: &str) -> Option<TextParts> {
-        if let Some(written) = self.written.get(&self.key(path)) {
-            return Some(written.clone());
-        }
-
-        let file = self.mounted.iter().find(|file| file.path == path)?;
-        Some(vec![(file.content.clone(), file.place.clone())])
-    }
-
-    pub(super) fn write(&mut self, path: &str, parts: TextParts, appends: bool) {
-        let existing = if appends { self.find_file(path) } else { None };
-        let mut content = existing.as_ref().and_then(|path| self.content(path)).unwrap_or_default();
-        content.extend(parts);
-
-        let absolute = existing.unwrap_or_else(|| self.absolute_path(path));
-        self.store(path, absolute, content);
-    }
-
-    /// Replaces the content of an existing file.
-    pub(super) fn edit(&mut self, path: &str, content: TextParts) {
-        if let Some(absolute) = self.find_file(path) {
-            self.store(path, absolute, content);
-        }
-    }
-
-    fn store(&mut self, path: &str, absolute: String, content: TextParts) {
-        self.written.insert(self.key(&absolute), content);
-        self.written_paths.insert(path.to_owned(), absolute);
-    }
-
-    /// Whether a script of this container has written a file by exactly this path.
-    pub(super) fn has_written(&self, path: &str) -> bool {
-        self.written_paths.contains_key(path)
-    }
-
-    /// Whether a script has written to a relative path that is only guessed to be this file.
-    pub(super) fn has_guessed_write(&self, absolute: &str) -> bool {
-        let mut writes = self.written_paths.iter().filter(|(_, target)| *target == absolute);
-        writes.any(|(path, _)| !path.starts_with('/') && self.is_guessed(path))
-    }
-
-    /// Models `cp SOURCE TARGET`. Either may be a folder. The `guard` stops cycles and limits how
-    /// much text is copied.
-    pub(super) fn copy(&mut self, source: &str, target: &str, guard: &Guard) {
-        let Ok(guard) = guard.follow((source, target)) else { return };
-        let target_folder = target.trim_end_matches('/');
-
-        let source_folder = source.strip_suffix("/*").or_else(|| source.strip_suffix("/."));
-        if let Some(source_folder) = source_folder {
-            let files = self.mounted;
-            let source_folder = self.absolute_path(source_folder);
-            for file in files.iter().filter(|file| is_in_folder(&file.path, &source_folder)) {
-                self.copy(&file.path, &format!("{target_folder}/"), &guard);
-            }
-            return;
-        }
-
-        // If only the source has an extension, the target is taken for a folder.
-        let source_name = file_name(source);
-        let drops_extension = source_name.contains('.') && !file_name(target).contains('.');
-        let target_path = if matches!(file_name(target), "" | ".") || drops_extension {
-            format!("{target_folder}/{source_name}")
+    fn has_busybox_shell(&self) -> Option<bool> {
+        let image = self.container?.image();
+        // A digest alone does not show the distribution.
+        let has_only_digest = image.tag.is_none() && image.digest.is_some();
+        if image.is_busybox_or_alpine() {
+            Some(true)
+        } else if !image.is_official() || has_only_digest {
+            None
         } else {
-            target.to_owned()
-        };
-
-        let Some(parts) = self.open(source) else { return };
-        if guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok() {
-            let appends = false;
-            self.write(&target_path, parts, appends);
+            Some(image.tag.is_some_and(|tag| tag.contains("alpine")))
         }
     }
 
-    /// Identifies the file at an absolute path within the pod: by its volume and the path within
-    /// that volume, or else by its container and path.
-    fn key(&self, path: &str) -> String {
-        let Some(container) = self.container else { return path.to_owned() };
-        match mounted::volume_of(container, path) {
-            Some((volume, _, path_in_volume)) => format!("volume {volume}: {path_in_volume}"),
-            None => format!("{}: {path}", container.pointer),
-        }
+    fn has_stand_ins(&self) -> bool {
+        self.container.is_none_or(|container| container.workload.object.may_lack_variables())
+    }
+
+    fn starts_server(&self, words: &[Word]) -> bool {
+        server_words(words, self.has_other_entrypoint).is_some()
     }
 }
 
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or_default()
+/// The files as a server finds them at its start.
+pub(super) struct ContainerDisk<'d> {
+    pub(super) machine: &'d ContainerMachine<'d>,
+    pub(super) files: &'d Files,
+    /// Where the `cd` commands of a start script have led, if there were any.
+    pub(super) directory: Option<&'d Word>,
 }
 
-fn is_in_folder(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
+impl ContainerDisk<'_> {
+    /// Returns the working directory, which may have unresolved parts. The unknown image of a
+    /// server is probably built on that of Redis, and starts where that does.
+    pub(super) fn working_directory(&self) -> String {
+        self.below(self.machine.container.and_then(initial_directory).unwrap_or(DATA_FOLDER))
+    }
+
+    fn below(&self, initial_directory: &str) -> String {
+        match self.directory {
+            Some(directory) => resolve_path(initial_directory, &directory.text),
+            None => initial_directory.to_owned(),
+        }
+    }
+
+    /// Returns the absolute path and the content of a file, or `None` if it is not known.
+    pub(super) fn find(&self, path: &str) -> Option<(String, Text)> {
+        let directories = [self.below(&self.machine.directory()), self.working_directory()];
+        directories.iter().find_map(|directory| {
+            let absolute = normalize_path(&resolve_path(directory, path));
+            match self.files.entry(self.machine, &absolute) {
+                // Without the file, the server would not start.
+                Entry::File(text) | Entry::OptionalFile(text) => Some((absolute, text)),
+                _ => None,
+            }
+        })
+    }
+
+    /// Returns the content of a file. For a pattern such as `/etc/redis/*.conf`, it joins the files
+    /// that match.
+    pub(super) fn open(&self, path: &str) -> Option<Text> {
+        if !path.contains(['*', '?']) || has_unresolved_part(path) {
+            return self.find(path).map(|(_, text)| text);
+        }
+
+        let pattern = normalize_path(&resolve_path(&self.working_directory(), path));
+        let mut content = Text::default();
+        for (_, text) in
+            self.files.matching(self.machine, &pattern).iter().filter_map(|it| self.find(it))
+        {
+            content.append(&text);
+            content.end_line();
+        }
+        Some(content)
+    }
 }

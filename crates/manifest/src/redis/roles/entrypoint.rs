@@ -1,11 +1,9 @@
 //! Models how the entry points of known images turn a container's arguments and variables into a
 //! server command and settings.
 
-use super::{
-    Config, Variable, disk::ContainerDisk, mounted::MountedFile, script::ScriptWord,
-    unresolved::mark_unresolved,
-};
+use super::{Config, Variable, disk::ContainerDisk, launch::ScriptWord, mounted::MountedFile};
 use crate::{Container, ImageFamily, Place, object::guard::Guard};
+use redis_conformance_shell::mark_unresolved;
 
 /// The file that Redis Stack reads if it is mounted.
 const STACK_CONFIG: &str = "/redis-stack.conf";

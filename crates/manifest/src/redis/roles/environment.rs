@@ -1,11 +1,11 @@
 //! Builds the environment of a container as Kubernetes would, and records where each value is
 //! written.
 
-use super::unresolved::mark_unresolved;
 use crate::{
     Container, Object, ObjectIndex, ObjectKey, Place, expand_within_budget,
     object::{guard::Guard, pointer, yaml::decode_base64_text},
 };
+use redis_conformance_shell::mark_unresolved;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -73,6 +73,14 @@ pub(super) fn variables_within(
 
     expand_references(guard, &mut environment);
     environment
+}
+
+/// Whether the manifests hold each ConfigMap and Secret that the container's `envFrom` names.
+pub(super) fn has_all_sources(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
+    let workload = container.workload.object;
+    let mut entries = container.items("envFrom");
+    entries
+        .all(|(_, entry)| index.referenced_objects(workload, entry, &ENV_FROM_SOURCES).count() > 0)
 }
 
 /// Appends a variable, and removes an earlier one of the same name.

@@ -11,6 +11,7 @@ mod data;
 mod disk;
 mod entrypoint;
 mod environment;
+mod launch;
 mod masters;
 mod mounted;
 mod options;
@@ -22,7 +23,6 @@ mod script;
 mod selectors;
 mod service_links;
 mod tls;
-mod unresolved;
 
 use crate::{
     Container, ImageRef, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
@@ -32,18 +32,18 @@ pub use clients::{Address, calls::HostCall};
 pub use commands::Script;
 pub use conf::{Config, Setting, Unknown, bytes, usual_setting_name};
 pub use data::{Data, Volume};
-use disk::{ContainerDisk, WrittenFiles};
+pub(crate) use disk::PREDEFINED_VARIABLES;
 pub use environment::Variable;
+pub use launch::StartedProgram;
 use mounted::MountedFile;
 use program::ContainerStart;
 pub(crate) use proxy::is_admin_console;
 pub use proxy::{ListenerKind, Proxy, RedisListener, is_tunnel};
 use redis_conformance_base::products;
-pub(crate) use script::{PREDEFINED_VARIABLES, RedisCliHost, possible_hosts};
-pub use script::{
-    ParentProcess, ScriptCommand, StartedProgram, commands_of, has_words, server_commands,
-    with_arguments,
-};
+use redis_conformance_shell::Files;
+pub use redis_conformance_shell::{ParentProcess, has_words};
+pub(crate) use script::possible_hosts;
+pub use script::{ScriptCommand, commands_of, server_commands, with_arguments};
 pub use selectors::ServicePort;
 use service_links::ServiceLinks;
 pub use tls::Tls;
@@ -266,7 +266,7 @@ impl Roles {
     ) -> (Self, Vec<InspectedContainer<'s>>) {
         let mut roles = Self::default();
         let mut unclassified = Vec::new();
-        let mut written_files = WrittenFiles::new();
+        let mut written_files = Files::default();
 
         for container in workload.containers() {
             // An init container is read too, because it may write the files of a later container.
@@ -278,20 +278,16 @@ impl Roles {
                 continue;
             }
 
-            let mut disk = ContainerDisk::new(
-                Some(&inspected.container),
-                &inspected.files,
-                &mut written_files,
-            );
-            if let Some(launch) = &inspected.start.likely_launch {
-                disk.directory.clone_from(&launch.directory);
-            }
             match inspected.start.program {
                 StartedProgram::Redis => {
-                    roles.redis.push(redis::describe_redis(index, &inspected, &disk));
+                    roles.redis.push(redis::describe_redis(index, &inspected, &written_files));
                 }
                 StartedProgram::Sentinel => {
-                    roles.sentinels.push(redis::describe_sentinel(index, &inspected, &disk));
+                    roles.sentinels.push(redis::describe_sentinel(
+                        index,
+                        &inspected,
+                        &written_files,
+                    ));
                 }
                 StartedProgram::Other => match as_exporter(index, &inspected.container) {
                     Some(exporter) => roles.exporters.push(exporter),
@@ -356,12 +352,13 @@ fn inspect<'s>(
     index: &ObjectIndex<'_>,
     links: &ServiceLinks<'_>,
     container: Container<'s>,
-    written_files: &mut WrittenFiles,
+    written_files: &mut Files,
 ) -> InspectedContainer<'s> {
     let guard = Guard::default();
     let environment = environment::variables_within(&guard, index, &container);
     let files = mounted::files(index, &container);
-    let start = program::read_start(links, &container, &environment, &files, written_files, &guard);
+    let start =
+        program::read_start(index, links, &container, &environment, &files, written_files, &guard);
     InspectedContainer { container, environment, files, start }
 }
 

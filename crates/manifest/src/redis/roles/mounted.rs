@@ -3,9 +3,10 @@
 
 use super::environment;
 use crate::{
-    Container, Object, ObjectIndex, ObjectKey, Place,
+    Container, Object, ObjectIndex, ObjectKey, Place, Workload,
     object::{json, pointer},
 };
+use redis_conformance_shell::Entry;
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -91,6 +92,22 @@ pub(super) fn files_in_volume(
         }
     }
     volume_files
+}
+
+/// Returns what a volume has at a path for which the manifests give no file.
+pub(super) fn other_entry(index: &ObjectIndex<'_>, workload: &Workload<'_>, name: &str) -> Entry {
+    let Some((_, volume)) = workload.volume(name) else { return Entry::Leftover };
+    let is_filled_by_kubelet = ["configMap", "secret", "projected", "downwardAPI"]
+        .iter()
+        .any(|it| volume.get(it).is_some());
+    // A folder that Compose binds can be written to, and may hold more than its object does.
+    if !is_filled_by_kubelet || workload.object.is_of_compose() {
+        return Entry::Leftover;
+    }
+
+    let mut objects = index.referenced_objects(workload.object, volume, &SOURCE_NAMES);
+    let is_read_whole = objects.any(|object| object.json.get("binaryData").is_none());
+    if is_read_whole { Entry::Missing } else { Entry::Unknown }
 }
 
 /// Returns the volume itself, and each of its sources if it is a projected volume.
@@ -227,7 +244,7 @@ fn key_at_path(source: &Value, namespace: &str, path: &str) -> Option<(ObjectKey
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ManifestSet, Workload};
+    use crate::ManifestSet;
 
     const SET: &str = "apiVersion: v1
 kind: ConfigMap

@@ -1,10 +1,7 @@
 //! Adds options to the command that starts Redis or Sentinel. It edits a manifest set, the parsed
 //! objects of a deployment, in memory and not in its files.
 
-use super::{
-    ContainerId,
-    script::{StartedProgram, with_arguments},
-};
+use super::{ContainerId, launch::StartedProgram, script::with_arguments};
 use crate::{ManifestSet, Object, object::json};
 use serde_json::{Value, json};
 

@@ -5,24 +5,20 @@
 //! In a test run such a volume is empty, so the server may be configured differently from
 //! production. The report lists each such difference as an assumption.
 
-use super::{
-    Config, Redis, Roles, Script, ScriptCommand, Server, Unknown, Volume,
-    data::{self, normalize_path},
-    mounted,
-    unresolved::without_marks,
-};
+use super::{Config, Redis, Roles, Script, ScriptCommand, Server, Unknown, Volume, data, mounted};
 use crate::{Container, ObjectIndex, Workload, json};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     products,
 };
+use redis_conformance_shell::{normalize_path, without_marks};
 use serde_json::Value;
 use std::path::Path;
 
 /// Programs that create no file, unless their output is redirected.
 const PROGRAMS_THAT_CREATE_NO_FILE: &[&str] = &[
-    "[", "[[", "cat", "cd", "chgrp", "chmod", "chown", "echo", "exit", "export", "fi", "ls",
-    "mkdir", "set", "sleep", "sysctl", "test",
+    "[", "[[", "cat", "cd", "chgrp", "chmod", "chown", "echo", "exit", "export", "ls", "mkdir",
+    "set", "sleep", "sysctl", "test",
 ];
 
 /// Paths of a node or a container that decide no setting of Redis.

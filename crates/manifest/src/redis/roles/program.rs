@@ -6,20 +6,24 @@
 
 use super::{
     REDIS_PORT, SENTINEL_PORT, Unknown,
-    disk::{ContainerDisk, WrittenFiles},
+    disk::ContainerMachine,
     entrypoint::{self, StartCommand},
     environment::{self, Variable},
+    launch::{ScriptWord, ServerLaunch, StartedProgram},
     mounted::MountedFile,
-    script::{ScriptReader, ScriptWord, ServerLaunch, StartedProgram},
+    script::ScriptWalk,
     service_links::ServiceLinks,
-    unresolved::mark_unresolved,
 };
 use crate::{
-    Container, Place, expand_within_budget,
-    object::{guard::Guard, image::is_server_name},
+    Container, ObjectIndex, Place, expand_within_budget,
+    object::{
+        guard::{Cost, Guard, GuardError},
+        image::is_server_name,
+    },
 };
 use redis_conformance_base::products;
-use std::collections::BTreeMap;
+use redis_conformance_shell::{Files, Limit, mark_unresolved};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Names of images that run Redis, besides the names of the products themselves.
 const REDIS_EDITIONS: &[&str] = &[
@@ -46,6 +50,8 @@ pub(super) struct ContainerStart {
     pub(super) program: StartedProgram,
     /// The command that most likely starts the server. `None` if no such command was found.
     pub(super) likely_launch: Option<ServerLaunch>,
+    /// The other commands that may start the same server in its place.
+    pub(super) other_launches: Vec<ServerLaunch>,
     /// The location of each command that may start a server.
     pub(super) launch_places: Vec<Place>,
     /// Why the server may be started differently from what `server` says.
@@ -109,24 +115,16 @@ fn has_only_sentinel_port(container: &Container<'_>) -> bool {
     ports.contains(&SENTINEL_PORT) && !ports.contains(&REDIS_PORT)
 }
 
-/// Whether the image may set variables of its own that a script reads. The official images are
-/// known to set none that matter.
-pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
-    let image = container.image();
-    !image.is_official() && !image.is_busybox_or_alpine()
-}
-
-/// Returns a script reader that knows the container's variables and files, and the command that the
-/// container starts.
-pub(super) fn prepare_reader<'r>(
+/// Returns the container as its scripts find it, and the command that it starts.
+pub(super) fn prepare_start<'m>(
+    index: &ObjectIndex<'_>,
     service_links: &ServiceLinks<'_>,
-    container: &'r Container<'r>,
+    container: &'m Container<'m>,
     environment: &[Variable],
-    files: &'r [MountedFile],
-    written_files: &'r mut WrittenFiles,
+    files: &'m [MountedFile],
     guard: &Guard,
-) -> (ScriptReader<'r>, StartCommand) {
-    let mut values = variable_values(service_links, container, environment, files);
+) -> (ContainerMachine<'m>, StartCommand) {
+    let values = variable_values(service_links, container, environment, files);
     let mut words = expanded_words(container, "command", &values, guard);
     words.extend(expanded_words(container, "args", &values, guard));
 
@@ -141,18 +139,12 @@ pub(super) fn prepare_reader<'r>(
     let start_command =
         entrypoint::start_command(container, words, default_program, environment, files);
 
-    // Every container has `HOSTNAME`, so a script can read it. But Kubernetes does not expand
-    // `$(HOSTNAME)` in `command` and `args`, so it is added only after those are expanded.
-    values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
-
-    let disk = ContainerDisk::new(Some(container), files, written_files);
-    let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
-    reader.guard = guard.clone();
     // Many images have a `docker-entrypoint.sh`. A call of it counts as a start of Redis only if
     // something about the container suggests Redis.
-    reader.entrypoint_starts_redis =
-        is_redis || has_redis_port(container) || is_server_name(container.name());
-    (reader, start_command)
+    let mut machine = ContainerMachine::new(index, container, files, values);
+    machine.has_other_entrypoint =
+        !is_redis && !has_redis_port(container) && !is_server_name(container.name());
+    (machine, start_command)
 }
 
 /// Returns the values of the container's variables by name.
@@ -201,26 +193,33 @@ fn expanded_words(
 /// Reads the container's start command and the scripts that it calls. `environment` and `files`
 /// belong to the container, and `written` has the files that earlier containers wrote.
 pub(super) fn read_start(
+    index: &ObjectIndex<'_>,
     service_links: &ServiceLinks<'_>,
     container: &Container<'_>,
     environment: &[Variable],
     files: &[MountedFile],
-    written: &mut WrittenFiles,
+    written: &mut Files,
     guard: &Guard,
 ) -> ContainerStart {
-    let (mut script_reader, start_command) =
-        prepare_reader(service_links, container, environment, files, written, guard);
-    // This reads the scripts, and fills `missing_scripts` and `launches`. A launch is a command
-    // that starts a server.
-    script_reader.read_start_command(start_command.words);
-    let incomplete_reason = why_incomplete(container, &script_reader.missing_scripts, guard);
+    let (machine, start_command) =
+        prepare_start(index, service_links, container, environment, files, guard);
+    let walk = ScriptWalk::new(&machine, start_command.words, std::mem::take(written));
+    let incomplete_reason = why_incomplete(container, &walk, guard);
+    let mut launches = walk.launches();
+    *written = walk.0.files.for_next_machine();
 
-    let launches = script_reader.launches;
     let may_be_replica = launches.iter().any(starts_replica);
-    let master_launch_count =
-        launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch)).count();
-    let launch_places = launches.iter().map(|launch| launch.place.clone()).collect();
-    let server = most_likely_launch(container, launches);
+    let masters = launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch));
+    let master_launch_count = masters.map(|launch| &launch.place).collect::<BTreeSet<_>>().len();
+    let mut launch_places: Vec<Place> =
+        launches.iter().map(|launch| launch.place.clone()).collect();
+    launch_places.dedup();
+    let server = most_likely_launch(container, &launches).map(|index| launches.remove(index));
+    launches.retain(|other| {
+        server
+            .as_ref()
+            .is_some_and(|it| (it.program, it.is_temporary) == (other.program, other.is_temporary))
+    });
 
     let program = match &server {
         Some(launch) => launch.program,
@@ -243,6 +242,7 @@ pub(super) fn read_start(
     ContainerStart {
         program,
         likely_launch: server,
+        other_launches: launches,
         launch_places,
         uncertainty,
         may_be_replica,
@@ -250,24 +250,23 @@ pub(super) fn read_start(
     }
 }
 
-/// Returns why the start could not be read to its end, or `None` if it was. `unread_parts` are the
-/// scripts and programs that the script reader could not follow.
-fn why_incomplete(
-    container: &Container<'_>,
-    unread_parts: &[ScriptWord],
-    guard: &Guard,
-) -> Option<Unknown> {
-    if let Err(refusal) = guard.check() {
+/// Returns why the start could not be read to its end, or `None` if it was.
+fn why_incomplete(container: &Container<'_>, walk: &ScriptWalk, guard: &Guard) -> Option<Unknown> {
+    let exceeded_limit = walk.0.exceeded.map(|limit| match limit {
+        Limit::Size => GuardError::TooLarge(Cost::Text),
+        Limit::Depth => GuardError::TooDeep,
+    });
+    if let Some(refusal) = guard.check().err().or(exceeded_limit) {
         return Some(Unknown {
             why: format!("its environment or start script {refusal}"),
             place: container.workload.object.place_of(&container.pointer),
         });
     }
 
-    let (part, place) = unread_parts.first()?;
+    let (part, place) = walk.missing_script()?;
     Some(Unknown {
         why: format!("a part of its start is {part}, which no file of these manifests holds"),
-        place: place.clone(),
+        place,
     })
 }
 
@@ -289,20 +288,19 @@ fn starts_replica(launch: &ServerLaunch) -> bool {
         .any(|(word, _)| word.starts_with("--replicaof") || word.starts_with("--slaveof"))
 }
 
-/// Chooses the container's server among all that a script may start. It prefers, in this order:
+/// Returns the index of the container's server among all that a script may start. It prefers, in
+/// this order:
 ///
 /// 1. a server that keeps running over one that only helps the start,
 /// 2. Redis or Sentinel, as the container's ports suggest,
 /// 3. a master over a replica,
 /// 4. the command with the most arguments,
 /// 5. the last command, which a script reaches when no special case applies.
-fn most_likely_launch(
-    container: &Container<'_>,
-    launches: Vec<ServerLaunch>,
-) -> Option<ServerLaunch> {
+fn most_likely_launch(container: &Container<'_>, launches: &[ServerLaunch]) -> Option<usize> {
     let expects_sentinel = has_only_sentinel_port(container);
     // Of several equal launches, `max_by_key` returns the last.
-    launches.into_iter().max_by_key(|launch| {
+    (0..launches.len()).max_by_key(|index| {
+        let launch = &launches[*index];
         let fits_ports = (launch.program == StartedProgram::Sentinel) == expects_sentinel;
         (!launch.is_temporary, fits_ports, !starts_replica(launch), launch.arguments.len())
     })

@@ -8,19 +8,21 @@
 use super::{
     Config, ContainerId, InspectedContainer, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT,
     Sentinel, Server, Setting, Tls, Unknown, Variable, conf, data,
-    disk::{ContainerDisk, resolve_path},
+    disk::{ContainerDisk, ContainerMachine},
     entrypoint, environment,
+    launch::{ServerLaunch, place_of},
     mounted::{self, MountedFile},
-    outside,
-    script::ServerLaunch,
-    selectors,
-    unresolved::{has_unresolved_part, mark_unresolved, without_marks},
+    outside, selectors,
 };
 use crate::{
     Container, ImageFamily, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
     object::guard::Guard,
 };
 use redis_conformance_base::redact::names::{SecretKind, mentions};
+use redis_conformance_shell::{
+    Files, has_unresolved_part, mark_unresolved, normalize_path, resolve_path, without_marks,
+};
+use std::collections::BTreeMap;
 
 /// The settings that, together with `dir`, decide which data a Redis keeps.
 const DATA_SETTINGS: [&str; 3] = ["appendonly", "save", "maxmemory"];
@@ -34,10 +36,12 @@ const DEFAULT_FAILOVER_TIMEOUT_MS: u64 = 180_000;
 pub(super) fn describe_redis(
     index: &ObjectIndex<'_>,
     inspected: &InspectedContainer<'_>,
-    disk: &ContainerDisk<'_>,
+    written: &Files,
 ) -> Redis {
     let container = &inspected.container;
     let workload = &container.workload;
+    let machine = ContainerMachine::new(index, container, &inspected.files, BTreeMap::new());
+    let disk = &disk_at(&machine, inspected.start.likely_launch.as_ref(), written);
     let config = read_config(index, inspected, disk);
     let port = redis_port(container, &config);
 
@@ -49,7 +53,7 @@ pub(super) fn describe_redis(
         unknown_dir = working_directory.why_unknown(container);
     }
     let data_directory =
-        data::normalize_path(&resolve_path(&without_marks(&working_directory.path), dir));
+        normalize_path(&resolve_path(&without_marks(&working_directory.path), dir));
 
     let replicates = config.setting("replicaof").is_some()
         || inspected.start.may_be_replica
@@ -81,12 +85,28 @@ pub(super) fn describe_redis(
 pub(super) fn describe_sentinel(
     index: &ObjectIndex<'_>,
     inspected: &InspectedContainer<'_>,
-    disk: &ContainerDisk<'_>,
+    written: &Files,
 ) -> Sentinel {
+    let machine =
+        ContainerMachine::new(index, &inspected.container, &inspected.files, BTreeMap::new());
+    let disk = &disk_at(&machine, inspected.start.likely_launch.as_ref(), written);
     let config = read_config(index, inspected, disk);
     let port = configured_port(&config).unwrap_or(SENTINEL_PORT);
     let monitors = read_monitors(&config);
     Sentinel { monitors, server: Server::from_container(index, inspected, port, config) }
+}
+
+/// Returns the files that a launch finds. Without one, they are those `written` by the whole start.
+fn disk_at<'d>(
+    machine: &'d ContainerMachine<'d>,
+    launch: Option<&'d ServerLaunch>,
+    written: &'d Files,
+) -> ContainerDisk<'d> {
+    ContainerDisk {
+        machine,
+        files: launch.map_or(written, |launch| &launch.files),
+        directory: launch.and_then(|launch| launch.directory.as_ref()),
+    }
 }
 
 /// Returns the configuration that the container's server would have.
@@ -102,7 +122,17 @@ fn read_config(
     }
 
     let Some(launch) = &inspected.start.likely_launch else { return config };
+    let config_of_image = config.clone();
     read_command_line(launch, disk, &mut config);
+    for other_launch in &inspected.start.other_launches {
+        let mut other = config_of_image.clone();
+        read_command_line(
+            other_launch,
+            &disk_at(disk.machine, Some(other_launch), disk.files),
+            &mut other,
+        );
+        config.doubt_differences(&other);
+    }
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
     // value of our own. The user's real value is unknown, so the setting is marked as unresolved.
@@ -130,20 +160,19 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
     // The first argument is a config file, unless it is an option. `-` is the standard input.
     let options = match launch.arguments.split_first() {
         Some(((first, argument_place), options)) if first == "-" => {
-            if launch.input.is_empty() {
-                config.add_unknown_line(
+            match &launch.input {
+                Some(text) => config.read_text(text, &guard, &open_file),
+                None => config.add_unknown_line(
                     "it reads its configuration from a program".to_owned(),
                     argument_place.clone(),
-                );
-            }
-            let is_argument = false;
-            for (text, origin) in &launch.input {
-                config.read(text, origin, is_argument, &guard, &open_file);
+                ),
             }
             options
         }
         Some(((first, argument_place), options)) if !first.starts_with('-') => {
-            config.include(first, argument_place, &guard, &open_file);
+            // The file gets its full path. A missing one is reported as it is written.
+            let path = disk.find(first).map(|(path, _)| path).filter(|it| !has_unresolved_part(it));
+            config.include(path.as_ref().unwrap_or(first), argument_place, &guard, &open_file);
             options
         }
         _ => launch.arguments.as_slice(),
@@ -189,7 +218,7 @@ struct WorkingDirectory {
 impl WorkingDirectory {
     fn find(container: &Container<'_>, disk: &ContainerDisk<'_>) -> Self {
         let place = match &disk.directory {
-            Some(directory) => directory.place.clone(),
+            Some(directory) => place_of(&directory.location),
             None => container.workload.object.place_of(&container.pointer),
         };
         Self { path: disk.working_directory(), place, is_set_by_script: disk.directory.is_some() }

@@ -165,7 +165,7 @@ impl Object {
     }
 
     /// Whether the service may get values in production that the checkout does not have.
-    pub(super) fn may_lack_variables(&self) -> bool {
+    pub(crate) fn may_lack_variables(&self) -> bool {
         self.lacks_env_file() || self.places.contains_key(USES_UNSET_VARIABLE)
     }
 

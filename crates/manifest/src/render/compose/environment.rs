@@ -101,7 +101,7 @@ impl EnvLoader {
         if !self.trust.admits_path(file) {
             return Ok(false);
         }
-        let Ok(text) = files::read_text(file, self.trust.root()) else {
+        let Ok(text) = files::read_text_in_any_encoding(file, self.trust.root()) else {
             return Ok(false);
         };
         self.files.insert(files::normalize_path(file));

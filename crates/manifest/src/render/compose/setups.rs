@@ -7,11 +7,15 @@
 use super::{Project, addresses::HOST_NAME};
 use crate::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-    redis::roles::{Monitor, RedisCliHost, ScriptCommand, Server, has_words, possible_hosts},
+    redis::roles::{Monitor, ScriptCommand, Server, has_words, possible_hosts},
 };
+use redis_conformance_shell::KeyDeletion;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-const FLUSHES: [&str; 2] = ["flushall", "flushdb"];
+/// Programs that pass their input on to a port.
+const RELAYS: [&str; 4] = ["nc", "ncat", "socat", "telnet"];
+/// The names by which a container reaches itself, and the sources of its own name.
+const LOCAL_NAMES: [&str; 5] = ["localhost", "127.0.0.1", "0.0.0.0", "HOSTNAME", "hostname"];
 const PERSISTENCE_CHANGES: [&str; 3] =
     ["config set appendonly", "config set appendfsync", "config set save"];
 
@@ -30,13 +34,7 @@ enum SetupKind {
 impl SetupKind {
     /// Returns `None` for a command that is no set-up.
     fn for_command(command: &ScriptCommand) -> Option<Self> {
-        const FORWARDED: [&str; 6] =
-            ["replicaof", "slaveof", "monitor", "flushall", "flushdb", "config"];
-        // Any function may send its arguments to Redis, for example with `nc`.
-        let is_forwarded = command.calls_recorded_script
-            && FORWARDED.iter().any(|word| command.has_argument(word));
-        let may_reach_redis = command.may_run_redis_cli() || is_forwarded;
-        if !may_reach_redis {
+        if command.redis_cli().is_none() && !RELAYS.contains(&command.program()) {
             return None;
         }
 
@@ -50,7 +48,7 @@ impl SetupKind {
         // The input may have several commands. Those that a run covers least often come first.
         if has_any(&PERSISTENCE_CHANGES) {
             Some(Self::Persistence)
-        } else if has_any(&FLUSHES) {
+        } else if KeyDeletion::in_requests(&lines.join("\n")) == Some(KeyDeletion::All) {
             Some(Self::Flush)
         } else if lines.iter().any(|line| sets_master(line)) {
             Some(Self::Replication)
@@ -177,10 +175,6 @@ fn ignored_setups(set: &ManifestSet, roles: &Roles) -> Vec<Setup> {
         let commands = index.commands(&workload);
         let is_repeated = is_runnable_cluster_setup(&workload, &commands);
         for command in commands {
-            // A variable that the checkout lacks may switch any branch on.
-            if command.is_unreachable && !service.may_lack_variables() {
-                continue;
-            }
             let Some(mut setup) = Setup::new(command, service, roles) else { continue };
             // A run repeats the set-up of a Cluster at `down, up`, and sees what it deletes there.
             if is_repeated && setup.kind == SetupKind::Flush {
@@ -211,23 +205,15 @@ fn sets_master(line: &str) -> bool {
 
 /// Whether a command may connect to a server that it does not name.
 fn may_reach_any_server(command: &ScriptCommand, is_in_server: bool, roles: &Roles) -> bool {
-    // The host may be an argument of a function.
-    let names_server = command.lines().iter().any(|line| servers_in(line, roles).next().is_some());
-
-    for host in command.redis_cli_hosts() {
-        let may_be_any_server = match &host {
-            RedisCliHost::Any => return true,
-            // A service that shares the network of a Redis reaches it on localhost.
-            RedisCliHost::Local => !is_in_server,
-            RedisCliHost::Named(name) => {
-                may_lead_to_any_container(name) && servers_in(name, roles).next().is_none()
-            }
-        };
-        if may_be_any_server && !names_server {
-            return true;
-        }
+    let host = command.redis_cli().and_then(|call| call.host()).unwrap_or("localhost");
+    if possible_hosts(host).any(|name| LOCAL_NAMES.contains(&name)) {
+        // A service that shares the network of a Redis reaches it on localhost.
+        return !is_in_server;
     }
-    false
+
+    // With `-h $UNSET -p 6379`, the next option takes the place of the host.
+    let is_missing = host.is_empty() || host.starts_with('-');
+    is_missing || (may_lead_to_any_container(host) && servers_in(host, roles).next().is_none())
 }
 
 /// Whether a host is a variable, an address, or the Docker host with its published ports.
@@ -236,15 +222,9 @@ fn may_lead_to_any_container(host: &str) -> bool {
     host.contains('$') || possible_hosts(host).any(is_address)
 }
 
-/// Returns the workloads of the servers whose host names are in a command or in its function.
+/// Returns the workloads of the servers whose host names are in a command.
 fn named_servers(command: &ScriptCommand, roles: &Roles) -> BTreeSet<ObjectKey> {
-    let mut lines = command.lines();
-    for host in command.redis_cli_hosts() {
-        if let RedisCliHost::Named(name) = host {
-            lines.push(name);
-        }
-    }
-
+    let lines = command.lines();
     let servers = lines.iter().flat_map(|line| servers_in(line, roles));
     servers.map(|server| server.id.workload.clone()).collect()
 }

@@ -39,6 +39,8 @@ pub(super) const COPIED_FILE: &str = "/copied-file/";
 /// Marks a bind mount of a path outside the project, for which a run has an empty volume. The mark
 /// has the form of [`COPIED_FILE`], and [`Object::outside_binds`] reads it.
 const OUTSIDE_BIND: &str = "/outside-bind/";
+/// Marks a bind mount of a folder in the host's `/tmp`, in the form of [`COPIED_FILE`].
+const HOST_TMP_BIND: &str = "/host-tmp-bind/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE_FILES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 const READABLE_BY_ALL: u32 = 0o444;
@@ -367,6 +369,10 @@ impl ServiceConverter<'_> {
             if is_refused || is_outside_project(host_path, &project.path(".")) {
                 let mark = format!("{OUTSIDE_BIND}{}", target.path);
                 self.deployment.places.insert(mark, target.place.clone());
+                if Path::new(host_path).starts_with("/tmp") {
+                    let mark = format!("{HOST_TMP_BIND}{}", target.path.trim_end_matches('/'));
+                    self.deployment.places.insert(mark, target.place.clone());
+                }
             }
             return;
         }
@@ -536,6 +542,11 @@ impl Object {
     #[doc(hidden)]
     pub fn copied_files(&self) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(|key| key.strip_prefix(COPIED_FILE))
+    }
+
+    /// Returns the location of the bind mount at this path, if its folder is in the host's `/tmp`.
+    pub(crate) fn host_tmp_bind(&self, mount_path: &str) -> Option<&Place> {
+        self.places.get(&format!("{HOST_TMP_BIND}{mount_path}"))
     }
 
     /// Returns the mount point and the location of each bind mount whose content only the

@@ -26,6 +26,7 @@ use redis_conformance_manifest::{
     ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume,
 };
 use redis_conformance_plan::spec::declare;
+use redis_conformance_shell::{Operator, WrittenCommand, file_name, written_commands};
 use redis_conformance_verdicts::finding::Correction;
 use serde_json::Value;
 
@@ -332,20 +333,19 @@ async fn the_probe_runs(
 /// A shell around the command, a redirection and a pipe to `grep` are allowed. `|| true`, anything
 /// after a `;`, and a pipe to a program that never fails (`| cat`) would hide the exit code.
 fn probe_exits_as(words: &[&str], command: &str) -> bool {
-    let script = probe_script(words);
-    let Some(rest) = text_after_command(&script, command) else { return false };
+    let commands = written_commands(&probe_script(words));
+    let [first, filters @ ..] = &commands[..] else { return false };
 
-    // The `&` of a redirection such as `2>&1` starts no background job.
-    let has_background_job = rest.replace(">&", "").contains('&');
-    if has_background_job || rest.contains("||") || rest.contains([';', '\n']) {
-        return false;
-    }
-
-    let mut pipeline = rest.split('|').map(str::trim);
-    // Only redirections may stand between the command and the first pipe. A further argument, as in
-    // `redis-cli ping -h elsewhere`, would make the command check something else.
-    let before_first_pipe = pipeline.next().unwrap_or_default();
-    has_only_redirections(before_first_pipe) && pipeline.all(is_grep_for_match)
+    // A further argument, as in `redis-cli ping -h elsewhere`, would check something else.
+    let written = first.words.strip_prefix(&["exec".to_owned()]).unwrap_or(&first.words);
+    let is_the_command = written.split_first().is_some_and(|(program, arguments)| {
+        let words = [file_name(program)].into_iter().chain(arguments.iter().map(String::as_str));
+        words.eq(written_commands(command).iter().flat_map(|it| &it.words))
+    });
+    let is_one_pipeline = commands.iter().zip(1..).all(|(command, number)| {
+        command.followed_by == if number == commands.len() { Operator::End } else { Operator::Pipe }
+    });
+    is_the_command && is_one_pipeline && filters.iter().all(is_grep_for_match)
 }
 
 /// Returns the script of `sh -c SCRIPT`, or else the whole command line.
@@ -360,37 +360,10 @@ fn probe_script(words: &[&str]) -> String {
     words.join(" ")
 }
 
-/// Returns the rest of a script that begins with `command`. `None` if it begins otherwise. A
-/// leading `exec` and the folder of the program are ignored.
-fn text_after_command<'s>(script: &'s str, command: &str) -> Option<&'s str> {
-    let script = script.trim();
-    let script = script.strip_prefix("exec ").unwrap_or(script).trim_start();
-    let program = script.split_whitespace().next().unwrap_or_default();
-    let name_start = program.rfind('/').map_or(0, |slash| slash + 1);
-
-    let rest = script[name_start..].strip_prefix(command)?;
-    // `redis-cli pingpong` does not begin with the command `redis-cli ping`.
-    let ends_at_word = rest.is_empty() || rest.starts_with([' ', '|', '>']);
-    ends_at_word.then_some(rest)
-}
-
-/// Whether the text only redirects output, as `> /dev/null 2>&1` does.
-fn has_only_redirections(text: &str) -> bool {
-    let mut expects_file = false;
-    for word in text.split_whitespace() {
-        if !expects_file && !word.contains('>') {
-            return false;
-        }
-        expects_file = word.ends_with('>');
-    }
-    true
-}
-
 /// Whether the command is a `grep` that fails if its pattern is not in the input.
-fn is_grep_for_match(command: &str) -> bool {
-    let mut words = command.split_whitespace();
-    let is_grep = matches!(words.next(), Some("grep" | "egrep" | "fgrep"));
-    is_grep && !words.any(inverts_match)
+fn is_grep_for_match(command: &WrittenCommand) -> bool {
+    let is_grep = matches!(command.program(), "grep" | "egrep" | "fgrep");
+    is_grep && !command.words.iter().any(|word| inverts_match(word))
 }
 
 fn inverts_match(argument: &str) -> bool {

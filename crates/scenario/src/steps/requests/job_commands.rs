@@ -100,23 +100,13 @@ impl JobCommands {
 /// Returns the Redis command that a call of `redis-cli` sends, in lower case. Returns `None` if it
 /// sends none, or one of [`UNCOUNTED`].
 fn redis_command_name(call: &ScriptCommand) -> Option<String> {
-    const OPTIONS_WITH_VALUE: [&str; 8] =
-        ["-a", "-h", "-n", "-p", "-u", "--pass", "--pattern", "--user"];
-
-    let mut arguments = call.arguments().iter();
-    while let Some(word) = arguments.next() {
-        let name = match word.as_str() {
-            "--scan" => "scan".to_owned(),
-            "--rdb" => "sync".to_owned(),
-            "--eval" => "eval".to_owned(),
-            option if OPTIONS_WITH_VALUE.contains(&option) => {
-                arguments.next();
-                continue;
-            }
-            name if words::StepCommand::is_known_name(name) => name.to_lowercase(),
-            _ => continue,
-        };
-        return if UNCOUNTED.contains(&name.as_str()) { None } else { Some(name) };
-    }
-    None
+    let call = call.redis_cli()?;
+    let modes = [("--scan", "scan"), ("--rdb", "sync"), ("--eval", "eval")];
+    let name = match modes.iter().find(|(option, _)| call.has_option(option)) {
+        Some((_, name)) => (*name).to_owned(),
+        None => {
+            call.request.iter().find(|word| words::StepCommand::is_known_name(word))?.to_lowercase()
+        }
+    };
+    if UNCOUNTED.contains(&name.as_str()) { None } else { Some(name) }
 }

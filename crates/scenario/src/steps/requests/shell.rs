@@ -7,6 +7,7 @@
 
 use crate::steps::words::StepCommand;
 use redis_conformance_base::products::REDIS_AND_FORKS;
+use redis_conformance_shell::{Operator, written_commands};
 
 /// The codes with which the errors of Redis begin. `redis-cli` prints such an error, and still
 /// exits with 0.
@@ -75,15 +76,16 @@ pub(super) fn is_error_of_redis(line: &str) -> bool {
 
 /// Whether the output of one program goes to another, through `|`, backticks or `$(…)`.
 fn has_pipe(script: &str) -> bool {
-    script.replace("||", "").contains(['|', '`']) || script.contains("$(")
+    let commands = written_commands(script);
+    commands.iter().any(|command| command.is_substituted || command.followed_by == Operator::Pipe)
 }
 
 /// Whether the script may hide an error of `redis-cli`, and the watcher would not disturb it.
 fn needs_watcher(script: &str) -> bool {
     // A job in the background would keep the watcher's file descriptor open, and `command -v` would
     // print the alias that calls the watcher.
-    let has_background_job =
-        script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&');
+    let commands = written_commands(script);
+    let has_background_job = commands.iter().any(|it| it.followed_by == Operator::Background);
     let would_be_disturbed = has_background_job || script.contains("command -v");
     // A script such as `until redis-cli PING | grep PONG` expects errors while it waits.
     let expects_failure = ["until ", "while !", "PONG"].iter().any(|word| script.contains(word));
@@ -156,9 +158,10 @@ fn programs_to_watch(script: &str) -> Vec<String> {
     let mut programs = Vec::from(REDIS_AND_FORKS.map(|fork| format!("{fork}-cli")));
     programs.retain(|program| script.contains(program));
 
-    for command in
-        script.split(['|', ';', '&']).filter(|command| StepCommand::calls_redis_cli(command))
-    {
+    for command in written_commands(script).iter().map(|command| command.words.join(" ")) {
+        if !StepCommand::calls_redis_cli(&command) {
+            continue;
+        }
         let launchers = LAUNCHERS.into_iter().filter(|launcher| command.contains(launcher));
         programs.extend(launchers.map(String::from));
     }

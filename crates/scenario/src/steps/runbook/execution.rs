@@ -26,6 +26,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, Roles};
 use redis_conformance_runbook::{Block, KubectlCall, Runbook, RunbookOutput};
+use redis_conformance_shell::KeyDeletion;
 use redis_conformance_survival::run::{SurvivalRun, tracker};
 use redis_conformance_target::{Applied, Target, WithoutProgram};
 use std::{
@@ -130,7 +131,7 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
         return Ok(SlowSnapshots::default());
     }
 
-    world.premises.commands_may_flush |= has_word(script, &["flushall", "flushdb"]);
+    world.premises.commands_may_flush |= KeyDeletion::in_requests(script) == Some(KeyDeletion::All);
     world.premises.allows_loss |= may_delete_data(script);
     await_first_sync(world).await?;
     // This prepares for a fault as usual, but injects nothing: the block itself is the fault.
@@ -151,8 +152,8 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
 
 /// Whether the script has a command that may delete data on purpose.
 fn may_delete_data(script: &str) -> bool {
-    let deletes_keys_or_files =
-        has_word(script, &["flushall", "flushdb", "del", "unlink", "rm", "mv"]);
+    let deletes_keys_or_files = KeyDeletion::in_requests(script) >= Some(KeyDeletion::Named)
+        || has_word(script, &["rm", "mv"]);
     // `kubectl delete -k`, `-f` or `namespace` may delete volume claims without naming them.
     let may_name_claims =
         has_word(script, &["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])

@@ -5,6 +5,7 @@
 //! settings of Redis may show why Redis did not load the copied snapshot.
 
 use crate::steps::{Failure, World};
+use redis_conformance_shell::{WrittenCommand, written_commands};
 
 const NOTHING_RESTORED: &str = "the procedure restores nothing: every acknowledged write is lost";
 /// A procedure that contains one of these texts may keep Redis from saving over the copied file.
@@ -76,9 +77,10 @@ pub(super) async fn nothing_restored_failure(world: &mut World) -> Failure {
 
 /// Whether a command seems to copy an `.rdb` file to the path from which Redis loads its snapshot.
 /// A built-in procedure calls that path `$DUMP`.
-fn copies_to(command: &str, snapshot_path: &str) -> bool {
-    let mut after_source =
-        command.split_whitespace().skip_while(|word| !word.contains(".rdb")).skip(1);
+fn copies_to(command: &WrittenCommand, snapshot_path: &str) -> bool {
+    let words =
+        command.words.iter().chain(&command.output_file).flat_map(|it| it.split_whitespace());
+    let mut after_source = words.skip_while(|word| !word.contains(".rdb")).skip(1);
     after_source
         .any(|word| word.trim_matches('"').ends_with(snapshot_path) || word.ends_with(":$dump"))
 }
@@ -92,7 +94,7 @@ fn find_obstacle(
     has_save_points: bool,
 ) -> Option<RestoreObstacle> {
     let replaces_snapshot =
-        commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot_path));
+        written_commands(commands).iter().any(|command| copies_to(command, snapshot_path));
     let may_handle_append_only = commands.contains("appendonly") || commands.contains("aof");
     if !replaces_snapshot || may_handle_append_only {
         return None;

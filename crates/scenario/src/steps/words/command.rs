@@ -8,6 +8,7 @@ use super::{
     meaning::{AbsenceMarker, ValueMeaning, is_among, look_up_row},
 };
 use redis_conformance_base::products::mentions_redis_with_suffix;
+use redis_conformance_shell::{Operator, RedisCliCall, WrittenCommand, written_commands};
 use std::{fmt, str::FromStr};
 
 /// The thing that a command acts on, for commands that do not act on a key.
@@ -120,47 +121,34 @@ impl fmt::Display for StepCommand {
     }
 }
 
-/// Removes the redirections of standard error from a script, and replaces each `$(…)` with one
-/// word. Without that, a single call such as `redis-cli -a $(cat password) ping 2>&1` would seem to
-/// have shell operators.
-fn simplify_script(script: &str) -> String {
-    let mut script =
-        script.replace("2>/dev/null", "").replace("2> /dev/null", "").replace("2>&1", "");
-    while let Some(start) = script.rfind("$(") {
-        let Some(length) = script[start..].find(')') else { break };
-        script.replace_range(start..=start + length, "…");
-    }
-    script
-}
-
 impl StepCommand {
     /// Returns the command of a script that is a single call of `redis-cli` with its default
     /// output. `None` for any other script.
     pub(in crate::steps) fn from_script(script: &str) -> Option<Self> {
-        let output_flags = ["--no-raw", "--csv", "--json", "--scan"];
-        if output_flags.iter().any(|flag| script.contains(flag)) {
-            return None;
-        }
-
-        let script = simplify_script(script);
-        let has_shell_operator = script.contains(['|', ';', '&', '>', '(']);
-        if has_shell_operator {
-            return None;
-        }
-
-        let words: Vec<Vec<u8>> = shlex::split(&script)?
-            .into_iter()
-            // Skip to `redis-cli`, and then past its options to the name of the command.
-            .skip_while(|word| !Self::calls_redis_cli(word))
-            .skip_while(|word| !Self::is_known_name(word))
-            .map(String::into_bytes)
-            .collect();
-        if words.is_empty() { None } else { Some(Self(words)) }
+        let mut commands = written_commands(script);
+        commands.retain(|command| !command.is_substituted);
+        if commands.len() == 1 { Self::from_last_in_script(script) } else { None }
     }
 
     /// Like [`Self::from_script`], for the last shell command of a script.
     pub(in crate::steps) fn from_last_in_script(script: &str) -> Option<Self> {
-        Self::from_script(simplify_script(script).rsplit([';', '&']).next()?)
+        let mut commands = written_commands(script);
+        commands.retain(|command| !command.is_substituted);
+        let last = commands.pop()?;
+        let follows_other =
+            |it: &WrittenCommand| matches!(it.followed_by, Operator::Pipe | Operator::Or);
+        let prints_reply = last.output_file.is_none() && last.followed_by == Operator::End;
+        if !prints_reply || commands.last().is_some_and(follows_other) {
+            return None;
+        }
+
+        let call = RedisCliCall::find(&last.words)?;
+        if ["--no-raw", "--csv", "--json", "--scan"].iter().any(|flag| call.has_option(flag)) {
+            return None;
+        }
+        let request = call.request.iter().skip_while(|word| !Self::is_known_name(word));
+        let words: Vec<Vec<u8>> = request.map(|word| word.clone().into_bytes()).collect();
+        if words.is_empty() { None } else { Some(Self(words)) }
     }
 
     /// Whether the script names `redis-cli` or the like.

@@ -5,12 +5,12 @@
 //! scripts and config files are read.
 
 /// Begins an unresolved part. [`without_marks`] turns it into a dollar sign.
-pub(super) const UNRESOLVED_START: char = '\u{1}';
+pub const UNRESOLVED_START: char = '\u{1}';
 /// Ends an unresolved part.
-pub(super) const UNRESOLVED_END: char = '\u{2}';
+pub const UNRESOLVED_END: char = '\u{2}';
 
 /// Marks an expression, such as the name of a variable, as unresolved.
-pub(super) fn mark_unresolved(expression: &str) -> String {
+pub fn mark_unresolved(expression: &str) -> String {
     format!(
         "{UNRESOLVED_START}{}{UNRESOLVED_END}",
         expression.replace([UNRESOLVED_START, UNRESOLVED_END], "")
@@ -18,11 +18,11 @@ pub(super) fn mark_unresolved(expression: &str) -> String {
 }
 
 /// Whether the text has an unresolved part.
-pub(super) fn has_unresolved_part(text: &str) -> bool {
+pub fn has_unresolved_part(text: &str) -> bool {
     text.contains(UNRESOLVED_START)
 }
 
 /// Returns the text without marks, with each unresolved part written as `$NAME`.
-pub(super) fn without_marks(text: &str) -> String {
+pub fn without_marks(text: &str) -> String {
     text.replace(UNRESOLVED_START, "$").replace(UNRESOLVED_END, "")
 }
