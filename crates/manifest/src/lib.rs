@@ -23,6 +23,7 @@ pub mod render;
 mod tests;
 
 pub use object::{
+    cluster_host::ClusterHost,
     defaults,
     edit::{Edit, with_field_addresses},
     encoding::decode,

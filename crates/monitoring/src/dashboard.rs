@@ -37,7 +37,7 @@ pub struct Dashboard {
 }
 
 /// A panel with its Prometheus queries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Panel {
     /// The panel's title.
     pub title: String,

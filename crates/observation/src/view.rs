@@ -4,6 +4,7 @@
 //! produces one *view*, and each container in it is called a *member*. Views are plain data, and
 //! are saved as part of the observation, which is the record of a whole run.
 
+use redis_conformance_manifest::ClusterHost;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -89,12 +90,9 @@ pub struct OwnService {
 impl OwnService {
     fn has_address(&self, host: &str) -> bool {
         let lower_case = host.to_ascii_lowercase();
-        let labels: Vec<&str> = lower_case.split('.').collect();
-        match labels[..] {
+        match ClusterHost::new(&lower_case).labels[..] {
             [name] if name == self.name => true,
-            [name, namespace] | [name, namespace, "svc", ..] => {
-                name == self.name && namespace == self.namespace
-            }
+            [name, namespace] => name == self.name && namespace == self.namespace,
             _ => self.cluster_ips.iter().any(|ip| ip == host),
         }
     }

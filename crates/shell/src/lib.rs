@@ -7,6 +7,7 @@
 mod listing;
 mod parse;
 mod redis_cli;
+mod redis_words;
 mod syntax;
 mod text;
 mod unresolved;
@@ -16,11 +17,12 @@ mod wrappers;
 
 pub use listing::{Operator, WrittenCommand, written_commands};
 pub use redis_cli::{KeyDeletion, RedisCliCall, has_words};
+pub use redis_words::{config_words, redis_words};
 pub use text::{Location, Piece, Text, Word};
 pub use unresolved::{
     UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
 };
-pub use variables::{VariableReference, is_name, variable_references};
+pub use variables::{VariableReference, is_name, leading_name, variable_references};
 pub use walk::{
     Command, Entry, Files, Limit, Machine, Output, ParentProcess, Runs, Walk, file_name,
     normalize_path, resolve_path, walk,

@@ -8,7 +8,7 @@ pub fn is_name(text: &str) -> bool {
 }
 
 /// Returns the name with which a text begins, which is empty if there is none.
-pub(crate) fn leading_name(text: &str) -> &str {
+pub fn leading_name(text: &str) -> &str {
     if text.starts_with(|first: char| first.is_ascii_digit()) {
         return "";
     }

@@ -183,7 +183,7 @@ fn key_of_version(
         let origin =
             state.needed_objects.get(key).map(|object| (&object.place.file, object.development()));
         let stated_uses = configs.each_ref().map(|config| config.stated_use(key));
-        servers.push((format!("{origin:?}"), stated_uses));
+        servers.push((origin, stated_uses));
     }
     digest((running_hashes, upgraded_hashes, client_fingerprint, connection_has_fault, servers))
 }

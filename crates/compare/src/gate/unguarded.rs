@@ -232,9 +232,8 @@ fn monitoring_contents(set: &ManifestSet) -> Vec<String> {
         .iter()
         .filter(|object| object.group() == "monitoring.coreos.com" || has_rules(object));
     let contents = objects.map(|object| format!("{}{}", object.json["spec"], object.json["data"]));
-    let dashboards = Dashboard::all(set)
-        .into_iter()
-        .map(|dashboard| format!("{}{:?}", dashboard.uid, dashboard.panels));
+    let dashboards =
+        Dashboard::all(set).into_iter().map(|dashboard| digest((dashboard.uid, dashboard.panels)));
     contents.chain(dashboards).collect()
 }
 

@@ -23,6 +23,7 @@ use redis_conformance_manifest::{
     is_manifest_name, relative,
 };
 use redis_conformance_scenario::{case::Case, steps::needs_applications};
+use redis_conformance_shell::variable_references;
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,
@@ -172,11 +173,7 @@ fn is_beside_or_above(compose_file: &Path, file: &Path) -> bool {
 
 /// Returns the name of each `$NAME` and `${NAME}` in a text.
 fn variables_in(text: &str) -> BTreeSet<&str> {
-    let ends_name = |letter: char| !letter.is_alphanumeric() && letter != '_';
-    text.split('$')
-        .skip(1)
-        .filter_map(|rest| rest.trim_start_matches('{').split(ends_name).next())
-        .collect()
+    variable_references(text).map(|reference| reference.name).collect()
 }
 
 /// Reports the edited sources of the Compose services that are built. Both versions run the one

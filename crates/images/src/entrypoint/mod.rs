@@ -14,6 +14,7 @@ use nix::{
     unistd::geteuid,
 };
 use redis_conformance_base::glob::Glob;
+use redis_conformance_shell::config_words;
 use std::{
     env,
     ffi::{OsStr, OsString},
@@ -242,14 +243,14 @@ fn file_has_setting(file: &Path, setting: &str, includes_left: usize) -> bool {
     let Ok(content) = fs::read(file) else { return false };
 
     for line in String::from_utf8_lossy(&content).lines() {
-        let mut words = line.split_whitespace();
-        let Some(directive) = words.next().map(str::to_ascii_lowercase) else { continue };
+        let mut words = config_words(line).into_iter();
+        let Some(directive) = words.next().map(|word| word.to_ascii_lowercase()) else { continue };
         if directive == setting {
             return true;
         }
         if directive == "include" && includes_left > 0 {
-            let path = words.next().unwrap_or_default().trim_matches('"');
-            let files = included_files(Path::new(path));
+            let path = words.next().unwrap_or_default();
+            let files = included_files(Path::new(&path));
             if files.iter().any(|file| file_has_setting(file, setting, includes_left - 1)) {
                 return true;
             }

@@ -3,6 +3,7 @@
 //!
 //! This is needed when a newer Redis of this machine runs in place of such an old image.
 
+use redis_conformance_shell::config_words;
 use std::{
     fs, io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
@@ -31,13 +32,13 @@ fn resolve(host: &str) -> Option<IpAddr> {
 /// Returns a `sentinel monitor` line with its host replaced by an address. `None` for any other
 /// line, and for a host that does not resolve.
 fn with_address(line: &str, resolve: impl Fn(&str) -> Option<IpAddr>) -> Option<String> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let [sentinel, monitor, name, host, port, quorum] = words[..] else { return None };
+    let words = config_words(line);
+    let [sentinel, monitor, name, host, port, quorum] = &words[..] else { return None };
     if !sentinel.eq_ignore_ascii_case("sentinel") || !monitor.eq_ignore_ascii_case("monitor") {
         return None;
     }
 
-    let address = resolve(host.trim_matches(['"', '\'']))?;
+    let address = resolve(host)?;
     Some(format!("sentinel monitor {name} {address} {port} {quorum}\n"))
 }
 

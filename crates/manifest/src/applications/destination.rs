@@ -8,7 +8,7 @@
 //! the files, or inferred under an assumption that its text states.
 
 use crate::{
-    FactSource, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
+    ClusterHost, FactSource, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
     object::{index::service_selects, json},
     redis::{
         roles::{Proxy, Redis, Server, clients::settings::is_placeholder},
@@ -342,9 +342,7 @@ impl<'s> RedisNetwork<'s> {
         client: &Object,
         absence_certainty: FactSource,
     ) -> Destination<'s> {
-        let short_host = strip_cluster_suffix(host);
-        let has_cluster_suffix = short_host.is_some();
-        let labels: Vec<&str> = short_host.unwrap_or(host).split('.').collect();
+        let ClusterHost { labels, has_suffix: has_cluster_suffix } = ClusterHost::new(host);
         let own_namespace = client.namespace();
 
         // The forms are `SERVICE`, `POD.SERVICE`, `SERVICE.NAMESPACE` and `POD.SERVICE.NAMESPACE`.
@@ -595,14 +593,6 @@ fn host_alias_address<'p>(pod: &'p Value, host: &str) -> Option<&'p str> {
         }
     }
     None
-}
-
-/// Returns the part of a host before `.svc` or `.svc.DOMAIN`, or `None` if it has neither.
-fn strip_cluster_suffix(host: &str) -> Option<&str> {
-    match host.split_once(".svc.") {
-        Some((short_host, _)) => Some(short_host),
-        None => host.strip_suffix(".svc"),
-    }
 }
 
 /// One port of a Service at which a server or a proxy answers.

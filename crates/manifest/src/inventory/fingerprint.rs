@@ -26,7 +26,7 @@ pub(super) fn fingerprint(index: &ObjectIndex<'_>, roles: &Roles, untested: &[Un
 
     for connection in ApplicationAnalysis::analyze(index, roles).connections {
         if let Some(fault) = &connection.fault {
-            texts.insert(format!("{:?}{}", fault.kind, connection.place));
+            texts.insert(format!("{} {}", fault.kind as u8, connection.place));
         }
         if connection.plugin_policy.is_some() {
             texts.insert(connection.place.to_string());

@@ -1,6 +1,7 @@
 //! Kubernetes objects as data: reading YAML, finding and editing fields, and what an API server
 //! refuses. It knows no Redis.
 
+pub(super) mod cluster_host;
 pub mod defaults;
 pub(super) mod edit;
 pub(super) mod encoding;

@@ -13,7 +13,10 @@ use super::{
         references::WorkloadReference, secret_generators::SecretGenerator, typos::is_typo_of,
     },
 };
-use crate::{ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, kinds, pointer};
+use crate::{
+    ClusterHost, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, kinds,
+    pointer,
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -463,11 +466,9 @@ fn ends_host_name(letter: char) -> bool {
 /// Returns the namespace in `SERVICE.NAMESPACE.svc` or `POD.SERVICE.NAMESPACE`, if the Service is
 /// one of `services`. Two labels alone do not count: they may be a file, such as `redis.conf`.
 fn namespace_in_host_name<'h>(host: &'h str, services: &BTreeSet<&str>) -> Option<&'h str> {
-    let labels: Vec<&str> = host.split('.').collect();
+    let ClusterHost { labels, has_suffix } = ClusterHost::new(host);
     let (service, namespace) = match labels[..] {
-        [service, namespace, "svc", ..] | [_, service, namespace, "svc", ..] => {
-            (service, namespace)
-        }
+        [service, namespace] | [_, service, namespace] if has_suffix => (service, namespace),
         // `node-0.redis.conf` would match the next arm, but its last label is no namespace.
         [_, _, "conf" | "local" | "log"] => return None,
         [pod, service, namespace] if ends_with_ordinal(pod) => (service, namespace),

@@ -12,7 +12,7 @@ use super::{
     },
 };
 use crate::{
-    Container, Object, ObjectIndex, ObjectKey, Workload, is_built_in,
+    ClusterHost, Container, Object, ObjectIndex, ObjectKey, Workload, is_built_in,
     object::{
         index::service_selects,
         json::{every_text, list, map, text},
@@ -484,9 +484,9 @@ impl Sentinel {
 fn is_stray_host(host: &str, client: &Object, index: &ObjectIndex<'_>) -> bool {
     let is_dns_name = host.starts_with(char::is_alphabetic) && host.chars().all(is_host_character);
 
-    let labels: Vec<&str> = host.split('.').collect();
-    let is_short_name = labels.len() == 1 && host != "localhost";
-    let is_in_own_namespace = labels.contains(&"svc") && labels.contains(&client.namespace());
+    let ClusterHost { labels, has_suffix } = ClusterHost::new(host);
+    let is_short_name = !host.contains('.') && host != "localhost";
+    let is_in_own_namespace = has_suffix && labels.last() == Some(&client.namespace());
     let is_local = is_short_name || is_in_own_namespace;
 
     // The Service is the first label, or the second in `POD.SERVICE`.

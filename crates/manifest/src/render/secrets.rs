@@ -11,6 +11,7 @@ use redis_conformance_base::{
     redact::Redactor,
     root::{BaseFolder, Under as _},
 };
+use redis_conformance_shell::variable_references;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};
 
@@ -91,15 +92,10 @@ fn default_chart_values(set: &ManifestSet, root: &BaseFolder) -> Vec<Value> {
 /// file names.
 fn compose_variables(file: &Path, root: &BaseFolder) -> Value {
     let text = files::read_text(file, root).unwrap_or_default();
-    let dotenv = files::read_text(&file.with_file_name(".env"), root).unwrap_or_default();
+    let dotenv =
+        files::read_text_in_any_encoding(&file.with_file_name(".env"), root).unwrap_or_default();
 
-    let names = text.split('$').skip(1).filter_map(variable_name);
+    let names = variable_references(&text).map(|reference| reference.name);
     let environment: Value = names.filter_map(|name| Some((name, env::var(name).ok()?))).collect();
     json!({"file": text, "env": dotenv, "environment": environment})
-}
-
-/// Returns the name of the variable in the text that follows a `$`.
-fn variable_name(after_dollar: &str) -> Option<&str> {
-    let ends_name = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
-    after_dollar.trim_start_matches('{').split(ends_name).next()
 }

@@ -101,6 +101,8 @@ impl<'t> Parser<'t> {
             match letter {
                 ' ' | '\t' | '\r' => self.offset += 1,
                 '\\' if self.eat("\\\n") => {}
+                // The text may be one line of a command that goes on.
+                '\\' if self.rest().len() == 1 => self.offset += 1,
                 '#' => self.offset += self.rest().find('\n').unwrap_or(self.rest().len()),
                 _ => break,
             }

@@ -166,6 +166,9 @@ impl Walker<'_> {
 
         self.state.status = Some(true);
         let mut breaks = None;
+        if items.is_empty() {
+            self.walk_branch(Some(false), &for_loop.body, None);
+        }
         for item in items {
             self.set(&variable.text, vec![item]);
             breaks = self.walk_loop_body(&for_loop.body, breaks);

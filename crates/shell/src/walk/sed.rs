@@ -45,7 +45,10 @@ impl Walker<'_> {
                 let result = substitute(&edited, expression, &|bytes| self.spend(bytes));
                 match result.or_else(|| with_unknown_lines(&edited, expression)) {
                     Some(result) if self.spend(result.len()) => edited = result,
-                    _ => is_understood = false,
+                    _ => {
+                        edited = without_deleted_lines(&edited, expression);
+                        is_understood = false;
+                    }
                 }
             }
             edited
@@ -95,6 +98,13 @@ impl<'w> SedCall<'w> {
         call.paths = operands.into_iter().cloned().collect();
         call
     }
+}
+
+/// Leaves out the lines that an expression such as `/^replicaof/d` names, so that no rule takes
+/// them for settings.
+fn without_deleted_lines(text: &str, expression: &str) -> String {
+    let pattern = expression.strip_suffix("/d").map(|it| it.trim_start_matches(['/', '^']));
+    text.split_inclusive('\n').filter(|line| !pattern.is_some_and(|it| line.contains(it))).collect()
 }
 
 /// The `sed` expression `s/pattern/replacement/flags`.

@@ -3,7 +3,7 @@
 //!
 //! The manifests do not always show the whole configuration. [`Config::unknown`] says which
 //! settings only the running container knows. Within a text, such an unresolved part (for example
-//! `$HOSTNAME`) is enclosed in the marks [`UNRESOLVED_START`] and [`UNRESOLVED_END`]. A [`Guard`]
+//! `$HOSTNAME`) is enclosed in two marks. A [`Guard`]
 //! stops include cycles and limits how much is read.
 
 use super::launch::place_of;
@@ -13,14 +13,12 @@ use crate::{
 };
 use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
 use redis_conformance_shell::{
-    Piece, Text, UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved,
+    Piece, Text, UNRESOLVED_START, config_words, has_unresolved_part, mark_unresolved,
     without_marks,
 };
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    iter::Peekable,
-    str::Chars,
 };
 
 /// Redis's default `save` points, as (seconds, changes).
@@ -356,7 +354,7 @@ impl Config {
         open_file: OpenFile<'_>,
     ) {
         for (line_text, number) in text.lines().zip(1..) {
-            let mut words = split_words(line_text).into_iter();
+            let mut words = config_words(line_text).into_iter();
             let Some(name) = words.next() else { continue };
             let mut values: Vec<String> = words.collect();
             let line = if is_argument { origin.line } else { origin.line + number };
@@ -512,51 +510,6 @@ pub fn bytes(text: &str) -> Option<u64> {
         _ => return None,
     };
     number.parse::<u64>().ok()?.checked_mul(factor)
-}
-
-/// Splits a line into words as Redis does. Quotes group words, and `#` starts a comment only at the
-/// beginning of the line.
-fn split_words(line: &str) -> Vec<String> {
-    let line = line.trim();
-    if line.starts_with('#') {
-        return Vec::new();
-    }
-
-    let mut words = Vec::new();
-    let mut chars = line.chars().peekable();
-    loop {
-        while chars.next_if(|letter| letter.is_whitespace()).is_some() {}
-        if chars.peek().is_none() {
-            return words;
-        }
-        words.push(read_word(&mut chars));
-    }
-}
-
-/// Consumes one word, and returns it without its quotes.
-fn read_word(chars: &mut Peekable<Chars<'_>>) -> String {
-    let quote = chars.next_if(|letter| matches!(letter, '"' | '\''));
-
-    let mut word = String::new();
-    while let Some(letter) = chars.next() {
-        match (quote, letter) {
-            (Some(quote), _) if letter == quote => break,
-            (None, _) if letter.is_whitespace() => break,
-            (Some(_), '\\') => word.extend(chars.next()),
-            // An unresolved part of a script stays in one word, even if it has spaces or quotes.
-            (_, UNRESOLVED_START) => {
-                word.push(UNRESOLVED_START);
-                for unresolved_letter in chars.by_ref() {
-                    word.push(unresolved_letter);
-                    if unresolved_letter == UNRESOLVED_END {
-                        break;
-                    }
-                }
-            }
-            _ => word.push(letter),
-        }
-    }
-    word
 }
 
 /// Turns command-line arguments into config lines as Redis does. Each `--name` begins a line, and

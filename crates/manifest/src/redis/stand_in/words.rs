@@ -4,6 +4,7 @@
 //! substitute for that object. The mentioned names show which entries the substitute needs.
 
 use crate::redis::roles::PREDEFINED_VARIABLES;
+use redis_conformance_shell::leading_name;
 use std::collections::BTreeSet;
 
 /// Returns the variables that the texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set
@@ -40,15 +41,8 @@ fn referenced_name(text: &str) -> Option<&str> {
 
 /// Splits a text after the variable name that it begins with. Returns `None` if there is none.
 fn split_identifier(text: &str) -> Option<(&str, &str)> {
-    let length = text.find(|letter| !is_identifier_letter(letter)).unwrap_or(text.len());
-    if length == 0 || text.starts_with(|letter: char| letter.is_ascii_digit()) {
-        return None;
-    }
-    Some(text.split_at(length))
-}
-
-fn is_identifier_letter(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || letter == '_'
+    let name = leading_name(text);
+    (!name.is_empty()).then(|| text.split_at(name.len()))
 }
 
 fn is_predefined(name: &str) -> bool {
@@ -70,7 +64,7 @@ fn assigns(text: &str, name: &str) -> bool {
 
         let follows_keyword =
             ["for ", "read ", "read -r "].iter().any(|keyword| before.ends_with(keyword));
-        let is_whole_name = !after.starts_with(is_identifier_letter);
+        let is_whole_name = leading_name(&text[offset..]) == name;
         if after.starts_with('=') || (follows_keyword && is_whole_name) {
             return true;
         }

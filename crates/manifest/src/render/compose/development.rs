@@ -56,7 +56,7 @@ const NEUTRAL_WORDS: [&str; 14] = [
 ];
 
 /// The sign that a Redis is for development or tests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Development {
     /// The name of its file, folder or profile, such as `compose.dev.yaml`.
     Named,

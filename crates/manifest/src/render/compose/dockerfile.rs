@@ -13,6 +13,7 @@ use crate::{
     },
 };
 use redis_conformance_base::{root::Under as _, trust::Trust};
+use redis_conformance_shell::leading_name;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -121,7 +122,7 @@ pub(super) fn digest_of_options(build: &Value) -> String {
             Value::Null => BTreeSet::new(),
             other => BTreeSet::from([scalar(&other)]),
         };
-        hash.update(format!("{values:?}"));
+        hash.update(Value::from_iter(values).to_string());
     }
     format!("{:x}", hash.finalize())
 }
@@ -218,9 +219,7 @@ fn expand(word: &str, arguments: &BTreeMap<&str, String>) -> String {
 /// Takes the text after a `$`, and returns the variable's value followed by the remaining text.
 fn expand_variable<'a>(text: &'a str, arguments: &'a BTreeMap<&str, String>) -> [&'a str; 2] {
     let braced = text.strip_prefix('{').and_then(|inner| inner.split_once('}'));
-    let name_end =
-        text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
-    let (variable, rest) = braced.unwrap_or(text.split_at(name_end));
+    let (variable, rest) = braced.unwrap_or(text.split_at(leading_name(text).len()));
 
     let (name, default) = variable.split_once(":-").unwrap_or((variable, ""));
     [arguments.get(name).map_or(default, String::as_str), rest]

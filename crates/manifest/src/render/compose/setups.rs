@@ -262,7 +262,7 @@ mod tests {
 
         let setups = ignored_setups(&set, &Roles::of(&set));
         let servers = setups.iter().flat_map(|setup| &setup.servers);
-        servers.map(|key| key.name.as_str()).collect::<Vec<_>>().join(" ")
+        Vec::from_iter(servers.map(|key| key.name.as_str()).collect::<BTreeSet<_>>()).join(" ")
     }
 
     #[rstest::rstest]
@@ -324,17 +324,20 @@ mod tests {
     #[case::by_its_own_name("redis-server & redis-cli -h $$(hostname -i) flushall; wait", "")]
     #[case::from_a_server(
         "redis-server & for h in a b; do redis-cli -h $$h flushall; done; wait",
-        "a b link master redis replica watcher"
+        "a b link"
     )]
-    #[case::by_a_branch("H=a; if [ -f /x ]; then H=b; fi; redis-cli -h $$H flushall", ALL)]
+    #[case::by_a_branch("H=a; if [ -f /tmp/x ]; then H=b; fi; redis-cli -h $$H flushall", "a b")]
     #[case::by_an_unset_variable("redis-cli -h $$UNSET -p 6379 flushall", ALL)]
     #[case::through_the_host("redis-cli -h host.docker.internal flushall", ALL)]
     #[case::each_database("for db in 0 1; do redis-cli -h a -n $$db flushdb; done", "a")]
     #[case::by_its_service_name("redis-server & P=1; redis-cli -h link -a $$P flushall; wait", "")]
-    #[case::with_a_password("for h in a b; do redis-cli -h $$h -a redis flushall; done", ALL)]
+    #[case::with_a_password(
+        "for h in a b; do redis-cli -h $$h -a redis flushall; done",
+        "a b redis"
+    )]
     #[case::in_a_command_variable(
-        r#"H=a; if [ -f /x ]; then H=b; fi; CLI="redis-cli -h $$H"; $$CLI flushall"#,
-        ALL
+        r#"H=a; if [ -f /tmp/x ]; then H=b; fi; CLI="redis-cli -h $$H"; $$CLI flushall"#,
+        "a b"
     )]
     #[case::by_a_default("H=$${H:-a}; redis-cli -h $$H flushall", "a")]
     #[case::by_its_own_address(
@@ -359,9 +362,9 @@ mod tests {
     #[case::two_functions(r#"f() { r "$$@"; }; r() { redis-cli "$$@"; }; f flushdb"#, ALL)]
     #[case::in_a_loop(
         r#"r() { redis-cli -h "$$h" "$$@"; }; for h in a b; do r flushall; done"#,
-        ALL
+        "a b"
     )]
-    #[case::a_changed_host(r#"H=a; r() { redis-cli -h $$H "$$@"; }; H=b; r flushall"#, ALL)]
+    #[case::a_changed_host(r#"H=a; r() { redis-cli -h $$H "$$@"; }; H=b; r flushall"#, "b")]
     #[case::two_hosts(r#"r() { redis-cli -h a "$$@"; redis-cli -h b "$$@"; }; r flushall"#, "a b")]
     #[case::two_hosts_from_a_server(
         r#"r() { redis-cli -h a "$$@"; redis-cli -h b "$$@"; }; redis-server & r flushall; wait"#,
@@ -373,11 +376,11 @@ mod tests {
     )]
     #[case::a_later_function(
         r#"r() { redis-cli -h a "$$@"; b "$$@"; }; b() { redis-cli -h b "$$@"; }; r flushall"#,
-        ALL
+        "a b"
     )]
     #[case::defined_twice(
         r#"r() { redis-cli -h a "$$@"; }; r flushall; r() { redis-cli -h b "$$@"; }"#,
-        "a b"
+        "a"
     )]
     #[case::an_unset_host(r#"r() { redis-cli -h $$UNSET -p 6379 "$$@"; }; r flushall"#, ALL)]
     #[case::a_local_host(
@@ -412,21 +415,21 @@ mod tests {
     #[case::logged(r#"echo "R=$$R"; if [ -n "$$R" ]"#, "")]
     #[case::an_array(r#"R=(a b); if [ -n "$$R" ]"#, "a")]
     #[case::on_by_a_message(r#"echo "$${R:=yes}"; if [ "$$R" = yes ]"#, "a")]
-    #[case::after_another_branch(r#"if [ -f /x ]; then true; elif [ "$$R" ]"#, "")]
+    #[case::after_another_branch(r#"if [ -f /tmp/x ]; then true; elif [ "$$R" ]"#, "")]
     #[case::on_by_default(r#"R=$${R:-yes}; if [ "$$R" = yes ]"#, "a")]
     #[case::on_by_a_no_op(r#": "$${R:=yes}"; if [ "$$R" = yes ]"#, "a")]
     #[case::negated(r#"if ! [ -n "$$R" ]"#, "a")]
-    #[case::one_of_two(r#"if [ -f /x ] || [ -n "$$R" ]"#, "a")]
+    #[case::one_of_two(r#"if [ -f /tmp/x ] || [ -n "$$R" ]"#, "a")]
     #[case::unquoted("if [ -n $$R ]", "a")]
     #[case::a_pattern("if [[ yes == y* ]]", "a")]
-    #[case::looked_up(r#"if [ "$$(cat /x)" = yes ]"#, "a")]
+    #[case::looked_up(r#"if [ "$$(cat /tmp/x)" = yes ]"#, "a")]
     #[case::estimated(r#"if [ "$$(redis-cli -h a ping || echo down)" = PONG ]"#, "a")]
-    #[case::an_argument(r#"if [ "$$1" = --flush ]"#, "a")]
+    #[case::an_argument(r#"if [ "$$1" = --flush ]"#, "")]
     #[case::exported(r#"export $$(cat /shared/env); if [ -n "$$R" ]"#, "a")]
-    #[case::changed_in_a_branch(r#"R=1; if [ -f /x ]; then R=; fi; if [ -n "$$R" ]"#, "a")]
+    #[case::changed_in_a_branch(r#"R=1; if [ -f /tmp/x ]; then R=; fi; if [ -n "$$R" ]"#, "a")]
     #[case::from_an_unknown_file(r#". /shared/env; if [ -n "$$R" ]"#, "a link")]
     #[case::set_by_the_shell(r#"if [ "$$UID" = 0 ]"#, "a")]
-    #[case::after_the_branch(r#"if [ -n "$$R" ]; then true; fi; if [ -f /x ]"#, "a")]
+    #[case::after_the_branch(r#"if [ -n "$$R" ]; then true; fi; if [ -f /tmp/x ]"#, "a")]
     #[tokio::test]
     async fn a_branch_that_certainly_never_runs_is_no_set_up(
         #[case] condition: &str,
@@ -469,6 +472,6 @@ mod tests {
 
         // A run cannot repeat this one.
         let script = format!("apt-get install -y dnsutils; {script}");
-        assert_eq!(marked_servers(servers, &script).await, "node cache");
+        assert_eq!(marked_servers(servers, &script).await, "cache node");
     }
 }

@@ -28,6 +28,7 @@ use redis_conformance_base::{
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     path::{Path, PathBuf},
 };
 
@@ -47,7 +48,7 @@ pub(crate) struct AppliedFolder {
     pub(crate) trust: Trust,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum GitOpsTool {
     Flux,
     /// Holds the source's field `directory`, which selects the files of a plain folder.
@@ -92,7 +93,8 @@ impl AppliedFolder {
     /// Returns a text that is equal for declarations that make the same objects of the same files.
     pub(crate) fn identity(&self) -> String {
         let fields = (&self.path, &self.namespace, &self.tool, &self.variables);
-        format!("{fields:?}{}", self.overlay_fields())
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(fields);
+        format!("{hash}{}", self.overlay_fields())
     }
 
     /// Returns the folders of the kustomize components that the declaration adds.

@@ -13,7 +13,7 @@ use super::openings::Openings;
 use crate::steps::{Failure, StepResult, World, caveat};
 use cucumber::then;
 use redis_conformance_manifest::{
-    Roles,
+    ClusterHost, Roles,
     roles::{Redis, Server},
 };
 use redis_conformance_rules::push_new;
@@ -175,7 +175,7 @@ fn is_known_host(host: &str, client: &Server, roles: &Roles) -> bool {
 /// Whether each DNS label between the first and `svc` is the namespace or a Service of the server.
 /// `redis.example.com` begins like the Service `redis`, but may lead anywhere.
 fn has_only_cluster_labels(host: &str, server: &Server) -> bool {
-    let mut labels = host.split('.').skip(1).take_while(|label| *label != "svc");
+    let mut labels = ClusterHost::new(host).labels.into_iter().skip(1);
     labels.all(|label| label == server.id.workload.namespace || has_service(server, label))
 }
 

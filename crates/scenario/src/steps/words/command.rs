@@ -3,12 +3,11 @@
 //!
 //! The tables list command names, separated by spaces. A subcommand is written as `CONFIG|GET`.
 
-use super::{
-    command_line::split,
-    meaning::{AbsenceMarker, ValueMeaning, is_among, look_up_row},
-};
+use super::meaning::{AbsenceMarker, ValueMeaning, is_among, look_up_row};
 use redis_conformance_base::products::mentions_redis_with_suffix;
-use redis_conformance_shell::{Operator, RedisCliCall, WrittenCommand, written_commands};
+use redis_conformance_shell::{
+    Operator, RedisCliCall, WrittenCommand, redis_words, written_commands,
+};
 use std::{fmt, str::FromStr};
 
 /// The thing that a command acts on, for commands that do not act on a key.
@@ -102,7 +101,8 @@ impl FromStr for StepCommand {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
-        let words = split(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?;
+        let words =
+            redis_words(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?;
         if words.is_empty() {
             return Err("the command is empty; write one such as \"PING\"".into());
         }

@@ -8,7 +8,6 @@
 
 mod amount;
 mod command;
-mod command_line;
 mod grammar;
 mod meaning;
 

@@ -7,7 +7,9 @@ pub(crate) mod configured;
 pub(crate) mod settings;
 
 use super::{ServicePort, environment::Variable, mounted::MountedFile};
-use crate::{Container, Object, ObjectIndex, ObjectKey, Place, json::list, object::index};
+use crate::{
+    ClusterHost, Container, Object, ObjectIndex, ObjectKey, Place, json::list, object::index,
+};
 use serde_json::Value;
 use settings::ContainerSetting;
 use std::{
@@ -272,10 +274,7 @@ pub(super) fn leads_to(
     is_headless: bool,
     client_namespace: &str,
 ) -> bool {
-    let host = host.trim_end_matches('.');
-    let host = host.strip_suffix(".cluster.local").unwrap_or(host);
-    let host = host.strip_suffix(".svc").unwrap_or(host);
-    let labels: Vec<&str> = host.split('.').collect();
+    let labels = ClusterHost::new(host).labels;
 
     // Only a headless Service gives its pods names, which have one more label in front.
     let names_pod = is_headless && names_service(&labels[1..], service, client_namespace);
@@ -371,7 +370,7 @@ mod tests {
 
     #[rstest]
     #[case("until echo yes | redis-cli --cluster create $NODES; do sleep 1; done", 1)]
-    #[case("for node in $NODES; do redis-cli -h $FIRST CLUSTER MEET $node 6379; done", 1)]
+    #[case("for node in $(cat /nodes); do redis-cli -h $FIRST CLUSTER MEET $node 6379; done", 1)]
     #[case("echo next, run redis-cli --cluster create; redis-cli -h $OLD FLUSHALL", 0)]
     fn a_message_forms_no_cluster(#[case] script: &str, #[case] jobs: usize) {
         let yaml = "

@@ -28,7 +28,7 @@ const STAND_IN_PASSWORD: &str = "c3lzd2l6b3lzc3lz";
 const SUBSTITUTE_SWITCH: &str = "kustomize.toolkit.fluxcd.io/substitute";
 
 /// The variables of one Flux Kustomization.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Variables {
     /// The value of each variable, or why it is unknown.
     values: BTreeMap<String, Result<String, Unknown>>,
@@ -46,7 +46,7 @@ pub(crate) struct Variables {
 }
 
 /// Stands for a value that cannot be worked out from the files.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Unknown {
     /// Why the value is unknown, and what the user can do about it.
     reason: String,

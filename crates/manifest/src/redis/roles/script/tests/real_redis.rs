@@ -1,7 +1,7 @@
 //! Compares the settings that are read from a start script with those of the Redis that the script
 //! really starts.
 
-use crate::{Config, ManifestSet, Roles};
+use crate::{ManifestSet, Roles, roles::Config};
 use proptest::prelude::*;
 use redis_conformance_testing::shell_scripts;
 use std::{

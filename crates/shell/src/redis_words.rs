@@ -1,10 +1,37 @@
-//! Splits a line into the arguments of a Redis command, as `redis-cli` does at its prompt.
+//! Splits a line into words as Redis does in its config file, and `redis-cli` at its prompt.
+
+use crate::unresolved::{UNRESOLVED_END, UNRESOLVED_START};
 
 const BELL: u8 = 7;
 const BACKSPACE: u8 = 8;
+/// The letters that end or quote a word, each with a control character that hides it.
+const STAND_INS: [(char, char); 4] =
+    [(' ', '\u{1c}'), ('\t', '\u{1d}'), ('"', '\u{1e}'), ('\'', '\u{1f}')];
+
+/// Returns the words of a line of a config or ACL file, and none for a comment. Quotes that Redis
+/// would refuse count as letters.
+pub fn config_words(line: &str) -> Vec<String> {
+    if line.trim_start().starts_with('#') {
+        return Vec::new();
+    }
+
+    // An unresolved part stays in one word, even if it has spaces or quotes.
+    let mut protected = String::new();
+    let mut is_unresolved = false;
+    for letter in line.chars() {
+        is_unresolved = letter == UNRESOLVED_START || (is_unresolved && letter != UNRESOLVED_END);
+        let stand_in = STAND_INS.iter().find(|(special, _)| is_unresolved && *special == letter);
+        protected.push(stand_in.map_or(letter, |(_, stand_in)| *stand_in));
+    }
+
+    let restore = |letter| STAND_INS.iter().find(|it| it.1 == letter).map_or(letter, |it| it.0);
+    let words = redis_words(&protected)
+        .unwrap_or_else(|_| protected.split_whitespace().map(Vec::from).collect());
+    words.iter().map(|word| String::from_utf8_lossy(word).chars().map(restore).collect()).collect()
+}
 
 /// Returns the arguments in the line. The error says what is wrong with the quotes.
-pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>, &'static str> {
+pub fn redis_words(line: &str) -> Result<Vec<Vec<u8>>, &'static str> {
     let mut words = Vec::new();
     let mut rest = line.as_bytes().trim_ascii_start();
 
@@ -85,18 +112,27 @@ mod tests {
     use super::*;
     use proptest::{collection::vec, prelude::*};
 
+    #[rstest::rstest]
+    #[case(r"requirepass 'a\b c'", &["requirepass", r"a\b c"])]
+    #[case("dir \u{1}(cat \"a b\")\u{2}/x y", &["dir", "\u{1}(cat \"a b\")\u{2}/x", "y"])]
+    #[case(r#"user a >b"c on"#, &["user", "a", r#">b"c"#, "on"])]
+    #[case("  # it's", &[])]
+    fn a_line_of_a_config_file_has_words(#[case] line: &str, #[case] expected: &[&str]) {
+        assert_eq!(config_words(line), expected);
+    }
+
     proptest! {
         #![proptest_config(redis_conformance_testing::seeded(256))]
 
         #[test]
         fn any_bytes_can_be_written_in_double_quotes(words in vec(vec(any::<u8>(), 0..6), 0..4)) {
             let quoted: Vec<String> = words.iter().map(|word| format!("\"{}\"", word.escape_ascii())).collect();
-            prop_assert_eq!(split(&quoted.join(" ")), Ok(words));
+            prop_assert_eq!(redis_words(&quoted.join(" ")), Ok(words));
         }
 
         #[test]
         fn only_spaces_are_special_outside_quotes(line in r"[a#$\\;é ]{0,12}") {
-            prop_assert_eq!(split(&line), Ok(line.split_whitespace().map(Vec::from).collect()));
+            prop_assert_eq!(redis_words(&line), Ok(line.split_whitespace().map(Vec::from).collect()));
         }
     }
 }
