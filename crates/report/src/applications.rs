@@ -26,7 +26,7 @@ pub(super) fn shorten_list(mut lines: Vec<String>, show_all: bool) -> Vec<String
 /// Returns why writes are lost and how to keep them, for losses that are not allowed and that only
 /// a hint explains. A hint is a minor finding that the report shows in full only with
 /// `--all-findings`.
-fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
+pub(super) fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
     let mut causes = BTreeSet::new();
     let mut advice = BTreeSet::new();
     for result in redis.results.values() {

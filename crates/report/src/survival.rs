@@ -469,6 +469,22 @@ fn write_summaries(
         let title = style.paint(Paint::Strong, strip_control_chars(system));
         let _ = writeln!(out, "{title}: {}", summaries.join(" · "));
     }
+
+    // A cause that several deployments share is told once.
+    let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
+    let mut told = BTreeSet::new();
+    for redis in survivals {
+        for cause in super::applications::causes_in_hints(redis) {
+            let line = in_native_terms(redis, &strip_control_chars(&cause));
+            if told.insert(line.clone()) {
+                let _ = writeln!(
+                    out,
+                    "  {}",
+                    style.paint(Paint::Quiet, wrap_to_width(&line, 2, line_width))
+                );
+            }
+        }
+    }
 }
 
 fn write_table(

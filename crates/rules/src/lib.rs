@@ -523,6 +523,11 @@ pub fn is_unexplained(finding: &Finding) -> bool {
     finding.id == CauseRule::FALLBACK.id
 }
 
+/// Whether the finding takes Redis for a cache that should evict keys.
+pub fn advises_eviction(finding: &Finding) -> bool {
+    finding.id == causes::cache_without_eviction::RULE.id
+}
+
 /// Whether the finding says that the API server refuses to update an object.
 pub fn is_refused_update(finding: &Finding) -> bool {
     finding.id == causes::update_refused::RULE.id

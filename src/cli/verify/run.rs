@@ -30,7 +30,7 @@ use redis_conformance_rules as rules;
 use redis_conformance_scenario::{
     case::{Case, Subject},
     protocol::{RunMessage, RunRequest},
-    run::{ScenarioKeeper, add_other_findings},
+    run::{ScenarioKeeper, add_other_findings, is_stopped_by_error},
     unmeasured::{RequestedApplications, RunRequirements},
 };
 use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
@@ -374,8 +374,8 @@ impl<'a> Verification<'a> {
             }
             // Generic cases are those that run on any manifests, unlike a system's own features.
             let runs_own_features = !cases_of(subject, cases).all(Case::is_generic);
-            if runs_own_features {
-                let is_whole_run = run_report.limited_by.is_empty();
+            if runs_own_features || is_stopped_by_error(&run_report.verdict, subject) {
+                let is_whole_run = !runs_own_features || run_report.limited_by.is_empty();
                 session.wait_for(add_other_findings(
                     &mut run_report.verdict,
                     subject,

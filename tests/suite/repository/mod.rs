@@ -17,6 +17,7 @@ mod hints;
 mod init;
 mod invariance;
 mod inventory;
+mod known_settings;
 mod layers;
 mod mistakes;
 mod open_logins;

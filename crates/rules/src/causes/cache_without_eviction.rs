@@ -8,7 +8,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_verdicts::finding::Finding;
 
-pub(super) const RULE: CauseRule = CauseRule {
+pub(crate) const RULE: CauseRule = CauseRule {
     id: "cache-without-eviction",
     title: "A full cache refuses writes",
     category: Category::CacheNeed,

@@ -16,7 +16,7 @@ mod bound_to_loopback;
 mod budget_blocks_drain;
 mod byte_order_mark;
 mod cache_and_queue_share_redis;
-mod cache_without_eviction;
+pub(super) mod cache_without_eviction;
 mod capability_dropped;
 mod claim_too_small;
 mod client_leaves_data;

@@ -15,6 +15,7 @@ pub mod operators;
 mod passwords;
 mod sets;
 mod sharing;
+mod shown_use;
 mod starts;
 mod subject;
 mod workloads;

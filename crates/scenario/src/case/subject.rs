@@ -7,7 +7,7 @@
 //! by name. The *supplied* objects are those that the user adds with `--with`, such as Secrets. The
 //! *tree* of a system is the folder with its manifests.
 
-use super::{sets::SetRepresentatives, starts::StartHistory};
+use super::{sets::SetRepresentatives, shown_use::ShownUse, starts::StartHistory};
 use redis_conformance_base::{redact::Redactor, root::Under as _};
 use redis_conformance_manifest::{
     BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
@@ -127,6 +127,7 @@ pub struct Subject {
     crashes: std::sync::Mutex<Vec<ExporterCrash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
     pub(crate) start_history: StartHistory,
+    pub(crate) shown_use: ShownUse,
 
     // Computed from the manifests on first use.
     predictions: OnceCell<Vec<Finding>>,
@@ -221,6 +222,7 @@ impl Subject {
             crashes: std::sync::Mutex::default(),
             first_starts: std::sync::Mutex::default(),
             start_history: StartHistory::default(),
+            shown_use: ShownUse::default(),
             predictions: OnceCell::new(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),

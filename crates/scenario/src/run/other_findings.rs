@@ -14,6 +14,17 @@ use redis_conformance_verdicts::{
     redaction::redact_finding,
 };
 
+/// Whether an error kept all events of a subject from running, so that the run could neither
+/// confirm nor refute the other findings of `check`.
+pub fn is_stopped_by_error(verdict: &Verdict, subject: &Subject) -> bool {
+    let mut scenarios = verdict.scenarios.iter().filter(|it| it.system == subject.system.name);
+    let has_error = scenarios
+        .clone()
+        .flat_map(ScenarioResult::findings)
+        .any(|it| it.severity == Severity::Error);
+    has_error && scenarios.all(|it| it.survival.as_ref().is_none_or(|it| it.acknowledged == 0))
+}
+
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
 ///
 /// `is_whole_run` is false if only some scenarios were selected. The errors of `check` then become
@@ -105,6 +116,10 @@ async fn unreported_predictions(
         |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
     let mut findings =
         not_yet_reported(subject.predictions().await, reported, comes_from_guarantee);
+    // With several Redis, the scenarios may be about another one than the finding.
+    if roles.redis.len() == 1 {
+        findings.retain(|finding| !subject.shown_use.contradicts(finding));
+    }
 
     if let Some(releases) = subject.releases() {
         Box::pin(rules::point_predictions_at_values(

@@ -674,6 +674,7 @@ pub(super) fn check_all_are_lost(
     }
 
     fault_caveats::qualify_total_loss(world);
+    world.stage.case.subject.shown_use.record_promised_loss();
     world.premises.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())

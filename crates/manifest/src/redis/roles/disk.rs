@@ -38,8 +38,9 @@ pub(crate) const PREDEFINED_VARIABLES: &[&str] = &[
     "USER",
 ];
 
-/// The top folders in which an official image, or the runtime, has files.
-const IMAGE_FOLDERS: &str = ".dockerenv bin boot data dev etc home lib lib64 media mnt opt proc root run sbin srv sys tmp usr var";
+/// The top folders in which an official image, the runtime or Vault's injector has files.
+const IMAGE_FOLDERS: &str = ".dockerenv bin boot data dev etc home lib lib64 media mnt opt proc \
+                             root run sbin srv sys tmp usr var vault";
 /// The usual places for a configuration, which an official image leaves empty.
 const CONFIG_FOLDERS: [&str; 4] =
     ["/etc/redis", "/etc/valkey", "/usr/local/etc/redis", "/usr/local/etc/valkey"];

@@ -35,8 +35,11 @@ pub(in crate::steps) async fn add_cause(world: &mut World, failure: Failure) -> 
     // A failure with lost writes, or with the findings of a rule, already says what went wrong.
     let is_explained = failure.has_loss() || !failure.findings().is_empty();
     // The applications of the examples that ship with this program need nothing but Redis.
-    if is_explained || world.applications.started.is_empty() || world.stage.case.is_built_in() {
+    if is_explained || world.stage.case.is_built_in() {
         return failure;
+    }
+    if world.applications.started.is_empty() {
+        return Box::pin(with_lost_keys(world, failure)).await;
     }
 
     match failed_dependency(world, &failure).await {

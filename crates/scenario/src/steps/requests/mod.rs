@@ -127,6 +127,7 @@ async fn a_command_is_sent(
     if check.is_none() {
         request.require_lasting_effect()?;
     }
+    world.stage.case.subject.shown_use.record_command(&command);
     exchange(world, RequestAction::Redis(request), repetition).await
 }
 
