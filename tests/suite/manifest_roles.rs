@@ -465,7 +465,7 @@ fn words_that_a_script_hands_on_keep_their_lines() {
 #[case::a_text_that_is_edited_beyond_reading(
     "sed 's/\\(.*\\)/\\1 7/' /etc/redis/redis.conf > /tmp/r.conf\nexec redis-server /tmp/r.conf",
     "port",
-    "# a comment"
+    "sed 's/"
 )]
 fn what_only_the_running_container_knows_is_told_with_its_line(
     #[case] script: &str,
@@ -503,7 +503,7 @@ fn what_only_the_running_container_knows_is_told_with_its_line(
 fn of_several_ways_the_likely_one_is_taken(#[case] script: &str, #[case] port: u16) {
     let roles = roles(&scripted(script));
     assert!(roles.sentinels.is_empty(), "{roles:#?}");
-    assert_eq!(roles.redis[0].server.port, port);
+    assert_eq!(roles.redis[0].server.config.value("port").unwrap_or("6379"), port.to_string());
 }
 
 #[test]

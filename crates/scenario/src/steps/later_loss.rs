@@ -9,9 +9,9 @@
 use crate::steps::{StepResult, World, caveat};
 use redis_conformance_manifest::{
     Container, ObjectIndex, Roles,
-    roles::{HostCall, Script, ScriptCommand, Server, commands_of},
+    roles::{HostCall, Script, ScriptCommand, Server, has_words},
 };
-use redis_conformance_shell::KeyDeletion;
+use redis_conformance_shell::{KeyDeletion, written_commands};
 use redis_conformance_survival::run::peers;
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
@@ -252,7 +252,13 @@ fn is_cron_entry(line: &str) -> bool {
 
 /// Whether the text of a shell script empties a database, or lists and removes keys.
 fn deletes_with_redis_cli(script: &str) -> bool {
-    find_deleting_command(&commands_of(&["sh", "-c", script].map(Into::into))).is_some()
+    // `-cli ` matches `redis-cli` and the clients of its forks, also in a quoted part of a crontab.
+    let mut calls = Vec::from_iter(written_commands(script).iter().map(|it| it.words.join(" ")));
+    calls.retain(|call| call.contains("-cli "));
+
+    let requests = calls.join("\n");
+    let lists_keys = LIST_COMMANDS.iter().any(|name| has_words(&requests, name));
+    KeyDeletion::in_requests(&requests).is_some_and(|keys| keys == KeyDeletion::All || lists_keys)
 }
 
 /// Finds a command that empties a database, or that removes keys which the script has listed.

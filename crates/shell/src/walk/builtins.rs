@@ -9,6 +9,7 @@ use super::{
     state::{ARGUMENTS, DIRECTORY},
 };
 use crate::{
+    listing::written_commands,
     syntax::WordNode,
     text::{Text, Word},
     unresolved::{has_unresolved_part, mark_unresolved},
@@ -181,15 +182,18 @@ impl Walker<'_> {
         self.assume_success();
     }
 
-    /// Lists the commands of a trap. They may run at any time, and their effects are not kept.
+    /// Lists the commands of the functions that a trap calls. They may run at any time, and their
+    /// effects are not kept.
     fn walk_trap(&mut self, arguments: &[Word]) {
         self.scope.shell = ShellBehavior::Stays;
         let [action, _signal, ..] = arguments else { return };
 
         let before = self.copy_of_state();
-        self.fork(None);
-        let script = Text::new(&action.text, action.location.line_above());
-        self.in_process(|walker| walker.walk_script(&script));
+        self.in_process(|walker| {
+            for command in written_commands(&action.text) {
+                walker.may_call_back(&Word::new(command.program(), &action.location));
+            }
+        });
         self.state = before;
     }
 }

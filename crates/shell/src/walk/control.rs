@@ -14,6 +14,8 @@ use std::rc::Rc;
 
 /// What each command costs, besides its words.
 const COST_OF_COMMAND: usize = 64;
+/// The rounds of a loop in which a variable with options may get new values and stay known.
+const ROUNDS_FOR_OPTIONS: usize = 3;
 
 impl Walker<'_> {
     pub(super) fn walk_node(&mut self, node: &Node) {
@@ -193,7 +195,7 @@ impl Walker<'_> {
     fn repeat(&mut self, condition: Option<&Node>, body: &Node) {
         self.scope.is_in_loop = true;
         let mut has_writes_of_all_rounds = false;
-        loop {
+        for round in 0.. {
             let (head, jumps, recorded) =
                 (self.copy_of_state(), self.jumps.clone(), self.commands.len());
             let mut end = self.walk_round(condition, body);
@@ -205,7 +207,7 @@ impl Walker<'_> {
             self.join(Some(head.clone()));
             self.state.share = head.share;
             let writes = self.state.files != head.files || self.state.pipes != head.pipes;
-            let has_settled = !self.forget_changes_since(&head.process);
+            let has_settled = !self.forget_changes_since(&head.process, round < ROUNDS_FOR_OPTIONS);
             let is_complete = has_settled && (has_writes_of_all_rounds || !writes);
             if is_complete || self.exceeded.get().is_some() {
                 self.state = end;

@@ -173,12 +173,22 @@ impl Walker<'_> {
 
     /// Makes each variable unresolved that has other values than in `before`. Returns whether the
     /// result differs from `before`.
-    pub(super) fn forget_changes_since(&mut self, before: &Process) -> bool {
+    ///
+    /// Unresolved options of a server could set anything. So a variable with options keeps its
+    /// values while `spares_options` is set, in the hope that no further ones appear.
+    pub(super) fn forget_changes_since(&mut self, before: &Process, spares_options: bool) -> bool {
         let mut differs = self.state.process.has_hidden_changes != before.has_hidden_changes;
         for name in changed_variables(&self.state.process, before) {
             let old = self.variable_in(before, &name);
             let new = self.variable(&name);
-            if new.values != old.values {
+            if new.values == old.values {
+                continue;
+            }
+
+            let has_options = new.values.iter().flatten().any(|word| word.text.contains("--"));
+            if spares_options && has_options && !is_unresolved(&name, &new.values[0]) {
+                differs = true;
+            } else {
                 let value = common_value(&name, &new.values);
                 differs |= !matches!(&old.values[..], [old] if has_same_text(old, &value));
                 self.set(&name, value);
@@ -244,6 +254,11 @@ impl Walker<'_> {
 fn changed_variables(one: &Process, other: &Process) -> BTreeSet<String> {
     let names = one.variables.keys().chain(other.variables.keys());
     names.filter(|name| one.variables.get(*name) != other.variables.get(*name)).cloned().collect()
+}
+
+/// Whether a value is one that [`common_value`] has made.
+fn is_unresolved(name: &str, value: &Value) -> bool {
+    value.last().is_some_and(|word| word.text == mark_unresolved(name))
 }
 
 fn has_same_text(one: &Value, other: &Value) -> bool {

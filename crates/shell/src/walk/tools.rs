@@ -88,7 +88,7 @@ impl Walker<'_> {
     }
 
     /// A function that is passed to an unknown one, as in `retry_while is_ready`, may be called.
-    fn may_call_back(&mut self, argument: &Word) {
+    pub(super) fn may_call_back(&mut self, argument: &Word) {
         if self.function(&argument.text).is_some() {
             let skipped = self.fork(None);
             self.run(vec![argument.clone()], Launch::REPLACES_SHELL);

@@ -293,15 +293,19 @@ fn starts_replica(launch: &ServerLaunch) -> bool {
 ///
 /// 1. a server that keeps running over one that only helps the start,
 /// 2. Redis or Sentinel, as the container's ports suggest,
-/// 3. a master over a replica,
+/// 3. a command that starts only a master over one that may start a replica,
 /// 4. the command with the most arguments,
 /// 5. the last command, which a script reaches when no special case applies.
 fn most_likely_launch(container: &Container<'_>, launches: &[ServerLaunch]) -> Option<usize> {
     let expects_sentinel = has_only_sentinel_port(container);
+    // One command has several launches if its arguments depend on a branch.
+    let replica_places: BTreeSet<&Place> =
+        launches.iter().filter(|launch| starts_replica(launch)).map(|it| &it.place).collect();
+    let starts_only_master = |launch: &ServerLaunch| !replica_places.contains(&launch.place);
     // Of several equal launches, `max_by_key` returns the last.
     (0..launches.len()).max_by_key(|index| {
         let launch = &launches[*index];
         let fits_ports = (launch.program == StartedProgram::Sentinel) == expects_sentinel;
-        (!launch.is_temporary, fits_ports, !starts_replica(launch), launch.arguments.len())
+        (!launch.is_temporary, fits_ports, starts_only_master(launch), launch.arguments.len())
     })
 }

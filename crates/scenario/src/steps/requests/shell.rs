@@ -76,8 +76,15 @@ pub(super) fn is_error_of_redis(line: &str) -> bool {
 
 /// Whether the output of one program goes to another, through `|`, backticks or `$(…)`.
 fn has_pipe(script: &str) -> bool {
-    let commands = written_commands(script);
-    commands.iter().any(|command| command.is_substituted || command.followed_by == Operator::Pipe)
+    written_commands(script).iter().any(|command| {
+        let has_piped_script = command.words.windows(2).any(is_inline_script_with_pipe);
+        command.is_substituted || command.followed_by == Operator::Pipe || has_piped_script
+    })
+}
+
+/// Whether two words are like `-c 'a | b'`.
+fn is_inline_script_with_pipe(words: &[String]) -> bool {
+    words[0].starts_with('-') && words[0].ends_with('c') && has_pipe(&words[1])
 }
 
 /// Whether the script may hide an error of `redis-cli`, and the watcher would not disturb it.
