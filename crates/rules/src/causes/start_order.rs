@@ -112,7 +112,11 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
     let is_in_redis_pod =
         facts.roles.redis.iter().any(|redis| redis.server.id.workload == server.id.workload);
     let monitors_only_variables = server.configured_masters().all(|host| host.starts_with('$'));
-    if is_in_redis_pod || !monitors_only_variables || facts.may_run(server, may_wait_or_fail) {
+    // One path through the script writes `sentinel monitor NAME PORT QUORUM`.
+    let mut lines = server.config.settings("sentinel").iter();
+    let may_lack_host = lines.any(|line| line.values.len() == 4 && line.values[0] == "monitor");
+    let has_looked_up_host = monitors_only_variables || may_lack_host;
+    if is_in_redis_pod || !has_looked_up_host || facts.may_run(server, may_wait_or_fail) {
         return None;
     }
 
@@ -128,7 +132,7 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
         .variables
         .iter()
         .any(|name| has_only_runtime_value(init_script, name) && !may_have_default(&lines, name));
-    if !host_may_be_empty {
+    if !host_may_be_empty && !may_lack_host {
         return None;
     }
 

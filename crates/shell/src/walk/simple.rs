@@ -54,9 +54,16 @@ impl Walker<'_> {
             names.extend(target.and_then(|target| target.strip_suffix('+')));
         }
 
+        // An assignment would multiply the values of its variable. Only options are worth that.
+        let first_word = command.words.first().filter(|word| is_assignment(word));
+        let target = first_word.map(|word| assigned_name(word.plain_start()));
         let limit = MAX_VALUES / self.scope.combinations.max(1);
-        let count = |name: &str| self.state.process.variables.get(name).map(|it| it.values.len());
-        names.into_iter().find(|name| count(name).is_some_and(|count| (2..=limit).contains(&count)))
+        names.into_iter().find(|name| {
+            self.state.process.variables.get(*name).is_some_and(|variable| {
+                let is_worth_it = target.is_none_or(|it| it == *name) || variable.has_options();
+                is_worth_it && (2..=limit).contains(&variable.values.len())
+            })
+        })
     }
 
     fn walk_with_single_values(&mut self, command: &SimpleCommand) {
@@ -86,7 +93,12 @@ impl Walker<'_> {
             for assignment in assignments {
                 self.assign(assignment);
             }
+            self.input = None;
             self.redirect(&command.redirects);
+            // Bash reads a file with `$(< file)`.
+            if let Some(content) = self.input.take() {
+                self.print(&content);
+            }
             // A redirection alone empties its file, as `: > file` does.
             if let Some(redirect) = command.redirects.first() {
                 self.record(vec![Word::new(

@@ -30,6 +30,13 @@ pub(super) struct Variable {
     pub(super) is_exported: bool,
 }
 
+impl Variable {
+    /// Whether a value may hold options of a server.
+    pub(super) fn has_options(&self) -> bool {
+        self.values.iter().flatten().any(|word| word.text.contains("--"))
+    }
+}
+
 /// The part of the state that ends with a subshell.
 #[derive(Clone, Default)]
 pub(super) struct Process {
@@ -185,8 +192,7 @@ impl Walker<'_> {
                 continue;
             }
 
-            let has_options = new.values.iter().flatten().any(|word| word.text.contains("--"));
-            if spares_options && has_options && !is_unresolved(&name, &new.values[0]) {
+            if spares_options && new.has_options() && !is_unresolved(&name, &new.values[0]) {
                 differs = true;
             } else {
                 let value = common_value(&name, &new.values);

@@ -301,7 +301,13 @@ impl Config {
         first.settings.retain(|name, _| {
             differences.contains_key(name) || !second.settings.contains_key(name)
         });
-        for branch in [first, second] {
+        // An unresolved value comes last, so that no rule takes a placeholder for the real value.
+        let mut unresolved = first.settings.clone();
+        unresolved.retain(|name, lines| {
+            !REPEATED_SETTINGS.contains(&name.as_str()) && lines.last().is_some_and(|it| it.open)
+        });
+        first.settings.retain(|name, _| !unresolved.contains_key(name));
+        for branch in [first, second, Self { settings: unresolved, ..Self::default() }] {
             for (name, lines) in branch.settings {
                 lines.into_iter().for_each(|line| self.append_setting(&name, line));
             }

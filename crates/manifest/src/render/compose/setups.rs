@@ -337,7 +337,7 @@ mod tests {
     )]
     #[case::in_a_command_variable(
         r#"H=a; if [ -f /tmp/x ]; then H=b; fi; CLI="redis-cli -h $$H"; $$CLI flushall"#,
-        "a b"
+        ALL
     )]
     #[case::by_a_default("H=$${H:-a}; redis-cli -h $$H flushall", "a")]
     #[case::by_its_own_address(

@@ -119,6 +119,7 @@ fn possible_values(walk: &Walk, path: &str, name: &str) -> BTreeSet<String> {
 #[case::a_later_round("V=b; while x; do echo k $V >> f; V=c; done", "? a b")]
 #[case::options_of_a_loop("V=b; while x; do V=--c; done; echo k $V >> f", "--c b")]
 #[case::options_that_grow("V=b; while x; do V=$V--c; done; echo k $V >> f", "?")]
+#[case::a_file_in_a_substitution(r#"echo j b > f; echo "$(< /conf/a)" >> f"#, "a")]
 #[case::a_loop_that_waits("while true; do [ -f /b ] && break; done; echo k b >> f", "b")]
 fn a_setting_has_the_values_of_all_paths(#[case] script: &str, #[case] expected: &str) {
     let walk = walk_script(&format!("cp /conf/a f; {script}"));

@@ -79,6 +79,13 @@ proptest! {
     }
 }
 
+#[test]
+fn a_placeholder_that_a_branch_replaces_is_no_password() {
+    let script = r#"echo requirepass later > f; if [ "$U" ]; then sed -i "s/later/$U/" f; fi"#;
+    let config = read_config(&format!("{script}; exec redis-server f"));
+    assert_eq!(config.value("requirepass"), Some("$U"));
+}
+
 #[rstest::rstest]
 #[case::never(r#"if [ "$YES" = no ]; then echo appendonly yes >> f; fi"#, Some("no"))]
 #[case::always("case $YES in yes) echo appendonly yes >> f; esac", Some("yes"))]
