@@ -12,6 +12,7 @@ use redis_conformance_verdicts::{
     excerpt::Excerpts,
     finding::{Finding, Severity},
     redaction::redact_finding,
+    survival::Fate,
 };
 
 /// Whether an error kept all events of a subject from running, so that the run could neither
@@ -22,7 +23,7 @@ pub fn is_stopped_by_error(verdict: &Verdict, subject: &Subject) -> bool {
         .clone()
         .flat_map(ScenarioResult::findings)
         .any(|it| it.severity == Severity::Error);
-    has_error && scenarios.all(|it| it.survival.as_ref().is_none_or(|it| it.acknowledged == 0))
+    has_error && scenarios.all(|it| it.survival.as_ref().is_none_or(|it| it.fate == Fate::NotTried))
 }
 
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
