@@ -290,7 +290,7 @@ fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
 #[case::another_pod("redis-10.redis", "replicaof redis-10.redis 6379\n")]
 fn a_repaired_script_follows_every_master_but_itself(#[case] master: &str, #[case] config: &str) {
     let script = "M=$(ask get-master-addr-by-name m)\necho \"replicaof $M 6379\" >> \
-                  redis.conf\nexit\nredis-server redis.conf\n";
+                  redis.conf\n[ -z \"$M\" ] || exit 0\nredis-server redis.conf\n";
     let yaml = set(&format!("container: {{args: [sh, -c, {script:?}]}}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let mut finding =

@@ -56,9 +56,10 @@ impl ScriptWalk {
         Some((without_marks(&script.text), place_of(&script.location)))
     }
 
-    /// Returns the commands that may run.
+    /// Returns the commands that may run. Options that a line break has cut off a command stay too,
+    /// because they never run after `exec`.
     pub(super) fn commands(&self) -> Vec<ScriptCommand> {
-        self.commands_that(|command| command.runs != Runs::Never)
+        self.commands_that(|it| it.runs != Runs::Never || it.words[0].text.starts_with("--"))
     }
 
     /// Returns the commands of all branches, for a script whose caller is not known.
