@@ -36,6 +36,8 @@ pub(super) struct ServerLaunch {
     /// The words after the program's name.
     pub(super) arguments: Vec<ScriptWord>,
     pub(super) place: Place,
+    /// Tells the commands of one line apart: the branch, and the offset in the outermost script.
+    pub(super) position: (Option<usize>, Option<usize>),
     pub(super) input: Option<Text>,
     /// Whether the server runs in the background or as a daemon. Scripts start such a server to
     /// load or write a file.
@@ -62,6 +64,7 @@ impl ServerLaunch {
             program: if is_sentinel { StartedProgram::Sentinel } else { program },
             arguments: words.iter().map(|it| (it.text.clone(), place_of(&it.location))).collect(),
             place: place_of(&command.words[0].location),
+            position: (command.branch, command.spans.first().map(|span| span.start)),
             input: command.input.clone(),
             is_temporary: command.is_in_background || is_daemon,
             directory: command.directory.clone(),

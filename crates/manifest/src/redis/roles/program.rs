@@ -210,7 +210,8 @@ pub(super) fn read_start(
 
     let may_be_replica = launches.iter().any(starts_replica);
     let masters = launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch));
-    let master_launch_count = masters.map(|launch| &launch.place).collect::<BTreeSet<_>>().len();
+    let master_launch_count =
+        masters.map(|it| (&it.place, it.position)).collect::<BTreeSet<_>>().len();
     let mut launch_places: Vec<Place> =
         launches.iter().map(|launch| launch.place.clone()).collect();
     launch_places.dedup();
@@ -299,9 +300,10 @@ fn starts_replica(launch: &ServerLaunch) -> bool {
 fn most_likely_launch(container: &Container<'_>, launches: &[ServerLaunch]) -> Option<usize> {
     let expects_sentinel = has_only_sentinel_port(container);
     // One command has several launches if its arguments depend on a branch.
-    let replica_places: BTreeSet<&Place> =
-        launches.iter().filter(|launch| starts_replica(launch)).map(|it| &it.place).collect();
-    let starts_only_master = |launch: &ServerLaunch| !replica_places.contains(&launch.place);
+    let replicas = launches.iter().filter(|launch| starts_replica(launch));
+    let replica_commands: BTreeSet<_> = replicas.map(|it| (&it.place, it.position)).collect();
+    let starts_only_master =
+        |it: &ServerLaunch| !replica_commands.contains(&(&it.place, it.position));
     // Of several equal launches, `max_by_key` returns the last.
     (0..launches.len()).max_by_key(|index| {
         let launch = &launches[*index];

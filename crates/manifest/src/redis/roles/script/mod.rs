@@ -59,7 +59,13 @@ impl ScriptWalk {
     /// Returns the commands that may run. Options that a line break has cut off a command stay too,
     /// because they never run after `exec`.
     pub(super) fn commands(&self) -> Vec<ScriptCommand> {
-        self.commands_that(|it| it.runs != Runs::Never || it.words[0].text.starts_with("--"))
+        let mut is_wanted = Vec::new();
+        for command in &self.0.commands {
+            let is_cut_off =
+                command.words[0].text.starts_with("--") && is_wanted.last() == Some(&true);
+            is_wanted.push(command.runs != Runs::Never || is_cut_off);
+        }
+        self.commands_that(|index| is_wanted[index])
     }
 
     /// Returns the commands of all branches, for a script whose caller is not known.
@@ -67,12 +73,14 @@ impl ScriptWalk {
         self.commands_that(|_| true)
     }
 
-    fn commands_that(&self, is_wanted: impl Fn(&Command) -> bool) -> Vec<ScriptCommand> {
+    fn commands_that(&self, is_wanted: impl Fn(usize) -> bool) -> Vec<ScriptCommand> {
         let commands = &self.0.commands;
         let mut kept = Vec::new();
         // Backwards, because a command is followed by those that it calls or that read its output.
         let mut next_effect = usize::MAX;
-        for (index, command) in commands.iter().enumerate().rev().filter(|(_, it)| is_wanted(it)) {
+        for (index, command) in
+            commands.iter().enumerate().rev().filter(|(index, _)| is_wanted(*index))
+        {
             let is_log_message = match (command.called_commands, &command.output) {
                 (Some(count), _) => next_effect > index + count && index > 0,
                 _ if !is_printer(command) => false,
