@@ -485,6 +485,18 @@ fn what_only_the_running_container_knows_is_told_with_its_line(
     );
 }
 
+#[rstest]
+#[case::a_fallback("M=redis-0; A=$(ask); if [ -n \"$A\" ]; then M=$A; fi", "$(ask)")]
+#[case::one_of_two_names("M=a; if ask; then M=b; fi", "$HOST")]
+#[case::a_decided_branch("M=a; if [ -n \"$UNSET\" ]; then M=b; fi", "a")]
+fn a_master_that_a_branch_chooses_is_unknown(#[case] choice: &str, #[case] host: &str) {
+    let script = format!(
+        "{choice}\necho \"sentinel monitor m $M 6379 2\" > /tmp/s.conf\nexec redis-sentinel /tmp/s.conf"
+    );
+    let monitor = roles(&scripted(&script)).sentinels.remove(0).monitors.remove(0);
+    assert_eq!((monitor.host.as_str(), monitor.quorum), (host, Some(2)));
+}
+
 /// The running Redis tells the rest.
 #[rstest]
 #[case::a_program_of_the_cluster("exec \"$ADDRESS\"", 6379)]
@@ -503,7 +515,7 @@ fn what_only_the_running_container_knows_is_told_with_its_line(
 fn of_several_ways_the_likely_one_is_taken(#[case] script: &str, #[case] port: u16) {
     let roles = roles(&scripted(script));
     assert!(roles.sentinels.is_empty(), "{roles:#?}");
-    assert_eq!(roles.redis[0].server.config.value("port").unwrap_or("6379"), port.to_string());
+    assert_eq!(roles.redis[0].server.port, port);
 }
 
 #[test]

@@ -88,20 +88,19 @@ fn is_listed_twice(replica: &Member, run_ids: &[String]) -> bool {
 
 /// Warns if the Sentinels use a host name for a pod that announces its IP address.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
-    let Some((_, monitor)) = find_monitor_by_name(facts) else { return Vec::new() };
+    let Some((_, monitor, host)) = find_monitor_by_name(facts) else { return Vec::new() };
 
     let why = format!(
-        "a second failover may leave no master: the Sentinels would know {} by that name and by \
-         its address",
-        monitor.host
+        "a second failover may leave no master: the Sentinels would know {host} by that name and \
+         by its address"
     );
     vec![facts.blame_redis(why).at(monitor.place.clone()).for_event(Event::Failover)]
 }
 
 /// Makes both Redis and Sentinel announce host names.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (sentinel, monitor) = find_monitor_by_name(facts)?;
-    let (_, domain) = monitor.host.split_once('.')?;
+    let (sentinel, monitor, host) = find_monitor_by_name(facts)?;
+    let (_, domain) = host.split_once('.')?;
 
     let arguments = format!("--replica-announce-ip $HOSTNAME.{domain}");
     let mut edits = facts.add_shell_arguments(&facts.redis.server, &arguments)?;
@@ -109,19 +108,22 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(edits)
 }
 
-/// Returns a Sentinel that monitors the first of several Redis pods by its host name, and that
-/// monitor. Returns `None` unless the Redis pods announce their IP addresses.
-fn find_monitor_by_name<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &'a Monitor)> {
+/// Returns a Sentinel that may monitor the first of several Redis pods by its host name, with its
+/// monitor and that name. Returns `None` unless the Redis pods announce their IP addresses.
+fn find_monitor_by_name<'a>(
+    facts: &ManifestFacts<'a>,
+) -> Option<(&'a Server, &'a Monitor, &'a str)> {
     if facts.pod_count() <= 1 {
         return None;
     }
 
     let first_pod = format!("{}-0.", facts.redis.server.id.workload.name);
     for sentinel in facts.sentinels() {
-        for monitor in &sentinel.monitors {
-            if monitor.host.starts_with(&first_pod) {
-                return announces_ip_address(facts).then_some((&sentinel.server, monitor));
-            }
+        let mut hosts = sentinel.server.configured_masters();
+        if let Some(host) = hosts.find(|host| host.starts_with(&first_pod)) {
+            let monitors = &sentinel.monitors;
+            let monitor = monitors.iter().find(|it| it.host == *host).or(monitors.first())?;
+            return announces_ip_address(facts).then_some((&sentinel.server, monitor, host));
         }
     }
     None

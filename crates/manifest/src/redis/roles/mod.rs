@@ -152,7 +152,8 @@ pub struct Sentinel {
 pub struct Monitor {
     /// The name of the master, such as `mymaster`.
     pub name: String,
-    /// The master's IP address or host name, as written.
+    /// The master's IP address or host name, as written. It has a `$` if only the running script
+    /// knows it.
     pub host: String,
     /// The master's port. `None` if it is not a number.
     pub port: Option<u16>,

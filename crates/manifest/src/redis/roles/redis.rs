@@ -43,7 +43,7 @@ pub(super) fn describe_redis(
     let machine = ContainerMachine::new(index, container, &inspected.files, BTreeMap::new());
     let disk = &disk_at(&machine, inspected.start.likely_launch.as_ref(), written);
     let config = read_config(index, inspected, disk);
-    let port = redis_port(container, &config);
+    let port = redis_port(inspected, &config);
 
     let working_directory = WorkingDirectory::find(&inspected.container, disk);
     // A relative or unset `dir` depends on the working directory, which may be unknown too.
@@ -184,11 +184,18 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
     }
 }
 
-fn redis_port(container: &Container<'_>, config: &Config) -> u16 {
+fn redis_port(inspected: &InspectedContainer<'_>, config: &Config) -> u16 {
+    // Of several commands that may start the server, the likely one gives the port.
+    if inspected.start.launch_places.len() > 1
+        && let Some(port) = configured_port(config)
+    {
+        return port;
+    }
+
     // With a setting such as `--port $PORT`, the port is most likely the one that the container
     // declares. This guess is not relied on until the server has answered there.
     if config.unknown("port").is_some()
-        && let Some(declared) = container.ports().first()
+        && let Some(declared) = inspected.container.ports().first()
     {
         return *declared;
     }
@@ -414,10 +421,8 @@ fn read_monitors(config: &Config) -> Vec<Monitor> {
     for monitor in lines.iter().filter_map(parse_monitor) {
         match monitors.iter_mut().find(|earlier| earlier.name == monitor.name) {
             None => monitors.push(monitor),
-            // A start script may write one such line in each of its branches. Keep the line with
-            // the most known parts.
-            Some(earlier) if earlier.known_parts() < monitor.known_parts() => *earlier = monitor,
-            Some(_) => {}
+            // A start script may write one such line in each of its branches.
+            Some(earlier) => earlier.keep_parts_shared_with(&monitor),
         }
     }
 
@@ -454,11 +459,13 @@ fn parse_monitor(line: &Setting) -> Option<Monitor> {
 }
 
 impl Monitor {
-    /// Counts how many of host, port and quorum are known before a script runs.
-    fn known_parts(&self) -> usize {
-        usize::from(!self.host.contains('$'))
-            + usize::from(self.port.is_some())
-            + usize::from(self.quorum.is_some())
+    /// Makes each of host, port and quorum unknown in which the other line differs.
+    fn keep_parts_shared_with(&mut self, other: &Self) {
+        if self.host != other.host && !self.host.contains('$') {
+            self.host = if other.host.contains('$') { other.host.clone() } else { "$HOST".into() };
+        }
+        self.port = self.port.filter(|_| self.port == other.port);
+        self.quorum = self.quorum.filter(|_| self.quorum == other.quorum);
     }
 }
 

@@ -138,7 +138,9 @@ impl StepCommand {
         let follows_other =
             |it: &WrittenCommand| matches!(it.followed_by, Operator::Pipe | Operator::Or);
         let prints_reply = last.output_file.is_none() && last.followed_by == Operator::End;
-        if !prints_reply || commands.last().is_some_and(follows_other) {
+        // In `if a; then redis-cli …; fi`, the reply may be that of another command.
+        let ends_script = script.trim_end_matches([' ', ';', '\n']).len() <= last.span.end;
+        if !prints_reply || !ends_script || commands.last().is_some_and(follows_other) {
             return None;
         }
 
