@@ -131,8 +131,7 @@ pub(super) fn netcat(arguments: &[OsString]) -> ExitCode {
         return if result.is_open { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
 
-    let needs_full_version =
-        shell::busybox_lacks_option(&format!("{NAME} {}", words.join(" ")), NAME);
+    let needs_full_version = shell::busybox_lacks_option(NAME, &words);
     let programs = if needs_full_version { &[MACHINE_NC][..] } else { &[BUSYBOX, MACHINE_NC] };
     for program in programs {
         let error = Command::new(program).arg0(NAME).args(arguments).exec();

@@ -12,6 +12,7 @@ use redis_conformance_manifest::{
     Container, ImageRef, ObjectIndex,
     roles::{Script, ScriptCommand},
 };
+use redis_conformance_shell::possible_commands;
 use std::{
     collections::BTreeMap,
     fs::{self, Permissions},
@@ -92,25 +93,23 @@ fn incomplete_tools(commands: &[ScriptCommand]) -> Vec<&'static str> {
         tools.extend(["egrep", "grep"]);
     }
 
+    let calls: Vec<_> = script.lines().flat_map(possible_commands).collect();
     for (tool, _) in MISSING_OPTIONS {
-        if script.split(['\n', ';', '|', '&']).any(|command| busybox_lacks_option(command, tool)) {
+        // In `check='nc -z'`, the tool follows the name of a variable.
+        let names_tool = |word: &String| word.rsplit(['=', '/']).next() == Some(tool);
+        let mut rests =
+            calls.iter().filter_map(|it| it.words.get(it.words.iter().position(names_tool)?..));
+        if rests.any(|arguments| busybox_lacks_option(tool, arguments)) {
             tools.push(tool);
         }
     }
     tools
 }
 
-/// Whether the command gives the tool an option that Debian's build of BusyBox lacks.
-pub(super) fn busybox_lacks_option(command: &str, tool: &str) -> bool {
-    MISSING_OPTIONS.iter().any(|(name, option)| *name == tool && has_option(command, tool, option))
-}
-
-/// Whether the option appears after the tool's name in the command.
-fn has_option(command: &str, tool: &str, option: &str) -> bool {
-    command
-        .split([' ', '\t', '"', '\'', '=', '(', '/'])
-        .skip_while(|word| *word != tool)
-        .any(|word| is_option(word, option))
+/// Whether one of the arguments is an option that the tool lacks in Debian's build of BusyBox.
+pub(super) fn busybox_lacks_option(tool: &str, arguments: &[impl AsRef<str>]) -> bool {
+    let missing = MISSING_OPTIONS.iter().find(|(name, _)| *name == tool);
+    missing.is_some_and(|(_, option)| arguments.iter().any(|it| is_option(it.as_ref(), option)))
 }
 
 /// Whether the word sets `option`, which has one of the two forms of [`MISSING_OPTIONS`].

@@ -15,7 +15,7 @@ mod variables;
 mod walk;
 mod wrappers;
 
-pub use listing::{Operator, WrittenCommand, written_commands};
+pub use listing::{Operator, WrittenCommand, possible_commands, written_commands};
 pub use redis_cli::{KeyDeletion, RedisCliCall, has_words};
 pub use redis_words::{config_words, redis_words};
 pub use text::{Location, Piece, Text, Word};

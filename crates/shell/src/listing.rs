@@ -10,14 +10,19 @@ use crate::{
 };
 use std::ops::Range;
 
-/// One simple command.
-#[derive(Clone, Debug)]
+/// How deep [`possible_commands`] looks into scripts within scripts.
+const MAX_INNER_DEPTH: usize = 3;
+
+/// One simple command, or the head of a `for` loop.
+#[derive(Clone, Debug, Default)]
 pub struct WrittenCommand {
     /// Its words without their quotes. A variable stays as it is written, and a command
     /// substitution is `$…`.
     pub words: Vec<String>,
     /// The file that it reads with `<`.
     pub input_file: Option<String>,
+    /// Its here-document or here-string.
+    pub input_text: Option<String>,
     /// The file that its standard output goes to.
     pub output_file: Option<String>,
     /// Whether it is within a command substitution.
@@ -28,9 +33,10 @@ pub struct WrittenCommand {
 }
 
 /// What follows a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Operator {
     /// A semicolon, a line break, or the end of the script.
+    #[default]
     End,
     And,
     Or,
@@ -58,6 +64,22 @@ pub fn written_commands(script: &str) -> Vec<WrittenCommand> {
     listing.commands
 }
 
+/// Returns the [`written_commands`] of a script, and those of each here-document and each word with
+/// white space. A shell, `trap` or `eval` may run such a text.
+pub fn possible_commands(script: &str) -> Vec<WrittenCommand> {
+    let mut commands = written_commands(script);
+    let mut searched = 0;
+    for _ in 0..MAX_INNER_DEPTH {
+        let texts =
+            commands[searched..].iter().flat_map(|it| it.words.iter().chain(&it.input_text));
+        let scripts = texts.filter(|text| text.contains(char::is_whitespace));
+        let inner: Vec<_> = scripts.flat_map(|text| written_commands(text)).collect();
+        searched = commands.len();
+        commands.extend(inner);
+    }
+    commands
+}
+
 struct Listing<'t> {
     script: &'t str,
     commands: Vec<WrittenCommand>,
@@ -83,8 +105,14 @@ impl Listing<'_> {
             }
             Node::Not(inner) | Node::Subshell(inner) => self.add_node(inner, operator),
             Node::Redirected(inner, redirects) => {
-                self.add_substitutions(redirects.iter().map(|redirect| &redirect.operand));
+                let outer = self.redirected_command(redirects);
+                let earlier_count = self.commands.len();
                 self.add_node(inner, operator);
+                if let Some(last) = self.commands[earlier_count..].last_mut() {
+                    last.input_file = last.input_file.take().or(outer.input_file);
+                    last.input_text = last.input_text.take().or(outer.input_text);
+                    last.output_file = last.output_file.take().or(outer.output_file);
+                }
             }
             Node::If(branches) => {
                 for (condition, body) in branches {
@@ -99,7 +127,11 @@ impl Listing<'_> {
                 }
             }
             Node::For(for_loop) => {
-                self.add_substitutions(for_loop.items.iter().flatten());
+                let mut words = vec!["for".to_owned()];
+                words.extend(for_loop.items.iter().flatten().map(|item| self.text_of(&item.parts)));
+                let head = self.redirected_command(&[]);
+                let span = for_loop.variable.span.clone();
+                self.commands.push(WrittenCommand { words, span, ..head });
                 self.add_node(&for_loop.body, operator);
             }
             Node::While(condition, body) => {
@@ -129,25 +161,27 @@ impl Listing<'_> {
         }
 
         let words = command.words.iter().map(|word| self.text_of(&word.parts)).collect();
-        let mut input_file = None;
-        let mut output_file = None;
-        for Redirect { kind, descriptor, operand } in &command.redirects {
-            let path = self.text_of(&operand.parts);
+        let redirected = self.redirected_command(&command.redirects);
+        let span = command.span.clone();
+        self.commands.push(WrittenCommand { words, followed_by, span, ..redirected });
+    }
+
+    /// Returns a command without words that has these redirections.
+    fn redirected_command(&mut self, redirects: &[Redirect]) -> WrittenCommand {
+        let mut command =
+            WrittenCommand { is_substituted: self.substitution_depth > 0, ..Default::default() };
+        for Redirect { kind, descriptor, operand } in redirects {
+            let text = Some(self.text_of(&operand.parts));
             match (kind, descriptor) {
-                (RedirectKind::Read, 0) => input_file = Some(path),
-                (RedirectKind::Write | RedirectKind::Append, 1) => output_file = Some(path),
+                (RedirectKind::Read, 0) => command.input_file = text,
+                (RedirectKind::HereDocument | RedirectKind::HereString, 0) => {
+                    command.input_text = text;
+                }
+                (RedirectKind::Write | RedirectKind::Append, 1) => command.output_file = text,
                 _ => {}
             }
         }
-
-        self.commands.push(WrittenCommand {
-            words,
-            input_file,
-            output_file,
-            is_substituted: self.substitution_depth > 0,
-            followed_by,
-            span: command.span.clone(),
-        });
+        command
     }
 
     /// Returns the text of a word, and adds the commands of its substitutions.
@@ -189,7 +223,10 @@ mod tests {
     #[case::one_word("a $A/$B/c d\\\ne", "a,$A/$B/c,de")]
     #[case::substitutions("a \"$(b \"$(c)\")\" `d`", "c / b,$… / d / a,$…,$…")]
     #[case::here_documents("a <<A <<'B'; b\n$(c)\nA\n$(d)\nB\ne", "c / a / b / e")]
-    #[case::compound("if a; then f() { b; }; fi; for i in 1; do c; done", "a / b / c")]
+    #[case::compound(
+        "if a; then f() { b; }; fi; for i in 1; do c; done <f",
+        "a / b / for,1 / c <f"
+    )]
     #[case::patterns("case a in (b|c) d;; *) e; esac", "d / e")]
     #[case::a_line_of_a_script("else a; fi", "a")]
     #[case::two_subshells("( (a) ); ((i++))", "a")]
@@ -206,5 +243,12 @@ mod tests {
             shown.push(text);
         }
         assert_eq!(shown.join(" / "), expected);
+    }
+
+    #[test]
+    fn a_text_within_a_script_may_be_a_script() {
+        let commands = possible_commands("sh -c 'trap \"a; b\" 0' <<E\nc\nE");
+        let programs: Vec<&str> = commands.iter().map(WrittenCommand::program).collect();
+        assert_eq!(programs, ["sh", "trap", "c", "a", "b"]);
     }
 }

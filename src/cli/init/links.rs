@@ -4,6 +4,7 @@
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{guard::canonical_path, is_manifest_name};
 use redis_conformance_plan::spec::Markdown;
+use redis_conformance_shell::written_commands;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -83,17 +84,16 @@ fn named_path(document: &Markdown, word: &str) -> Option<PathBuf> {
 /// The arguments of `-f` in each `kubectl apply` or `kubectl create` of a text.
 fn applied_paths(text: &str) -> Vec<String> {
     let mut paths = Vec::new();
-    for command in text.replace("\\\n", " ").split(['\n', '`', ';', '&', '|']) {
-        let command = command.split('#').next().unwrap_or_default();
-        let words: Vec<&str> =
-            command.split([' ', '\t', '\r', '=']).filter(|word| !word.is_empty()).collect();
+    // Prose is no shell, so each line and each code span is read by itself.
+    for command in text.replace("\\\n", " ").split(['\n', '`']).flat_map(written_commands) {
+        let words: Vec<&str> = command.words.iter().flat_map(|word| word.split('=')).collect();
         let applies = words.iter().any(|word| ["apply", "create"].contains(word));
         if !words.contains(&"kubectl") || !applies {
             continue;
         }
 
         for pair in words.windows(2).filter(|pair| ["-f", "--filename"].contains(&pair[0])) {
-            paths.extend(pair[1].trim_matches(['"', '\'']).split(',').map(str::to_owned));
+            paths.extend(pair[1].split(',').map(str::to_owned));
         }
     }
     paths

@@ -1,9 +1,10 @@
-//! Splits a shell script into commands and words, well enough for `gate` to find the files that the
-//! script uses.
+//! Finds the words in a script that may name a file or a target, so that `gate` can tell which
+//! files the script uses.
 //!
 //! The script is never run, so the values of its variables are unknown. A variable becomes its
 //! default value, or else the wildcard `*`.
 
+use redis_conformance_shell::written_commands;
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -16,88 +17,42 @@ static EXPANSION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$\{[^}]*\}|\$\(\w+\)|\$+[\w@<*]+|\{\{[^}]*\}\}|\{[\w.-]*(,[\w.-]*)+\}|\[\w-\w\]")
         .expect("a constant expression")
 });
-/// Keywords and wrappers that may come before the program of a command.
-const COMMAND_PREFIXES: [&str; 11] =
-    ["if", "then", "else", "do", "while", "until", "!", "exec", "env", "time", "sudo"];
 
-/// Returns the words of each command, without the part that runs inside a pod or container. An
-/// input redirection becomes a `cat` command.
+/// Returns the names in each command of a shell script, without the part that runs inside a pod or
+/// container. The first name is the program. An input redirection becomes a `cat` command.
 pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
-    let code = without_variables(script);
-    let commands = code.split(['\n', ';', '|', '&', '`']).flat_map(split_redirections);
-    commands.map(|command| outside_pods(split_words(&command))).collect()
-}
-
-/// Returns the first word that is neither a keyword nor part of an assignment.
-pub(super) fn program<'a>(words: &[&'a str]) -> Option<&'a str> {
-    let mut rest = words;
-    loop {
-        match rest {
-            [name, _value, tail @ ..] if name.ends_with('=') => rest = tail,
-            [word, tail @ ..] if COMMAND_PREFIXES.contains(word) => rest = tail,
-            _ => return rest.first().copied(),
-        }
+    let mut commands = Vec::new();
+    for command in written_commands(&without_variables(script)) {
+        let (prefix, call) = command.words.split_at(command.words.len() - command.call().len());
+        let mut lines = vec![prefix.join(" "), call.join(" ")];
+        lines.extend(command.input_file.iter().map(|path| format!("cat {path}")));
+        lines.extend(command.output_file.iter().map(|path| format!("tee {path}")));
+        lines.extend(command.input_text.clone());
+        commands.extend(lines_of_code(&lines.join("\n").replace("$…", "*")));
     }
-}
-
-/// Removes comments, line continuations and quotes, and replaces each variable with its default or
-/// with `*`.
-fn without_variables(script: &str) -> String {
-    let lines: Vec<&str> =
-        script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
-    let code = lines.join("\n").replace("\\\n", " ").replace("$(MAKE)", "make");
-    let code = VARIABLE_WITH_DEFAULT.replace_all(&code, "$1");
-    let code = EXPANSION.replace_all(&code, "*");
-    let code = code.lines().map(without_quotes).collect::<Vec<_>>().join("\n");
-
-    // The path after `$(dirname "$0")` is not absolute.
-    code.replace(")/", ") */").replace("`/", "` */")
-}
-
-/// Removes the quotes of a line. An operator within quotes becomes a space, and the command in a
-/// `$(` moves to a new line.
-fn without_quotes(line: &str) -> String {
-    // The quotes and the `$(` that are still open, innermost last.
-    let mut open_delimiters = Vec::new();
-    let mut unquoted = String::new();
-    for character in line.chars() {
-        let innermost = open_delimiters.last().copied();
-        let is_quoted = matches!(innermost, Some('"' | '\''));
-        match character {
-            '"' | '\'' if innermost == Some(character) => {
-                open_delimiters.pop();
-            }
-            '"' | '\'' if !is_quoted => open_delimiters.push(character),
-            '"' | '\'' => {}
-            '(' if innermost != Some('\'') && unquoted.ends_with('$') => {
-                open_delimiters.push(character);
-                unquoted.pop();
-                unquoted.push_str("*\n");
-            }
-            ')' if innermost == Some('(') => {
-                open_delimiters.pop();
-                unquoted.push(character);
-            }
-            ';' | '|' | '&' | '<' if is_quoted => unquoted.push(' '),
-            _ => unquoted.push(character),
-        }
-    }
-    unquoted
-}
-
-/// Turns `a <b` into `a` and `cat b`.
-fn split_redirections(command: &str) -> Vec<String> {
-    let mut parts = command.split('<');
-    let mut commands = vec![parts.next().unwrap_or_default().to_owned()];
-    commands.extend(parts.map(|input| format!("cat {input}")));
     commands
 }
 
-/// Splits a command into words. `NAME=value` becomes `NAME=` and `value`.
-fn split_words(command: &str) -> Vec<String> {
-    let words = command
-        .split(|character: char| character.is_whitespace() || ",>()[]{}@\\".contains(character));
-    words.flat_map(|word| word.split_inclusive('=')).map(str::to_owned).collect()
+/// Returns the names in each line of a program in any language. `NAME=value` becomes `NAME=` and
+/// `value`.
+pub(super) fn lines_of_code(code: &str) -> Vec<Vec<String>> {
+    // The path after `$(dirname "$0")` is not absolute.
+    let code = without_variables(code).replace(['"', '\''], "").replace(")/", ") */");
+    let ends_name = |letter: char| letter.is_whitespace() || ",;|&<>()[]{}@`\\".contains(letter);
+
+    let mut lines = Vec::new();
+    for line in code.lines().filter(|line| !line.trim_start().starts_with('#')) {
+        let names = line.split(ends_name).flat_map(|word| word.split_inclusive('='));
+        lines.push(outside_pods(names.map(str::to_owned).collect()));
+    }
+    lines
+}
+
+/// Replaces each variable with its default or with `*`. A Makefile writes `$$(…)` for `$(…)`.
+fn without_variables(script: &str) -> String {
+    let code = script.replace("$(MAKE)", "make").replace("$$(", "$(");
+    let code = VARIABLE_WITH_DEFAULT.replace_all(&code, "$1");
+    EXPANSION.replace_all(&code, "*").into_owned()
 }
 
 /// Cuts off the part of a command that `docker exec` or `kubectl … --` runs in a container.

@@ -61,7 +61,7 @@ pub(super) fn used_by(
     let mut mentions =
         Mentions { folders: folders.iter().cloned().collect(), ..Mentions::default() };
     for command in commands {
-        mentions.add_script(command);
+        mentions.add_commands(&shell_words::commands(command));
     }
     let all_folders: BTreeSet<PathBuf> =
         unmatched_files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
@@ -86,7 +86,11 @@ pub(super) fn used_by(
         }
 
         for PendingRecipe { file, recipe } in running {
-            mentions.add_script(&recipe.text);
+            mentions.add_commands(&if is_other_language(&file, &recipe.text) {
+                shell_words::lines_of_code(&recipe.text)
+            } else {
+                shell_words::commands(&recipe.text)
+            });
             mentions.targets.extend(recipe.prerequisites);
             mentions.folders.extend(file.parent().map(Path::to_owned));
             used.scripts.entry(file).or_default().push_str(&recipe.text);
@@ -131,16 +135,15 @@ struct Mentions {
 }
 
 impl Mentions {
-    fn add_script(&mut self, text: &str) {
-        for command in shell_words::commands(text) {
+    fn add_commands(&mut self, commands: &[Vec<String>]) {
+        for command in commands {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
             self.add_command(&words);
         }
     }
 
     fn add_command(&mut self, words: &[&str]) {
-        self.may_call_unnamed_script |=
-            shell_words::program(words).is_some_and(may_run_unnamed_file);
+        self.may_call_unnamed_script |= words.first().copied().is_some_and(may_run_unnamed_file);
         self.targets.extend(recipes::targets_of_command(words));
 
         for word in words {
@@ -336,6 +339,12 @@ fn is_script(file: &Path) -> bool {
         || has_shebang(file)
 }
 
+/// Whether a script is not in the language of a shell, by its extension or its `#!` line.
+fn is_other_language(file: &Path, text: &str) -> bool {
+    let interpreter = text.lines().next().filter(|line| line.starts_with("#!"));
+    has_extension(file, &MODULE_EXTENSIONS) || interpreter.is_some_and(|line| !line.contains("sh"))
+}
+
 /// Whether the file is a shell script, judged by its extension. Only a file without an extension is
 /// opened, to look for `#!`.
 fn is_shell_script(file: &Path) -> bool {
@@ -425,6 +434,8 @@ mod tests {
     #[case::by_a_default("sh \"${SCRIPT:-ops/a.sh}\"", &["ops/a.sh"])]
     #[case::by_braces("for step in ops/{a,b}.sh; do sh $step; done", &["ops/a.sh", "ops/b.sh", "ops/lint.sh", "ops/outer.sh"])]
     #[case::as_input("kubectl exec -i redis-0 -- sh <ops/a.sh", &["ops/a.sh"])]
+    #[case::in_a_here_document("sh <<END\ncd ops\n./a.sh\nEND", &["ops/a.sh"])]
+    #[case::as_input_of_a_loop("while read -r line; do $line; done <ops/a.sh", &["ops/a.sh"])]
     #[case::by_a_computed_target("make \"st$END\"; test lint", &["Makefile", "ops/b.sh"])]
     #[case::not_by_a_pattern_of_another_folder("sh \"$DIR\"/*.sh", &[])]
     #[case::not_by_a_command_of_a_pod("kubectl exec app -- python3 tools/restore.py", &[])]

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::runtime::facts;
 use redis_conformance_manifest::{Container, Object, Workload, json::every_text};
+use redis_conformance_shell::{file_name, possible_commands};
 use redis_conformance_target::{Capability, ContainerRef, Target as _, Unsupported};
 use serde_json::Value;
 
@@ -100,8 +101,9 @@ fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]
 /// `chown redis /data`. Checking the log is not enough, because a script may hide the command's
 /// failure with `2>/dev/null`.
 fn find_user_change(script: &str) -> Option<&'static str> {
-    for line in script.lines() {
-        for pair in words_without_options(line).windows(2) {
+    for mut written in possible_commands(script) {
+        written.words.retain(|word| !word.starts_with('-'));
+        for pair in written.words.windows(2) {
             if let [program, operand] = pair
                 && let Some(command) = user_command(program)
                 && !is_root(operand)
@@ -113,18 +115,9 @@ fn find_user_change(script: &str) -> Option<&'static str> {
     None
 }
 
-/// Splits a line of a shell script into words, without its options and its comment.
-fn words_without_options(line: &str) -> Vec<&str> {
-    line.split(|letter: char| letter.is_whitespace() || ";&|()`'\"".contains(letter))
-        .take_while(|word| !word.starts_with('#'))
-        .filter(|word| !word.is_empty() && !word.starts_with('-'))
-        .collect()
-}
-
 /// Returns the entry of [`USER_COMMANDS`] that a program's name or path refers to.
 fn user_command(program: &str) -> Option<&'static str> {
-    let basename = program.rsplit('/').next()?;
-    USER_COMMANDS.into_iter().find(|command| *command == basename)
+    USER_COMMANDS.into_iter().find(|command| *command == file_name(program))
 }
 
 /// Whether an operand of the form `user[:group]` names only root.

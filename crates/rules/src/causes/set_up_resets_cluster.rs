@@ -6,6 +6,7 @@
 use super::cluster_not_formed::{point_at_setup, setup_candidates, setup_name};
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Workload, roles::ScriptCommand};
+use redis_conformance_shell::KeyDeletion;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "set-up-resets-cluster",
@@ -19,47 +20,42 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
-/// The commands that can break a cluster.
-const BREAKING_COMMANDS: &[&str] = &["CLUSTER RESET"];
-/// The commands that can lose writes.
-const WIPING_COMMANDS: &[&str] = &["FLUSHALL", "FLUSHDB", "CLUSTER RESET"];
+const RESET: &str = "CLUSTER RESET";
 
 /// Explains lost writes or a broken cluster, if a set-up with such a command ran again on nodes
 /// that had their slots.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let suspects = commands_that_explain(context)?;
+    let is_loss = !context.is_cluster_broken();
+    if is_loss {
+        // A node that saves nothing has lost its data before the set-up starts.
+        let persistence = &context.shard_with_lost_writes()?.persistence;
+        if !persistence.append_only && !persistence.snapshots {
+            return None;
+        }
+    }
+
     let rerun_setups = &context.observation.rerun_setups;
     setup_candidates(context.facts)
         .filter(|setup| rerun_setups.contains(&setup.object.key().to_string()))
-        .find_map(|setup| blame_setup(context, &setup, suspects))
+        .find_map(|setup| blame_setup(context, &setup, is_loss))
 }
 
-/// Returns the Redis commands that can cause the symptom, or `None` if no set-up can cause it.
-fn commands_that_explain(context: &SymptomContext<'_>) -> Option<&'static [&'static str]> {
-    if context.is_cluster_broken() {
-        return Some(BREAKING_COMMANDS);
-    }
-
-    // A node that saves nothing has lost its data before the set-up starts.
-    let persistence = &context.shard_with_lost_writes()?.persistence;
-    if persistence.append_only || persistence.snapshots { Some(WIPING_COMMANDS) } else { None }
-}
-
-/// Blames the set-up at its first command that sends one of the `suspects`.
+/// Blames the set-up at its first reset. A flush counts too if the symptom `is_loss` of writes.
 fn blame_setup(
     context: &SymptomContext<'_>,
     setup: &Workload<'_>,
-    suspects: &[&str],
+    is_loss: bool,
 ) -> Option<Explanation> {
     let commands = context.facts.objects.commands(setup);
+    let flushes = |command: &ScriptCommand| command.deleted_keys() == Some(KeyDeletion::All);
     // A set-up that asks for the state of the cluster first may skip the commands that follow.
     let culprit = commands
         .iter()
         .take_while(|command| !sends(command, "CLUSTER INFO"))
-        .find(|command| suspects.iter().any(|name| sends(command, name)))?;
+        .find(|command| sends(command, RESET) || (is_loss && flushes(command)))?;
 
     // Name all of them, because the symptoms of one set-up share one finding.
-    let sent: Vec<String> = WIPING_COMMANDS
+    let sent: Vec<String> = ["FLUSHALL", "FLUSHDB", RESET]
         .iter()
         .filter(|name| commands.iter().any(|command| sends(command, name)))
         .map(|name| format!("`{name}`"))
@@ -74,5 +70,5 @@ fn blame_setup(
 
 /// Whether the command is a `redis-cli` that sends this Redis command.
 fn sends(command: &ScriptCommand, redis_command: &str) -> bool {
-    command.is_redis_cli() && command.contains_words(redis_command)
+    command.redis_cli().is_some() && command.contains_words(redis_command)
 }

@@ -11,7 +11,7 @@ use redis_conformance_manifest::{
     Container, ObjectIndex, Roles,
     roles::{HostCall, Script, ScriptCommand, Server, has_words},
 };
-use redis_conformance_shell::{KeyDeletion, written_commands};
+use redis_conformance_shell::{KeyDeletion, leading_name, written_commands};
 use redis_conformance_survival::run::peers;
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
@@ -237,11 +237,6 @@ fn deletes_in_bulk(program: &str) -> bool {
 
     let calls_any = |names: &[&str]| methods.iter().any(|method| names.contains(method));
     calls_any(&FLUSH_COMMANDS) || (calls_any(&LIST_COMMANDS) && calls_any(&REMOVE_COMMANDS))
-}
-
-/// Returns the identifier that the text begins with.
-fn leading_name(text: &str) -> &str {
-    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap_or_default()
 }
 
 fn is_cron_entry(line: &str) -> bool {

@@ -102,15 +102,22 @@ fn is_network_tool(command: &ScriptCommand) -> bool {
 /// Returns the hosts that a command names, each with its port if the command shows one.
 fn hosts(command: &ScriptCommand) -> Vec<(String, Option<u16>)> {
     let arguments = command.arguments();
-    let mut port = option_value(arguments, &["-p", "--port"]);
+    let call =
+        command.redis_cli().filter(|it| command.is_redis_cli() && !it.has_option("--cluster"));
+    let option = |names: &[&str]| match &call {
+        Some(call) => call.option(names),
+        None => option_value(arguments, names),
+    };
+
+    let mut port = option(&["-p", "--port"]);
     let mut addresses: Vec<ParsedAddress> = Vec::new();
-    if let Some(host) = option_value(arguments, &["-h", "--host"]) {
+    if let Some(host) = option(&["-h", "--host"]) {
         addresses.extend(addresses_or_bare_names(host));
     }
 
     if is_redis_tool(command) && !command.has_argument("--cluster") {
         // Its other arguments are keys and values, and `jobs:1` is not an address.
-        if let Some(url) = option_value(arguments, &["-u"]) {
+        if let Some(url) = option(&["-u"]) {
             let accepts_bare_names = false;
             addresses.extend(ParsedAddress::find_in_text(url, accepts_bare_names));
         }
