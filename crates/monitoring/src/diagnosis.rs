@@ -1,7 +1,7 @@
 //! Explains why an alert fires too late, too early or never, and suggests a fix.
 //!
 //! The cause may be a label matcher that selects no series, a `for` or an `interval` that is too
-//! long, a wrong `expr`, or a metric that no alert reads.
+//! long, a wrong `expr`, a misnamed metric, or a metric that no alert reads.
 //!
 //! The alerts are Prometheus rules from the manifests. They are tested against an
 //! `AlertSimulation`: made-up series that change at one moment. A chain is an alert together with
@@ -10,6 +10,9 @@
 use super::{AlertSimulation, Rule, Sample, Selector};
 use redis_conformance_manifest::Place;
 use std::{collections::BTreeSet, time::Duration};
+
+/// The share of their pairs of letters that two similar names of metrics have in common.
+const MIN_SIMILARITY: f64 = 0.75;
 
 /// One mistake in the alert rules, and how to correct it.
 #[derive(Debug)]
@@ -168,12 +171,46 @@ pub fn explain_silence(
         mistakes.extend(alert_mistakes);
     }
 
+    if mistakes.is_empty() {
+        mistakes = misnamed_metrics(rules, simulation);
+    }
     if mistakes.is_empty()
         && let Some(mistake) = missing_alert(rules, simulation, situation)
     {
         mistakes.push(mistake);
     }
     mistakes
+}
+
+/// Reports each rule that reads an unknown metric whose name is like that of a changing one.
+pub fn misnamed_metrics(rules: &[Rule], simulation: &AlertSimulation) -> Vec<AlertMistake> {
+    let mut mistakes = Vec::new();
+    for rule in rules {
+        for name in rule.selectors.iter().map(Selector::name).collect::<BTreeSet<_>>() {
+            let is_recorded = rules.iter().any(|other| !other.is_alert && other.name == name);
+            let Some(meant) = similar_metric(name, simulation) else { continue };
+            if is_recorded || simulation.series_with_new_value().all(|it| it.name() != meant) {
+                continue;
+            }
+
+            let owner = &rule.name;
+            mistakes.push(AlertMistake {
+                title: format!("{owner} reads an unknown metric"),
+                text: format!("{owner} reads `{name}`, but the metric that changes is `{meant}`"),
+                fix: Some(format!("If nothing publishes `{name}`, use `{meant}` in {owner}.")),
+                place: Some(rule.place.clone()),
+            });
+        }
+    }
+    mistakes
+}
+
+/// Returns the simulated metric that an unknown name may mean. `None` for a simulated name.
+pub fn similar_metric<'s>(name: &str, simulation: &'s AlertSimulation) -> Option<&'s str> {
+    let similarity = |other: &str| strsim::sorensen_dice(name, other);
+    let names = simulation.series().map(Sample::name);
+    let nearest = names.max_by(|one, other| similarity(one).total_cmp(&similarity(other)))?;
+    (nearest != name && similarity(nearest) >= MIN_SIMILARITY).then_some(nearest)
 }
 
 /// Whether the selector names a metric that gets a new value, regardless of its labels.
@@ -327,6 +364,7 @@ mod tests {
     #[case::two("redis_up{team=~'a|b'} == 0", "1m30s", SimulatedFailure::Silent, &["In A, remove the matcher for `team`.", "Lower the `for` of A to 1m."])]
     #[case::threshold("redis_up < 0", "60s", SimulatedFailure::Silent, &[])]
     #[case::gone("redis_up == 0", "1m", SimulatedFailure::Gone, &["Add `or up{job=\"m\"} == 0` to the `expr` of A."])]
+    #[case::misnamed("redis_ups == 0", "1m", SimulatedFailure::Silent, &["If nothing publishes `redis_ups`, use `redis_up` in A."])]
     #[case::none("redis_connected_clients > 9", "1m", SimulatedFailure::Silent, &["Add an alert on `redis_up == 0`."])]
     fn the_change_is_for_the_term_that_fails(
         #[case] query: &str,

@@ -18,7 +18,8 @@ mod stated;
 
 pub use dashboard::{Dashboard, Panel};
 pub use diagnosis::{
-    AlertMistake, explain_silence, fix_for_early_alert, with_worst_case_delays, wrong_labels,
+    AlertMistake, explain_silence, fix_for_early_alert, misnamed_metrics, similar_metric,
+    with_worst_case_delays, wrong_labels,
 };
 pub use monitor::{has_monitor_without_exporter, monitored, monitors_other_targets, target};
 pub use promql::Selector;

@@ -3,6 +3,7 @@
 //! A *claim* is a PersistentVolumeClaim. A StatefulSet makes one for each pod from a *claim
 //! template*.
 
+use super::rollout_waits_for_volume::starts_new_pod_first;
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
@@ -19,12 +20,27 @@ pub(super) const RULE: CauseRule = CauseRule {
                   that is mounted at another path keeps nothing.",
     fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory \
           starts empty.",
-    confirm,
-    check: |facts| check(facts).map(Explanation::fix_endangers_data),
+    confirm: |context| Some(with_rollout_advice(context.facts, confirm(context)?, &RULE)),
+    check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_endangers_data()),
     bad_and_good_example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
     repair: Some(repair),
     ..CauseRule::FALLBACK
 };
+
+/// Adds to the advice for a claim what a rollout then needs. Without that, the new pod would start
+/// on the claim before the old one has saved.
+pub(super) fn with_rollout_advice(
+    facts: &ManifestFacts<'_>,
+    explanation: Explanation,
+    rule: &CauseRule,
+) -> Explanation {
+    if facts.pod_count() != 1 || !starts_new_pod_first(facts) {
+        return explanation;
+    }
+    let advice = explanation.fix.as_deref().unwrap_or(rule.fix);
+    let advice = format!("{advice} Set `strategy.type` to `Recreate`, or a rollout loses writes.");
+    explanation.fix(advice)
+}
 
 /// Explains writes that a restart lost in a test run, if no volume held the data directory.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {

@@ -5,6 +5,7 @@
 //! servers at one moment of the run, and a *member* is one server in a view. A *shard* is one
 //! master with its data.
 
+use super::data_on_no_volume::with_rollout_advice;
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
@@ -27,8 +28,8 @@ pub(crate) const RULE: CauseRule = CauseRule {
     fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts \
           empty.",
     predict: |facts| Vec::from_iter(predict_loss_at_boot(facts)),
-    confirm,
-    check: |facts| check(facts).map(Explanation::fix_endangers_data),
+    confirm: |context| Some(with_rollout_advice(context.facts, confirm(context)?, &RULE)),
+    check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_endangers_data()),
     bad_and_good_example: Some([
         "volume: {emptyDir: {}, persistentVolumeClaim: null}",
         "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: |\n  appendonly no\n  \

@@ -12,7 +12,7 @@ use crate::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_monitoring::{
     AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule, Selector,
-    explain_silence, monitored, with_worst_case_delays,
+    explain_silence, monitored, similar_metric, with_worst_case_delays,
 };
 use redis_conformance_plan::built_in::BuiltIns;
 use std::time::Duration;
@@ -128,8 +128,18 @@ fn assumption_behind_silence(
         .find(|name| name.starts_with("redis_") && !has_metric(simulation, name));
     let Some(name) = unsimulated else { return Ok(None) };
 
-    let text = format!("a rule reads {name}, which is not simulated");
+    let text = format!("a rule {}", unsimulated_metric_reason(name, simulation));
     Ok(Some(Assumption::hindering(AssumptionKind::Ignored, name, text)))
+}
+
+/// Says that a metric is not simulated, and which one may be meant. The text follows the name of a
+/// rule.
+pub(super) fn unsimulated_metric_reason(name: &str, simulation: &AlertSimulation) -> String {
+    let reason = format!("reads {name}, which is not simulated");
+    match similar_metric(name, simulation) {
+        Some(meant) => format!("{reason} and may not exist; the exporter has {meant}"),
+        None => reason,
+    }
 }
 
 /// Whether the rule reads a metric that changes during the simulation. Only names are compared, so

@@ -17,6 +17,7 @@ use crate::steps::{
     alert_simulation::{
         EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
         has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
+        unsimulated_metric_reason,
     },
     stage::{ScenarioStage, obstacles::missing_image},
 };
@@ -557,7 +558,7 @@ async fn each_alert_can_fire(world: &mut World) -> StepResult {
         match first_unsimulated_metric(built_ins, original, &simulations[0]) {
             Some(name) => world.record_not_checked(
                 format!("alert {}", original.name),
-                &format!("reads {name}, which is not simulated"),
+                &unsimulated_metric_reason(name, &simulations[0]),
             ),
             None => silent_alerts.push(SimulatedAlert { original, renamed }),
         }

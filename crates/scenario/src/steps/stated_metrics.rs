@@ -16,7 +16,7 @@ use crate::steps::{
 use cucumber::{gherkin::StepType, given, then, when};
 use redis_conformance_monitoring::{
     AlertExpectation, AlertInputs, AlertMistake, AlertSimulation, Rule, Sample, Selector,
-    SeriesValue, explain_silence, with_worst_case_delays,
+    SeriesValue, explain_silence, misnamed_metrics, with_worst_case_delays,
 };
 use redis_conformance_plan::spec::{Property, declare};
 use std::{collections::BTreeSet, time::Duration};
@@ -301,11 +301,13 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
     if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated_selector(&simulation)) {
         return Err(Failure::skipped(format!("{name} {}", unstated_metric_reason(selector))));
     }
-    if reads_a_change {
-        let mistakes = explain_silence(&rules, &simulation, "the stated values", limit.0);
-        if let Some(failure) = combine_mistakes(mistakes) {
-            return Err(failure);
-        }
+    let mistakes = if reads_a_change {
+        explain_silence(&rules, &simulation, "the stated values", limit.0)
+    } else {
+        misnamed_metrics(&rules, &simulation)
+    };
+    if let Some(failure) = combine_mistakes(mistakes) {
+        return Err(failure);
     }
 
     let read_names =
