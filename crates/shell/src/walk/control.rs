@@ -1,7 +1,7 @@
 //! Follows the compound commands: lists, branches, loops, pipelines and subshells.
 
 use super::{
-    Function, Limit, MAX_DEPTH, ParentProcess, Sink, Walker,
+    Command, Function, Limit, MAX_DEPTH, ParentProcess, Sink, Walker,
     state::{ARGUMENTS, LoopJumps, MAX_VALUES, State},
 };
 use crate::{
@@ -91,6 +91,9 @@ impl Walker<'_> {
 
             self.scoped(|walker| {
                 walker.scope.is_undecided |= runs.is_none();
+                if runs.is_none() && walker.commands.last().is_some_and(is_test) {
+                    walker.enter_branch();
+                }
                 walker.scope.handles_failure |=
                     matches!(others.get(index), Some((Connector::Or, _)));
                 walker.walk_node(node);
@@ -122,14 +125,18 @@ impl Walker<'_> {
         let is_one_of_several = holds.is_none() || ends.as_ref().is_some_and(|it| it.is_reachable);
         self.scoped(|walker| {
             if is_one_of_several {
-                walker.branch_count += 1;
-                walker.scope.branch = Some(walker.branch_count);
+                walker.enter_branch();
             }
             walker.walk_node(body);
         });
 
         let end = std::mem::replace(&mut self.state, others);
         Some(self.joined(end, ends))
+    }
+
+    fn enter_branch(&mut self) {
+        self.branch_count += 1;
+        self.scope.branch = Some(self.branch_count);
     }
 
     fn walk_case(&mut self, subject: &WordNode, arms: &[CaseArm]) {
@@ -319,4 +326,8 @@ impl Walker<'_> {
             }
         }
     }
+}
+
+fn is_test(command: &Command) -> bool {
+    matches!(command.words[0].text.as_str(), "[" | "[[" | "test")
 }

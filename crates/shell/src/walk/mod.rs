@@ -113,7 +113,8 @@ pub struct Command {
     pub directory: Option<Word>,
     /// The variables that it reads.
     pub variables: Vec<String>,
-    /// An id of the innermost undecided branch of an `if` or a `case` that it is in.
+    /// An id of the innermost undecided branch that it is in: that of an `if`, of a `case`, or of
+    /// a test with `&&` or `||`.
     pub branch: Option<usize>,
     /// If it calls a function or a script that was read, the number of commands that are listed
     /// after it for that call.

@@ -59,22 +59,17 @@ fn guard_of_all_writes<'c>(
     commands: &[&'c ScriptCommand],
     file: &str,
 ) -> Option<&'c ScriptCommand> {
-    let mut last_test: Option<usize> = None;
+    let mut last_test = None;
     let mut guard = None;
-    for (index, command) in commands.iter().enumerate() {
+    for command in commands {
         if tests_existence(command, file) {
-            last_test = Some(index);
+            last_test = Some(*command);
         } else if copies_without_overwriting(command, file) {
             guard = Some(*command);
         } else if rewrites(command, file) {
             return None;
         } else if writes(command, file) {
-            // The write follows the test with `||`, or is in one of its branches.
-            let test = last_test?;
-            if index != test + 1 && command.branch == commands[test].branch {
-                return None;
-            }
-            guard = Some(commands[test]);
+            guard = Some(last_test.filter(|test| test.branch != command.branch)?);
         }
     }
     guard

@@ -129,7 +129,7 @@ pub struct ScriptCommand {
     /// Whether it calls a script or a function whose commands are recorded too. Those have its
     /// arguments and its input, so the call itself has none.
     pub calls_recorded_script: bool,
-    /// An id of the innermost undecided branch of an `if` or a `case` that the command is in.
+    /// An id of the innermost undecided branch of an `if`, a `case` or a test that the command is in.
     /// Commands of one branch have the same id.
     pub branch: Option<usize>,
 }
