@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{
     syntax::{PartKind, WordNode},
-    text::Word,
-    unresolved::has_unresolved_part,
+    text::{Text, Word},
+    unresolved::{UNRESOLVED_START, has_unresolved_part},
 };
 use redis_conformance_base::glob::Glob;
 
@@ -70,6 +70,8 @@ impl Walker<'_> {
         }
 
         match (operator, if path.is_empty() { Entry::Missing } else { self.entry(&absolute) }) {
+            // A command that is not understood may also have removed the file.
+            (_, Entry::File(text)) if ends_unknown(&text) => None,
             ("-e" | "-f" | "-d" | "-r" | "-s" | "-w" | "-x", Entry::Missing)
             | ("-d", Entry::File(_))
             | ("-f", Entry::Folder) => Some(false),
@@ -101,6 +103,10 @@ impl Walker<'_> {
             Some(text == subject)
         }
     }
+}
+
+fn ends_unknown(text: &Text) -> bool {
+    text.all_lines().last().is_some_and(|(lines, _)| lines.starts_with(UNRESOLVED_START))
 }
 
 fn any(results: Vec<Option<bool>>) -> Option<bool> {

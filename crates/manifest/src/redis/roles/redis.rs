@@ -186,9 +186,11 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
 
 fn redis_port(inspected: &InspectedContainer<'_>, config: &Config) -> u16 {
     // Of several commands that may start the server, the likely one gives the port.
-    if inspected.start.launch_places.len() > 1
-        && let Some(port) = configured_port(config)
-    {
+    let start = &inspected.start;
+    let likely_position = start.likely_launch.as_ref().map(|launch| launch.position);
+    let has_other_command = start.launch_places.len() > 1
+        || start.other_launches.iter().any(|other| Some(other.position) != likely_position);
+    if has_other_command && let Some(port) = configured_port(config) {
         return port;
     }
 

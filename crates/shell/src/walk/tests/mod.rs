@@ -110,6 +110,7 @@ fn possible_values(walk: &Walk, path: &str, name: &str) -> BTreeSet<String> {
 #[case::a_copy_of_an_unknown_file("cp /etc/b f; echo j b >> f", "?")]
 #[case::a_removed_file("rm f; echo j b >> f", "-")]
 #[case::an_unknown_editor("perl -pi -e s/a/b/ f", "?")]
+#[case::an_unknown_remover("touch g; find g -delete; [ -e g ] || echo k b >> f", "a b")]
 #[case::an_unknown_filter("echo k $(echo B | tr A-Z a-z) >> f", "?")]
 #[case::an_unfinished_line("printf 'k ' >> f; if [ $U ]; then echo b; else echo c; fi >> f", "b c")]
 #[case::a_variable_that_is_not_exported("V=b; W=c sh -c 'echo k $V$W >> f'", "c")]
