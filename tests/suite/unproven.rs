@@ -110,7 +110,7 @@ fn scenario(manifests: &str, steps: &[&str]) -> Value {
 }
 
 /// Ignores the options that a variant adds: the command that gets them does not run.
-const FIXED_START: &str = "command: [sh, -c, 'test -f /none && exec redis-server; printf \"%s-server --protected-mode no\" redis | sh']";
+const FIXED_START: &str = "command: [sh, -c, 'test -f /tmp/none && exec redis-server; printf \"%s-server --protected-mode no\" redis | sh']";
 
 #[rstest::rstest]
 #[case("password", "", "passed", "sets requirepass")]
@@ -263,6 +263,6 @@ fn the_start_of_a_named_redis_is_no_recommendation() {
         "Then Redis is ready within 60 seconds",
     ];
     let result =
-        scenario(&redis("command: [sh, -c, 'test -f /none && exec redis-server']", ""), &steps);
+        scenario(&redis("command: [sh, -c, 'test -f /tmp/none && exec redis-server']", ""), &steps);
     assert_eq!(result["outcome"], "failed", "{result:#}");
 }
