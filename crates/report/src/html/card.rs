@@ -269,16 +269,19 @@ impl<'a> Card<'a> {
     /// the card's text, which is shown already; the rest of the text becomes the note `seen`.
     ///
     /// The first `fix`, `caution` and `accepted` notes stay visible. A `caution` warns that the fix
-    /// can lose data, so it must never be hidden while the fix is shown.
+    /// can lose data, so it must never be hidden while the fix is shown. A card without a verdict
+    /// has no fix, and shows its whole text as the `reason`.
     fn notes(&self, lead: &str) -> CardNotes {
         let text_after_lead = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
+        let lacks_verdict = matches!(self.urgency, Urgency::NoVerdict | Urgency::NotTested);
+        let text_label = if lacks_verdict { "reason" } else { "seen" };
         let finding_notes = self.findings.iter().flat_map(|finding| finding.notes());
         let details = self.extra_notes.iter().map(|(name, text)| (*name, text.as_str()));
 
         let mut shown: Vec<(&'static str, String)> = Vec::new();
         let mut folded = Vec::new();
         for (name, text) in
-            [("seen", text_after_lead)].into_iter().chain(finding_notes).chain(details)
+            [(text_label, text_after_lead)].into_iter().chain(finding_notes).chain(details)
         {
             let lines: Vec<_> =
                 text.lines().map(|line| Style::cut(line, MAX_LINE_COLUMNS)).collect();
@@ -288,7 +291,7 @@ impl<'a> Card<'a> {
             }
 
             let is_first_of_its_name = shown.iter().all(|(known, _)| *known != name);
-            if matches!(name, "fix" | "caution" | "accepted") && is_first_of_its_name {
+            if matches!(name, "reason" | "fix" | "caution" | "accepted") && is_first_of_its_name {
                 shown.push(note);
             } else {
                 folded.push(note);
@@ -298,7 +301,7 @@ impl<'a> Card<'a> {
     }
 
     fn render(&self, rows: &[&PageRow<'_>]) -> Markup {
-        // If the first line is too long to be the lead, the whole text goes into the fold.
+        // If the first line is too long to be the lead, the whole text becomes a note.
         let lead = self
             .text
             .lines()
@@ -389,5 +392,25 @@ pub(super) fn section(
             }
         }
         @if let Some(hints) = hints { p.quiet.hints { (prose(hints)) } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::no_verdict(Urgency::NoVerdict, false)]
+    #[case::not_tested(Urgency::NotTested, false)]
+    #[case::error(Urgency::Error, true)]
+    fn a_long_text_is_folded_only_beside_a_verdict(
+        #[case] urgency: Urgency,
+        #[case] is_folded: bool,
+    ) {
+        let text = "A Sentinel names the master. ".repeat(20);
+        let card = Card::new(urgency, "A title".into(), text).render(&[]).into_string();
+        assert!(card.contains("A Sentinel names the master."), "{card}");
+        assert_eq!(card.contains("<details"), is_folded, "{card}");
     }
 }

@@ -212,10 +212,12 @@ impl Scale {
 
 impl ChartLabel {
     /// Puts a text to the right of the position `at` if it fits there, or else on the side with
-    /// more space. A text that is still too long is truncated.
+    /// more space. A text that is too long for both loses its subject, and is truncated only then.
     fn at(at: f64, text: &str) -> Self {
         let room_right = (1.0 - at) * MIN_CHART_WIDTH - LABEL_GAP;
         let room_left = at * MIN_CHART_WIDTH - LABEL_GAP;
+        let text =
+            if width(text) > room_right.max(room_left) { without_subject(text) } else { text };
         let is_right_aligned = width(text) > room_right && room_left > room_right;
         let room = if is_right_aligned { room_left } else { room_right };
         #[expect(
@@ -237,6 +239,14 @@ impl ChartLabel {
         let width = width(&self.text) + LABEL_GAP;
         if self.is_right_aligned { at - width..=at } else { at..=at + width }
     }
+}
+
+/// Shortens `redis-0 is killed` to `killed`, and `redis-1 takes writes` to `takes writes`.
+fn without_subject(text: &str) -> &str {
+    if let Some((_, state)) = text.split_once(" is ").or_else(|| text.split_once(" are ")) {
+        return state;
+    }
+    text.find("takes writes").map_or(text, |start| &text[start..])
 }
 
 /// Estimates the width of a text, in points.
@@ -468,7 +478,7 @@ mod tests {
             events: vec![event(2000, EventKind::Fault, "redis-0 is killed")],
             writes: Some(writes),
             outage: Some(Outage { span: span(2000, 3500), recovered: true }),
-            limit: Some(Limit { span: span(2000, 62_000), by: "the document".into(), place: None }),
+            limit: Some(Limit { span: span(2000, 62_000), by: "the scenario".into(), place: None }),
             ..History::default()
         }
     }
@@ -493,7 +503,7 @@ mod tests {
         assert_eq!(
             picture.summary,
             "redis-0 is killed; clients are without Redis for 1.50 s (limit: 60 s, from the \
-             document); no acknowledged write is lost"
+             scenario); no acknowledged write is lost"
         );
         assert_eq!(
             picture.ticks.iter().map(|tick| tick.text.as_str()).collect::<Vec<_>>(),
@@ -531,6 +541,18 @@ mod tests {
     #[case("each of 3 pods is cut off, which hides the master", "each of 3 pods is cut off")]
     fn a_flag_has_whole_words(#[case] what: &str, #[case] expected: &str) {
         assert_eq!(flag_text(&event(0, EventKind::Fault, what)), expected);
+    }
+
+    #[rstest]
+    #[case(0.1, "trial-redis-1 takes writes", "trial-redis-1 takes writes")]
+    #[case(0.5, "trial-redis-1 takes writes", "takes writes")]
+    #[case(0.5, "all Redis pods are deleted", "deleted")]
+    fn a_label_without_room_loses_its_subject(
+        #[case] at: f64,
+        #[case] text: &str,
+        #[case] expected: &str,
+    ) {
+        assert_eq!(ChartLabel::at(at, text).text, expected);
     }
 
     #[test]

@@ -216,7 +216,7 @@ fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) 
                             span { (since_fault(limit.span.until)) }
                             div {
                                 // `by` is the source of the limit, such as the Sentinels' settings.
-                                "recovery is due, by " (prose(&limit.by))
+                                "time limit for the recovery, from " (prose(&limit.by))
                                 @if let Some(line) = &limit.place {
                                     " (" (place(line)) ")"
                                 }

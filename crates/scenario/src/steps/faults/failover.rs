@@ -381,7 +381,7 @@ declare!(another_is_master_within: IgnoresData);
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> StepResult {
     let began = start_failover_clock(world).await?;
     let place = None;
-    set_recovery_limit(world, began, limit.0, "the document", place);
+    set_recovery_limit(world, began, limit.0, "the scenario", place);
     if last_fault_missed_new_master(world.get_or_start_run().await?.as_ref()) {
         return Err(Failure::broken(
             "the master had changed before the last fault, which did not hit the new one",

@@ -219,7 +219,7 @@ async fn hit_victims(
 }
 
 /// Records how long recovery may take, which the report shows beside the time that it took.
-/// `source` says where the limit comes from, such as `the document`.
+/// `source` says where the limit comes from, such as `the scenario`.
 fn set_recovery_limit(
     world: &mut World,
     since: Instant,

@@ -137,7 +137,7 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
 /// Fails unless Redis is ready this long after its fault, not counting the time that an earlier
 /// check has bounded. Without a fault, the time counts from now.
 pub(in crate::steps) async fn check_ready_within(world: &mut World, limit: Duration) -> StepResult {
-    check_ready_within_limit_from(world, limit, "the document").await
+    check_ready_within_limit_from(world, limit, "the scenario").await
 }
 
 /// Like [`check_ready_within`]. `source` tells the report where the limit comes from.
@@ -281,7 +281,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     world.require_premise(Premise::Fault, recovery_start.is_some());
     let began = recovery_start.unwrap_or_else(Instant::now);
     let place = None;
-    set_recovery_limit(world, began, limit, "the document", place);
+    set_recovery_limit(world, began, limit, "the scenario", place);
     await_delayed_refusal(world, &run).await?;
 
     let timeout = time_left(recovery_of(&run), began, limit);
