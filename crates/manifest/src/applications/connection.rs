@@ -445,14 +445,13 @@ impl AppConnection {
             return Some(self);
         }
 
-        let is_port_unknown =
-            ports.at_requested_port.is_none() && !service.has_known_ports(network);
-        let is_in_server_pod = network.servers.contains_key(&self.workload);
-        if is_port_unknown || is_in_server_pod {
-            self.unknown = Some(
-                "the manifests do not show what answers at its port, or it is in the pod of Redis"
-                    .into(),
-            );
+        if network.servers.contains_key(&self.workload) {
+            self.unknown = Some("connections from a pod of Redis itself are not checked".into());
+            return Some(self);
+        }
+        if ports.at_requested_port.is_none() && !service.has_known_ports(network) {
+            self.unknown =
+                Some("the manifests do not show whether Redis listens on that port".into());
             return Some(self);
         }
 
