@@ -130,10 +130,10 @@ mod tests {
         );
         let totals = Totals::of(&rows);
         assert_eq!(totals.missed_goals(), [""; 0]);
-        let page = fs::read_to_string(data.join("../../docs/reference/accuracy.md"))?;
+        let page = fs::read_to_string(data.join("../../docs/contributing/comparisons.md"))?;
         assert!(
             page.contains(&totals.to_string()),
-            "docs/reference/accuracy.md must show these totals:\n{totals}"
+            "docs/contributing/comparisons.md must show these totals:\n{totals}"
         );
         Ok(())
     }

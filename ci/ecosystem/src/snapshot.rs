@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 const HEADER: &str = "\
-# Written by `ci/ecosystem/run --update`. Edit only the label and its reason. The findings are model-labelled; see docs/reference/accuracy.md.
+# Written by `ci/ecosystem/run --update`. Edit only the label and its reason. The findings are model-labelled; see docs/contributing/comparisons.md.
 # repository\tseverity\trule\tplace\tlabel\treason
 ";
 

@@ -6,7 +6,7 @@ use crate::{
     reasons::Reason,
     report::{Outcome, Part, Report},
 };
-use std::fmt::Write as _;
+use std::{collections::BTreeSet, fmt::Write as _};
 
 /// The text of a section of the page.
 pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> String {
@@ -40,25 +40,30 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
             docker.only_here().map(|(pair, lacking)| one_sided(pair, pair.outcomes()[0], lacking)),
         );
     }
-    page += "\n### The same\n\n";
-    let columns = comparison.parts.iter().map(|part| match part {
-        Part::Scenarios | Part::Deployments => (" scenarios |", "---|"),
-        Part::Mutants => (" mutants | killed there by another step |", "---|---|"),
-    });
-    let (names, rules): (String, String) = columns.unzip();
-    page += &table(&format!("| guarantee |{names}\n|---|{rules}\n"), guarantees(comparison));
+    let killers: Vec<String> = comparison.same().filter_map(other_killer).collect();
+    if !killers.is_empty() {
+        page += "\n### Killed by another step\n\n";
+        page += &table(
+            "| guarantee | mutant | step here | step there |\n|---|---|---|---|\n",
+            killers.into_iter(),
+        );
+    }
     page
 }
 
-/// The section on deployments: what is the same for each, and the differences.
+/// The section on deployments: how many results are the same, and the differences.
 pub(crate) fn deployments(comparison: &Comparison<'_>) -> String {
-    let same =
-        table("| deployment | the same on both targets |\n|---|---|\n", guarantees(comparison));
+    let names: BTreeSet<&str> = comparison.pairs.iter().map(Pair::guarantee).collect();
     let rows = comparison.differing().map(|(pair, reason)| difference(pair, reason, ""));
     let differences =
         table("| deployment | verdict | here | there | reason |\n|---|---|---|---|---|\n", rows);
-    let legend = "Compared are the exit code (`passed`, `failed`), the fate at each event of `ci/parity/deployments.tsv`, and each finding with its severity (`found`).";
-    format!("\n{legend}\n\n{same}\n### Differences\n\n{differences}")
+    format!(
+        "\nOn {} public deployments, {} of {} results are the same. A result is the exit code, the \
+         outcome of an event, or a finding with its severity.\n\n### Differences\n\n{differences}",
+        names.len(),
+        comparison.same().count(),
+        comparison.pairs.len(),
+    )
 }
 
 fn difference(pair: &Pair<'_>, reason: Option<&Reason>, place: &str) -> String {
@@ -123,49 +128,10 @@ fn counts(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> String {
     text
 }
 
-/// A row for each guarantee of which something is the same.
-fn guarantees(comparison: &Comparison<'_>) -> impl Iterator<Item = String> {
-    let mut ids: Vec<&str> = Vec::new();
-    for pair in &comparison.pairs {
-        if !ids.contains(&pair.guarantee()) {
-            ids.push(pair.guarantee());
-        }
-    }
-    ids.retain(|id| comparison.same().any(|pair| pair.guarantee() == *id));
-    ids.into_iter().map(|id| {
-        let of = |part| {
-            comparison.same().filter(move |pair| pair.part == part && pair.guarantee() == id)
-        };
-        let killers =
-            of(Part::Mutants).filter_map(|pair| pair.killers().map(|steps| (pair, steps)));
-        let killers: Vec<String> = killers
-            .map(|(pair, [here, there])| {
-                format!("{}: “{}” here, “{}” there", subject(pair), plain(here), plain(there))
-            })
-            .collect();
-        let cells = comparison.parts.iter().map(|&part| match part {
-            Part::Scenarios | Part::Deployments => format!(" {} |", outcomes(of(part))),
-            Part::Mutants => format!(" {} | {} |", outcomes(of(part)), killers.join("; ")),
-        });
-        format!("| {id} |{}", cells.collect::<String>())
-    })
-}
-
-/// `3 passed, 1 unsupported`, in the order in which they first come.
-fn outcomes<'a>(pairs: impl Iterator<Item = &'a Pair<'a>>) -> String {
-    let mut counts: Vec<(Outcome, usize)> = Vec::new();
-    for pair in pairs {
-        let [outcome, _] = pair.outcomes();
-        match counts.iter_mut().find(|(known, _)| *known == outcome) {
-            Some((_, count)) => *count += 1,
-            None => counts.push((outcome, 1)),
-        }
-    }
-    counts
-        .into_iter()
-        .map(|(outcome, count)| format!("{count} {outcome}"))
-        .collect::<Vec<_>>()
-        .join(", ")
+/// A row for a mutant that both targets killed, but at different steps.
+fn other_killer(pair: &Pair<'_>) -> Option<String> {
+    let [here, there] = pair.killers()?.map(plain);
+    Some(format!("| {} | {} | {here} | {there} |", pair.guarantee(), subject(pair)))
 }
 
 /// Text that is no Markdown, as a cell.
@@ -376,11 +342,11 @@ What local shows and another target cannot.
 |---|---|---|---|
 | A-1 | e | passed | root-owned-volumes |
 
-### The same
+### Killed by another step
 
-| guarantee | scenarios | mutants | killed there by another step |
+| guarantee | mutant | step here | step there |
 |---|---|---|---|
-| A-1 | 1 passed, 1 failed | 2 killed | mutant `m`: “Then x” here, “And y” there |
+| A-1 | mutant `m` | Then x | And y |
 ";
 
     #[test]
@@ -411,7 +377,7 @@ What local shows and another target cannot.
             &Comparison::of(&[], &[]).expect("none"),
         );
         assert!(page.contains("| | mutants |\n|---|---:|\n| the same | 2 |\n"), "{page}");
-        assert!(page.contains("| guarantee | mutants | killed there by another step |\n|---|---|---|\n| A-1 | 2 killed |"), "{page}");
+        assert!(!page.contains("| scenarios"), "{page}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Writes the documentation of each rule, for the `explain` command and `docs/reference/rules.md`.
+//! Writes the documentation of each rule, for the `explain` command.
 //!
 //! A rule detects one cause of failures in a Redis deployment. In the text, `check` and `fix` are
 //! commands of this program.

@@ -33,7 +33,7 @@ fn the_page_of_rules_is_current() {
         "<!-- Generated from crates/rules/src; run UPDATE=1 cargo test -p redis-conformance-rules to update \
                     it. -->\n# Rules\n\nEach finding has one of these ids. It is `observed` if \
                     the run proves it, and `predicted` if it is a risk. `redis-conformance \
-                    explain ID` prints one section of this page.\n\nAn example shows what differs \
+                    explain ID` adds the fix and an example.\n\nSuch an example shows what differs \
                     from a StatefulSet of one Redis with `appendonly yes`, a claim of 1Gi at \
                     `/data` and a Service. With `sentinel.conf` there are three pods, each with a \
                     Sentinel that runs from a copy of that file. `null` removes a field.\n\nThese \
@@ -42,7 +42,8 @@ fn the_page_of_rules_is_current() {
                     `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
                     `required-event-failed` and `required-event-not-tried`.\n"
             .to_owned();
-    page.extend(ids.into_iter().filter_map(explain).map(|section| format!("\n{section}")));
+    let rules = ids.into_iter().filter_map(CauseRule::with_id);
+    page.extend(rules.map(|rule| format!("\n## {}\n\n{}\n", rule.id, rule.explanation)));
     redis_conformance_testing::same_as_file("docs/reference/rules.md", &page);
 }
 

@@ -1,8 +1,10 @@
 //! A test that generates the reference pages of the built-in Gherkin steps, and checks that they
-//! are current. One page has the general steps, and the other has all other steps by topic.
+//! are current. One page has the general steps, and the other has the further steps that suit any
+//! deployment. The steps of built-in systems and the aliases are only in `steps --all`.
 
 use super::assert_current;
 use crate::cli::steps::{self, ListedStep};
+use redis_conformance_systems::BUILT_INS;
 use std::fmt::Write as _;
 
 const SOURCE: &str = "the steps and their comments";
@@ -23,10 +25,10 @@ const SPECIAL_PAGE_INTRO: &str = "# More steps
 
 Your features can use each of these beside the [general steps](steps.md), with the same \
                        [parameters](steps.md#parameters). Many need a certain deployment, such as \
-                       one with Sentinels. Those about MCP servers, job queues and applications \
-                       that cache need the applications of a [built-in \
-                       system](../guarantees/built-in-systems.md). An alias is another wording \
-                       for other steps.
+                       one with Sentinels. `redis-conformance steps --all` also lists the steps \
+                       that need the applications of a [built-in \
+                       system](../guarantees/built-in-systems.md): MCP servers, job queues and \
+                       caches.
 
 ";
 
@@ -42,7 +44,8 @@ const FREE_PARAMETERS: &str = "\
 
 #[test]
 fn the_pages_of_steps_are_current() {
-    let built_in_steps = steps::built_in();
+    let mut built_in_steps = steps::built_in();
+    built_in_steps.retain(|step| is_in_manual(step.topic));
     let (general, special): (Vec<ListedStep>, Vec<ListedStep>) =
         built_in_steps.iter().cloned().partition(|step| step.is_general);
     assert_current(
@@ -55,6 +58,11 @@ fn the_pages_of_steps_are_current() {
         SOURCE,
         &format!("{SPECIAL_PAGE_INTRO}{}{}", contents(&special), sections(&special)),
     );
+}
+
+fn is_in_manual(topic: &str) -> bool {
+    let mut system_topics = BUILT_INS.systems().flat_map(|system| system.topics);
+    topic != "Aliases" && system_topics.all(|(title, _)| *title != topic)
 }
 
 fn by_topic(steps: &[ListedStep]) -> impl Iterator<Item = &[ListedStep]> {

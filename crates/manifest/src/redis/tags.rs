@@ -1,7 +1,7 @@
 //! Derives facts about an image from its tag, without pulling it: its data format, settings,
 //! commands and bundled modules, and whether it was withdrawn.
 //!
-//! A floating tag such as `7` stands for a range of versions. `docs/reference/versions.md` has the
+//! A floating tag such as `7` stands for a range of versions. `docs/contributing/versions.md` has the
 //! sources of the tables.
 
 use crate::{ImageFamily, ImageRef};
@@ -482,7 +482,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_data_format() {
-        let page = redis_conformance_testing::read("docs/reference/versions.md");
+        let page = redis_conformance_testing::read("docs/contributing/versions.md");
         for rows in VERSIONS.chunk_by(|one, next| one.rdb == next.rdb) {
             let VersionRow { product, since: (major, minor), rdb, .. } = rows[0];
             assert!(
