@@ -15,7 +15,7 @@ use super::{
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
-    ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles, Untested,
+    ManifestError, ManifestSet, Object, ObjectIndex, Releases, RemarkKind, Roles, Untested,
     applications::{ApplicationAnalysis, RedisUsage},
     compose::{ComposeNames, Development, is_for_development},
     describe_partly_unknown,
@@ -327,8 +327,8 @@ impl Checker<'_> {
         findings.extend(releases.untested.iter().chain(&unanalyzable).map(not_tested_finding));
         let partly_unknown = describe_partly_unknown(&index, &roles);
         listed.unknown.splice(..0, partly_unknown.iter().map(|sentence| redactor.text(sentence)));
-        for (place, remark) in &set.remarks {
-            self.predicted.remarks.push(redactor.text(&format!("{place}: {remark}")));
+        for remark in set.remarks_with_kinds() {
+            self.predicted.remarks.push(remark.map_text(|text| redactor.text(text)));
         }
 
         self.trial_deployments.push(rules::TrialDeployment {
@@ -389,7 +389,7 @@ impl Checker<'_> {
                 "{} installs a Redis that is in no file, and was not checked",
                 installer.place
             );
-            rules::push_new(&mut self.predicted.remarks, remark);
+            self.predicted.remarks.push(RemarkKind::Deviation.remark(remark));
         }
     }
 

@@ -335,7 +335,8 @@ impl Mutate {
         }
 
         experiments.run_changes(&mut run);
-        run.mutation.baseline.remarks = session.provider().remarks();
+        run.mutation.baseline.remarks =
+            session.provider().remarks().into_iter().map(Into::into).collect();
         run
     }
 

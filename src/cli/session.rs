@@ -15,8 +15,8 @@ use super::{
     target,
 };
 use anyhow::Context as _;
-use redis_conformance_base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339};
-use redis_conformance_manifest::LoadOptions;
+use redis_conformance_base::{root::BaseFolder, time::rfc3339};
+use redis_conformance_manifest::{LoadOptions, Remark, RemarkKind};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{
     Event, Purpose, RunReport, SystemOrigin,
@@ -25,7 +25,7 @@ use redis_conformance_report::{
 };
 use redis_conformance_scenario::{
     case::{Case, NodeDemand, Provider, Rendered, operators},
-    protocol::{Remark, RemarkKind, RunResults},
+    protocol::RunResults,
     run::{
         Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper, mark_untried,
         shadowing_definition_errors,
@@ -319,12 +319,12 @@ impl RunSession {
 
     /// Combines the results of the scenarios with the remarks on the whole run.
     pub(super) fn verdict(&self, scenarios: Vec<ScenarioResult>) -> Verdict {
-        let remarks = self
-            .provider()
-            .remarks()
-            .iter()
-            .map(|remark| self.runner.store.redactor().text(remark))
-            .chain(self.remarks())
+        let of_target = self.provider().remarks().into_iter();
+        let remarks = of_target
+            .map(|text| {
+                self.with_known_kind(RemarkKind::Deviation.remark(self.redactor().text(&text)))
+            })
+            .chain(self.remarks_with_kinds())
             .collect();
         Verdict { scenarios, remarks, interrupted: self.interrupted(), ..Verdict::default() }
     }
@@ -338,43 +338,37 @@ impl RunSession {
             .flat_map(|guarantee| guarantee.scenarios)
             .cloned()
             .collect();
-        let remarks = verdict
-            .remarks
-            .iter()
-            .map(|text| Remark { text: text.clone(), kind: self.kind_of(text) })
-            .collect();
+        let remarks = verdict.remarks.clone();
         RunResults { scenarios, remarks, interrupted: verdict.interrupted }
     }
 
-    /// Classifies a remark. The public types carry remarks as plain text, so this looks the text up
-    /// in each source of remarks.
-    fn kind_of(&self, remark: &str) -> RemarkKind {
+    /// Gives a redacted remark the kind of the refusal or the replaced image that it reports. These
+    /// reach it as plain text, through errors and released types.
+    fn with_known_kind(&self, remark: Remark) -> Remark {
+        let text = &remark.text;
         let redact = |text: &str| self.redactor().text(text);
 
         // A refusal says that the manifests were not trusted to use something outside their
         // repository.
         let refusals = self.options.trust.refusals();
-        if refusals
-            .iter()
-            .any(|refusal| remark.contains(refusal) || remark.contains(&redact(refusal)))
+        if refusals.iter().any(|refusal| text.contains(refusal) || text.contains(&redact(refusal)))
         {
-            return RemarkKind::Refusal;
+            return Remark { kind: RemarkKind::Refusal, ..remark };
         }
 
         let replacement = self
             .provider()
             .replacements()
             .into_iter()
-            .find(|replacement| redact(&replacement.remark) == remark);
-        match replacement {
+            .find(|replacement| redact(&replacement.remark) == *text);
+        let kind = match replacement {
             Some(replacement) if replacement.pull_failed => {
                 RemarkKind::FailedPull { image: replacement.image }
             }
             Some(_) => RemarkKind::StandIn,
-            // Without a cgroup, polling stands in for real memory limits.
-            None if remark == POLLED_LIMITS_NOTE => RemarkKind::StandIn,
-            None => RemarkKind::Note,
-        }
+            None => return remark,
+        };
+        Remark { kind, ..remark }
     }
 
     /// Builds the description of the finished run, from which reports are made.
@@ -421,17 +415,26 @@ impl RunSession {
 
     /// Returns the redacted remarks on the systems, without duplicates.
     pub(super) fn remarks(&self) -> BTreeSet<String> {
+        self.remarks_with_kinds().into_iter().map(|remark| remark.text).collect()
+    }
+
+    fn remarks_with_kinds(&self) -> Vec<Remark> {
         let Subjects { all, equivalent_overlays, remarks, .. } = &self.subjects;
         let skipped_overlays = equivalent_overlays
             .iter()
             .filter_map(|(name, overlays)| skipped_overlays_remark(name, overlays));
-        all.iter()
-            .flat_map(|subject| subject.remarks())
+        let mut remarks: Vec<Remark> = all
+            .iter()
+            .flat_map(|subject| subject.remarks_with_kinds())
             .chain(skipped_overlays)
             .chain(remarks.iter().cloned())
-            .map(|remark| self.runner.store.redactor().text(&remark))
-            .chain(self.failed_pulls())
-            .collect()
+            .map(|remark| remark.map_text(|text| self.redactor().text(text)))
+            .chain(self.failed_pulls().into_iter().map(Remark::from))
+            .map(|remark| self.with_known_kind(remark))
+            .collect();
+        remarks.sort();
+        remarks.dedup_by(|one, other| one.text == other.text);
+        remarks
     }
 
     /// Returns a remark for each stand-in that ran because a pull failed. This includes images that

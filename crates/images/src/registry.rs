@@ -466,6 +466,11 @@ impl Unpacked {
             self.image.reference, self.image.digest, self.docker_note
         )
     }
+
+    /// Whether Docker may have another image of this name, which could not be used.
+    pub fn has_skipped_docker(&self) -> bool {
+        !self.docker_note.is_empty()
+    }
 }
 
 impl Image {

@@ -39,7 +39,9 @@ pub use object::{
     image::ImageFamily,
     index::{ObjectIndex, service_selects},
     meaning::significant_content,
-    network_policy, resources, setters,
+    network_policy,
+    remark::{Remark, RemarkKind},
+    resources, setters,
     yaml::only_document,
 };
 pub use redis::{
@@ -48,8 +50,9 @@ pub use redis::{
     redis_content::{RedisContent, has_redis_below},
     relevant::describe_unrelated_objects,
     stand_in::{
-        certificates::TlsFile, configuration::take_known_values, provisioners::provisions_disks,
-        references::WorkloadReference, secret_generators::SecretGenerator, values::words,
+        CompletedSet, certificates::TlsFile, complete_set, configuration::take_known_values,
+        provisioners::provisions_disks, references::WorkloadReference,
+        secret_generators::SecretGenerator, values::words,
     },
     tags::FileCompatibility,
     untested::{Untested, describe_partly_unknown, is_operator_resource, unanalyzable_servers},
@@ -62,8 +65,8 @@ pub use render::{
     plan::plain_files,
     release::{
         ChartOptions, EffectiveValues, GivenSecrets, ObjectRemoval, OwnedObjects, OwningRelease,
-        ProvenValues, ReleaseSummary, Releases, SECOND_DOCUMENT, ValueChange, ValueSearches,
-        is_chart_reference, is_policy,
+        ProvenValues, ReleaseSummary, Releases, ValueChange, ValueSearches, is_chart_reference,
+        is_policy,
     },
     sources::sources,
 };

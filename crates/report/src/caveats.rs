@@ -5,6 +5,7 @@
 //! deployment that this tool ships for a built-in system. The section "Not asked" lists the members
 //! that a step left out when it queried the servers.
 
+use redis_conformance_manifest::Remark;
 use redis_conformance_verdicts::{
     DEPARTURE_PREFIX, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Verdict,
 };
@@ -70,10 +71,10 @@ pub(super) fn departures(scenario: &ScenarioResult) -> Vec<&str> {
 /// about the run as a whole.
 pub(super) fn other_assumptions<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
-    remarks: &[String],
+    remarks: &[Remark],
 ) -> Option<(&'static str, Lines<'g, 'v>)> {
     let mut lines = by_sentence(guarantees, unlisted_assumptions);
-    lines.retain(|(_, text)| remarks.iter().all(|remark| remark != text));
+    lines.retain(|(_, text)| remarks.iter().all(|remark| remark.text != *text));
     if lines.is_empty() {
         return None;
     }

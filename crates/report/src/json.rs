@@ -39,7 +39,7 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
         "findings": results.findings,
         "hints": verdict.hints(),
         "survival": survival_of_each_member(verdict),
-        "remarks": verdict.remarks,
+        "remarks": Vec::from_iter(verdict.remarks.iter().map(|remark| &remark.text)),
     });
 
     // These fields are omitted where they do not apply.

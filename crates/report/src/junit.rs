@@ -91,7 +91,7 @@ fn feature_suite(
         ("target", run.target.as_str()),
         ("version", run.version.as_str()),
     ];
-    properties.extend(run.verdict.remarks.iter().map(|remark| ("remark", remark.as_str())));
+    properties.extend(run.verdict.remarks.iter().map(|remark| ("remark", remark.text.as_str())));
     suite.add_properties(properties);
 
     suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run, problems)));

@@ -65,7 +65,7 @@ pub use progress::{Progress, START_CHECK, Screen, show};
 pub use pulls::size;
 pub use recording::Recording;
 use redis_conformance_verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};
-pub use remarks::{NOT_RESTARTED, NOT_STARTED, workers_not_run};
+pub use remarks::workers_not_run;
 pub use saved::WholeReport;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

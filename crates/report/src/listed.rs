@@ -4,10 +4,10 @@
 //! A deployment is one set of manifests, such as a Helm chart or a Kustomize overlay. It is not the
 //! Kubernetes kind of that name.
 
-use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
+use super::{Format, Paint, Style, command_line, escape_ci_commands, json};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
-    ObjectIndex, Roles,
+    ObjectIndex, Remark, RemarkKind, Roles,
     applications::ApplicationAnalysis,
     compose::Development,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
@@ -149,12 +149,13 @@ impl ListedDeployment {
 
 /// Returns a sentence that names the `overlays` that did not run, because they render the same
 /// Redis as the deployment `name`. Returns `None` if there are none.
-pub fn skipped_overlays_remark(name: &str, overlays: &[DeploymentCandidate]) -> Option<String> {
+pub fn skipped_overlays_remark(name: &str, overlays: &[DeploymentCandidate]) -> Option<Remark> {
     if overlays.is_empty() {
         return None;
     }
     let names: Vec<String> = overlays.iter().map(DeploymentCandidate::name).collect();
-    Some(format!("{name} {SAME_REDIS_IN} {}", names.join(", ")))
+    let text = format!("{name} stands for the same Redis in {}", names.join(", "));
+    Some(RemarkKind::Deviation.remark(text))
 }
 
 /// The result of `list`: the deployments with a Redis, and a line for each path without one.

@@ -14,6 +14,7 @@ use super::{
     shared::{self, FindingGroup},
     style::plural,
 };
+use redis_conformance_manifest::Remark;
 use redis_conformance_verdicts::{Ending, Exit, Reported, finding::Severity};
 use std::{
     collections::{BTreeSet, HashMap},
@@ -40,7 +41,7 @@ pub struct Predicted {
     /// A line for each path without a Redis, which says what was searched.
     pub without_redis: Vec<String>,
     /// Notes on how the manifests were read, which are no faults.
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
     /// The `verify` command line that tests the same manifests with a real Redis.
     pub verify_command: String,
     pub verbose: bool,
@@ -86,9 +87,11 @@ impl Predicted {
     }
 
     /// Returns the remarks in sorted order, without duplicates.
-    fn distinct_remarks(&self) -> Vec<String> {
-        let remarks: BTreeSet<&String> = self.remarks.iter().collect();
-        remarks.into_iter().cloned().collect()
+    fn distinct_remarks(&self) -> Vec<Remark> {
+        let mut remarks = self.remarks.clone();
+        remarks.sort();
+        remarks.dedup_by(|one, other| one.text == other.text);
+        remarks
     }
 }
 
@@ -333,7 +336,7 @@ fn as_json(predicted: &Predicted, _: &Style) -> String {
         "findings": faults_json(predicted, &predicted.findings),
         "hints": faults_json(predicted, &predicted.hints),
         "deployments": predicted.deployments,
-        "remarks": predicted.distinct_remarks(),
+        "remarks": Vec::from_iter(predicted.distinct_remarks().into_iter().map(|it| it.text)),
     });
     format!("{report:#}\n")
 }

@@ -19,6 +19,7 @@ use super::{
     style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
+use redis_conformance_manifest::Remark;
 use redis_conformance_plan::spec::Coverage;
 use redis_conformance_verdicts::{
     DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
@@ -88,7 +89,7 @@ pub(super) fn render(
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
     write_caveats(&mut out, run, detail, style);
     let every_remark = all_remarks(run, notes_as_remarks, coverage);
-    write_remarks(&mut out, every_remark, detail, guarantees, style);
+    write_remarks(&mut out, &every_remark, detail, guarantees, style);
 
     out.push('\n');
     write_verdict(&mut out, run, style);
@@ -317,24 +318,25 @@ fn all_remarks(
     run: &RunReport,
     common_notes: BTreeSet<String>,
     coverage: &[Coverage],
-) -> Vec<String> {
-    let of_run =
-        run.verdict.remarks.iter().map(|remark| in_native_terms(run, &strip_control_chars(remark)));
-    of_run.chain(common_notes).chain(super::coverage::remarks(coverage)).collect()
+) -> Vec<Remark> {
+    let reword = |text: &str| in_native_terms(run, &strip_control_chars(text));
+    let of_run = run.verdict.remarks.iter().map(|remark| remark.map_text(reword));
+    let notes = common_notes.into_iter().chain(super::coverage::remarks(coverage));
+    of_run.chain(notes.map(Remark::from)).collect()
 }
 
 fn write_remarks(
     out: &mut String,
-    every_remark: Vec<String>,
+    every_remark: &[Remark],
     detail: Detail,
     guarantees: &[Guarantee<'_>],
     style: &Style,
 ) {
     let remarks = match detail {
-        Detail::Verbose => every_remark,
+        Detail::Verbose => remarks::short(every_remark, /* verbose */ true),
         Detail::Usual if !guarantees.is_empty() => remarks::condensed(every_remark),
         // Show only the important remarks, and count the others.
-        Detail::Usual | Detail::Abridged => remarks::short(&every_remark, /* verbose */ false),
+        Detail::Usual | Detail::Abridged => remarks::short(every_remark, /* verbose */ false),
     };
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));

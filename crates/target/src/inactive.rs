@@ -3,8 +3,13 @@
 
 use crate::Applied;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_manifest::{Object, ObjectKey, Place, Remark, RemarkKind};
 use std::{collections::BTreeMap, fmt};
+
+/// The subject of the assumption that memory limits are only polled.
+pub const POLLED_LIMIT: &str = "memory limit";
+/// The subject of the assumption that an image was pulled although Docker may have it.
+pub const DOCKER_STORE: &str = "images of Docker";
 
 /// Why an object has no effect on a target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,11 +84,25 @@ impl Applied {
         self.inactive.push(inactive);
     }
 
-    /// Returns the remarks that are not about one of the inactive objects.
+    /// Returns the remarks that are not about one of the inactive objects. The assumption that a
+    /// remark was made from gives its kind.
     #[doc(hidden)]
-    pub fn other_remarks(&self) -> impl Iterator<Item = &String> {
+    pub fn other_remarks(&self) -> impl Iterator<Item = Remark> {
         let of_objects: Vec<String> = self.inactive.iter().map(InactiveObject::remark).collect();
-        self.remarks.iter().filter(move |remark| !of_objects.contains(remark))
+        self.remarks.iter().filter(move |text| !of_objects.contains(text)).map(|text| {
+            let assumption = self.assumed.iter().find(|assumption| assumption.text == *text);
+            assumption.map_or(RemarkKind::Note, remark_kind).remark(text)
+        })
+    }
+}
+
+fn remark_kind(assumption: &Assumption) -> RemarkKind {
+    use AssumptionKind::{Ignored, Invented, OtherVersion, StandIn};
+    match (assumption.kind, assumption.subject.as_str()) {
+        // Without a cgroup, polling stands in for real memory limits.
+        (Ignored, POLLED_LIMIT) => RemarkKind::StandIn,
+        (StandIn | OtherVersion | Invented, _) | (Ignored, DOCKER_STORE) => RemarkKind::Deviation,
+        _ => RemarkKind::Note,
     }
 }
 
@@ -138,7 +157,7 @@ mod tests {
         let [rbac, ingress] = &all.remarks()[..] else { panic!("{all:?}") };
         assert!(rbac.contains(" and 2 more: no API server"), "{rbac}");
         assert_eq!(*ingress, applied.inactive[3].remark());
-        assert_eq!(applied.other_remarks().collect::<Vec<_>>(), ["another"]);
+        assert_eq!(applied.other_remarks().collect::<Vec<_>>(), [Remark::from("another")]);
         assert_eq!(applied.assumed.len(), 4);
     }
 }

@@ -39,7 +39,7 @@ pub use accepted::{RefusedObject, apply_accepted, strategy_patch};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
-pub use inactive::{InactiveObject, InactiveObjects, InactiveReason};
+pub use inactive::{DOCKER_STORE, InactiveObject, InactiveObjects, InactiveReason, POLLED_LIMIT};
 pub use links::{Link, Loss};
 pub use manner::Manner;
 // The name under which this function was released.

@@ -54,7 +54,7 @@ pub use limits::SurvivalLimits;
 pub use mutation::{Fate, MutantResult, Mutation};
 pub use qualifier::Qualifier;
 use redis_conformance_base::assumption::Assumption;
-use redis_conformance_manifest::Place;
+use redis_conformance_manifest::{Place, Remark};
 use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
 use redis_conformance_target::Capability;
 use serde::{Deserialize, Serialize};
@@ -212,8 +212,8 @@ pub struct Verdict {
     pub scenarios: Vec<ScenarioResult>,
     /// Notes on the run as a whole, one sentence each. They name, for example, the Redis version
     /// that ran and the containers that could not run.
-    #[serde(default)]
-    pub remarks: Vec<String>,
+    #[serde(default, with = "stored::remarks")]
+    pub remarks: Vec<Remark>,
     /// The run was interrupted before everything selected had been tried.
     #[serde(default)]
     pub interrupted: bool,

@@ -67,3 +67,17 @@ pub(super) fn scenarios<'de, D: Deserializer<'de>>(
     }
     Ok(scenarios)
 }
+
+/// Remarks are stored as their texts.
+pub(super) mod remarks {
+    use redis_conformance_manifest::Remark;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(remarks: &[Remark], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(remarks.iter().map(|remark| &remark.text))
+    }
+
+    pub(crate) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<Remark>, D::Error> {
+        Ok(Vec::<String>::deserialize(from)?.into_iter().map(Remark::from).collect())
+    }
+}

@@ -30,7 +30,7 @@ impl Verdict {
         for redis in untested {
             if templates.is_empty() {
                 let Untested { subject, place, reason, .. } = redis;
-                self.remarks.push(format!("{place}: {subject} was not tested: {reason}"));
+                self.remarks.push(format!("{place}: {subject} was not tested: {reason}").into());
             }
 
             self.scenarios.retain(|row| row.system != system || !is_skipped_without_redis(row));

@@ -190,7 +190,7 @@ fn serve(
         let error = ScenarioRequestError::explained(message, &result.findings, is_violation);
         // A verdict without scenarios holds just the remarks on the run.
         let final_remarks = session.verdict(Vec::new()).remarks;
-        send(Err(error), final_remarks.into_iter().collect())
+        send(Err(error), final_remarks.into_iter().map(|remark| remark.text).collect())
             .context("standard output cannot be written to")?;
     }
     Ok(())

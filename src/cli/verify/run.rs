@@ -20,7 +20,7 @@ use crate::cli::{
     whole_report,
 };
 use anyhow::Context as _;
-use redis_conformance_manifest::applications::likely_workers;
+use redis_conformance_manifest::{Remark, applications::likely_workers};
 use redis_conformance_plan::{config_file::Config, spec::Coverage};
 use redis_conformance_report as report;
 use redis_conformance_report::{
@@ -352,7 +352,7 @@ impl<'a> Verification<'a> {
 
         // The remark is about measured outage times, which a comparison does not show.
         if !self.settings.flags.is_comparison() {
-            verdict.remarks.extend(concurrency_remark(&verdict));
+            verdict.remarks.extend(concurrency_remark(&verdict).map(Remark::from));
         }
         verdict
     }
@@ -390,7 +390,7 @@ impl<'a> Verification<'a> {
 
     /// Returns a remark that names the applications in the tested paths that look like queue
     /// workers, if they did not run.
-    fn remark_on_workers(&self, cases: &[Case]) -> Option<String> {
+    fn remark_on_workers(&self, cases: &[Case]) -> Option<Remark> {
         if self.settings.selection_args.applications.is_some()
             || self.settings.flags.request.is_some()
         {
@@ -405,7 +405,7 @@ impl<'a> Verification<'a> {
                 names.extend(likely_workers(&manifests));
             }
         }
-        report::workers_not_run(&names).map(|remark| self.session.redactor().text(&remark))
+        Some(report::workers_not_run(&names)?.map_text(|text| self.session.redactor().text(text)))
     }
 
     /// Returns the reason if the user asked for a measurement that the run did not make.

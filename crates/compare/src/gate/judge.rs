@@ -20,15 +20,11 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use redis_conformance_manifest::{Object, Roles, normalize_path, roles::Redis};
+use redis_conformance_manifest::{Object, Remark, RemarkKind, Roles, normalize_path, roles::Redis};
 use redis_conformance_observation::result::Fate;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_rules::{Category, category};
-use redis_conformance_scenario::{
-    case::Case,
-    protocol::{Remark, RemarkKind},
-    run::mark_untried,
-};
+use redis_conformance_scenario::{case::Case, run::mark_untried};
 use redis_conformance_verdicts::{
     Outcome, Reported, ScenarioResult, Standing, Verdict,
     change::{Change, Changes, Found, GuaranteeRuns, Turn},
@@ -538,11 +534,11 @@ fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Change
     }
     for remark in remarks {
         let is_shown = match remark.kind {
-            RemarkKind::Note => !before.remarks.contains(remark),
             // A substitute ran in place of an image or a container runtime.
             RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,
             // A refusal was reported above, as a reason why the change is undecided.
             RemarkKind::Refusal => false,
+            _ => before.remarks.iter().all(|earlier| earlier.text != remark.text),
         };
         if is_shown {
             changes.remarks.push(remark.text.clone());
@@ -605,6 +601,7 @@ mod tests {
                 redis_conformance_base::trust::TRUST_CHANGE_HINT
             ),
             kind,
+            subject: None,
         };
         let (results, mut changes) =
             (RunResults { remarks: vec![remark], ..RunResults::default() }, Changes::default());

@@ -8,11 +8,11 @@ use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use redis_conformance_base::root::Under as _;
 use redis_conformance_images::{NODE_PROGRAMS, cache, is_without_registries};
 use redis_conformance_manifest::{
-    ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path,
+    ManifestSet, RemarkKind, compose::BuiltImage, inputs::files_below, normalize_path,
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Docker, Store};
-use redis_conformance_scenario::protocol::{RemarkKind, RunResults};
+use redis_conformance_scenario::protocol::RunResults;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, survival::Fate};
 use std::{
     cell::RefCell,

@@ -29,7 +29,8 @@ use redis_conformance_base::{
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{ImageRef, Object, compose::BuiltImage, is_built_in};
 use redis_conformance_target::{
-    Applied, Capability, Fixture, InactiveReason, TargetError, Unsupported, WithoutProgram,
+    Applied, Capability, DOCKER_STORE, Fixture, InactiveReason, POLLED_LIMIT, TargetError,
+    Unsupported, WithoutProgram,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -266,7 +267,15 @@ fn resolve_image(
         applied.add_reported_assumption(assumption);
     }
     if let Some(unpacked) = &resolved.unpacked {
-        applied.remarks.push(format!("{image} is {}", unpacked.origin()));
+        let origin = format!("{image} is {}", unpacked.origin());
+        if unpacked.has_skipped_docker() {
+            applied.assumed.push(Assumption::harmless(
+                AssumptionKind::Ignored,
+                DOCKER_STORE,
+                &origin,
+            ));
+        }
+        applied.remarks.push(origin);
         applied.pulled.insert(image.to_owned());
     } else {
         applied.stand_ins.insert(image.to_owned());
@@ -363,7 +372,7 @@ fn note_polled_memory_limits(
         .any(|container| json::has(container, "/resources/limits/memory") && will_run(container));
     if has_memory_limit {
         let assumption =
-            Assumption::harmless(AssumptionKind::Ignored, "memory limit", POLLED_LIMITS_NOTE);
+            Assumption::harmless(AssumptionKind::Ignored, POLLED_LIMIT, POLLED_LIMITS_NOTE);
         applied.add_reported_assumption(assumption.about(VerdictTopic::Capacity));
     }
 }

@@ -25,8 +25,8 @@ mod walk;
 
 use self::{candidate::CandidateRole, scan::Scan};
 use super::{
-    LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files,
-    render::release::AppliedFolder,
+    LoadOptions, ManifestError, ManifestSet, Releases, Remark, RemarkKind, Roles, Untested,
+    object::files, render::release::AppliedFolder,
 };
 pub use candidate::{CandidateKind, DeploymentCandidate};
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -69,7 +69,7 @@ pub struct DiscoveredDeployment {
 pub struct Inventory {
     pub deployments: Vec<DiscoveredDeployment>,
     /// Messages that say which files were skipped, and why.
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
     /// For each path without a Redis, a message that says what was searched.
     pub no_redis_messages: Vec<String>,
     /// The sets that were read and have no Redis. Plain files are among them only if the path has
@@ -141,7 +141,8 @@ impl Inventory {
         let turned_off = describe_turned_off_charts(&deployments, options);
         self.move_sets_without_redis(&mut deployments, &mut scan, options);
         let bare_charts = charts_without_values(&deployments, options);
-        scan.remarks.extend(unused_values::remark(&bare_charts, &scan.unused_values, root));
+        let unused_values = unused_values::remark(&bare_charts, &scan.unused_values, root);
+        scan.remarks.extend(unused_values.map(|text| RemarkKind::Deviation.remark(text)));
 
         // The errors of a candidate that the user has named are always reported as errors.
         if !scan.is_named_by_user {
@@ -167,9 +168,9 @@ impl Inventory {
         self.remarks.append(&mut scan.remarks);
         for reason in &scan.skipped_file_errors {
             self.remarks
-                .push(format!("skipped, because it has nothing to do with Redis: {reason}"));
+                .push(format!("skipped, because it has nothing to do with Redis: {reason}").into());
         }
-        self.remarks.extend(turned_off);
+        self.remarks.extend(turned_off.into_iter().map(|text| RemarkKind::Deviation.remark(text)));
         Ok(())
     }
 

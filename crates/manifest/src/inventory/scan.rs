@@ -17,7 +17,7 @@ use super::{
     walk::walk,
 };
 use crate::{
-    LoadOptions, ManifestError, ManifestSet, Object,
+    LoadOptions, ManifestError, ManifestSet, Object, Remark,
     object::{files, files::FolderListing, yaml},
     redis::redis_content::is_compose,
     render::{
@@ -48,7 +48,7 @@ pub(super) struct Scan {
     pub(super) skipped_file_errors: Vec<String>,
     /// Notes for the user on anything else that was skipped, such as a patch that no kustomization
     /// lists.
-    pub(super) remarks: Vec<String>,
+    pub(super) remarks: Vec<Remark>,
     /// The files that seem to hold Helm values, but that no release, kustomization or chart reads.
     pub(super) unused_values: Vec<PathBuf>,
     /// Whether the user named the only candidate. Its errors are then always reported.
@@ -170,10 +170,10 @@ impl Scan {
     /// files because no kustomization lists it.
     fn remove_unlisted_patches(&mut self, plain_files: &mut Vec<PlainFile>) {
         for patch in plain_files.extract_if(.., |file| file.is_patch() && file.has_redis()) {
-            self.remarks.push(format!(
+            self.remarks.push(Remark::from(format!(
                 "skipped {}: without a selector it is a patch, and no kustomization lists it",
                 files::normalize_path(&patch.path).display()
-            ));
+            )));
         }
     }
 
@@ -274,10 +274,10 @@ impl Scan {
         for folder in folders {
             let path = files::normalize_path(folder);
             if mounts.iter().any(|mount| path.starts_with(mount) || mount.starts_with(&path)) {
-                self.remarks.push(format!(
+                self.remarks.push(Remark::from(format!(
                     "skipped {}: it cannot be read, and a Compose service mounts it",
                     path.display()
-                ));
+                )));
             } else {
                 self.candidates.push(DeploymentCandidate::new(CandidateKind::Manifests, folder));
             }
@@ -299,7 +299,8 @@ impl Scan {
                 first.lines().next().unwrap_or_default()
             ),
         };
-        let remark = self.remarks.first().map(|first| format!("; {first}")).unwrap_or_default();
+        let remark =
+            self.remarks.first().map(|first| format!("; {}", first.text)).unwrap_or_default();
         format!("no Redis in {name}: {searched}{unreadable}{remark}")
     }
 }

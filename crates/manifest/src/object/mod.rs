@@ -23,6 +23,7 @@ mod plugin_policy;
 pub mod pointer;
 pub mod quantity;
 pub(super) mod refusal;
+pub(super) mod remark;
 pub mod resources;
 pub(super) mod scalar;
 pub mod schema;

@@ -7,7 +7,7 @@ use super::{
     json::{controller, text},
     kinds, pointer, schema,
 };
-use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place};
+use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place, RemarkKind};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -107,8 +107,15 @@ impl ManifestSet {
         for (&replaced_index, &kept_index) in &replacements {
             let replaced = &self.objects[replaced_index];
             let kept = &self.objects[kept_index];
+            let mut marks: Vec<_> =
+                replaced.remark_marks().map(|(kind, place)| (kind, place.clone())).collect();
             if kept.json != replaced.json {
-                self.remarks.push((replaced.place.clone(), replacement_remark(replaced, kept)));
+                let place = replaced.place.clone();
+                self.remarks.push((place.clone(), replacement_remark(replaced, kept)));
+                marks.push((RemarkKind::Redefined, place));
+            }
+            for (kind, place) in marks {
+                self.objects[kept_index].mark_remark(&kind, &place);
             }
         }
 
@@ -118,16 +125,6 @@ impl ManifestSet {
             index += 1;
             !is_replaced
         });
-    }
-
-    /// Returns the remarks about definitions of this object that another definition replaces.
-    ///
-    /// They are recognized by their text. A field of their own would be simpler, but the fields of
-    /// [`ManifestSet`] are released API.
-    #[doc(hidden)]
-    pub fn replaced_definitions(&self, key: &ObjectKey) -> impl Iterator<Item = &(Place, String)> {
-        let prefix = replacement_remark_prefix(key);
-        self.remarks.iter().filter(move |(_, remark)| remark.starts_with(&prefix))
     }
 }
 
@@ -304,11 +301,7 @@ fn replacement_remark(replaced: &Object, kept: &Object) -> String {
     } else {
         "the last one is applied, as with `kubectl apply`"
     };
-    format!("{}{}: {reason}", replacement_remark_prefix(&replaced.key()), kept.place)
-}
-
-fn replacement_remark_prefix(key: &ObjectKey) -> String {
-    format!("{key} is defined again at ")
+    format!("{} is defined again at {}: {reason}", replaced.key(), kept.place)
 }
 
 /// Whether an `apiVersion` belongs to Kubernetes itself, and not to an operator or another tool.

@@ -14,8 +14,8 @@ use super::{
     },
 };
 use crate::{
-    ClusterHost, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, kinds,
-    pointer,
+    ClusterHost, ManifestSet, Object, ObjectIndex, ObjectKey, Place, RemarkKind, Roles, Workload,
+    kinds, pointer,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -132,7 +132,7 @@ impl ManifestSet {
                  name; {remedy}"
             )
         });
-        self.remark(place, message);
+        self.add_remark((RemarkKind::Deviation, place, message));
     }
 
     /// Returns a message that lists the objects which lack the servers' namespace, and says how to

@@ -3,8 +3,8 @@
 //! A remark is a note on something odd in the manifests, with its location. The evidence is the
 //! folder of files that a run leaves behind.
 
-use super::{helm, ignore::IGNORED_SECRETS_REMARK, release::STAND_IN_PREFIX};
-use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place, object::yaml};
+use super::{helm, release::STAND_IN_PREFIX};
+use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place, RemarkKind, object::yaml};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -23,13 +23,15 @@ impl ManifestSet {
     /// Parses the text of a file, and adds its objects and remarks to the set.
     pub(crate) fn add_file_text(&mut self, text: &str, file: &Path) -> Result<(), ManifestError> {
         let manifests = helm::without_report(text);
-        let (documents, mut remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))
+        let (documents, remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))
             .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.message })?;
 
-        self.remarks.append(&mut remarks);
+        let mut of_file = Self::default();
         for document in documents {
-            self.add_document(document)?;
+            of_file.add_document(document)?;
         }
+        remarks.into_iter().for_each(|remark| of_file.add_remark(remark));
+        self.append(of_file);
         Ok(())
     }
 
@@ -87,16 +89,11 @@ impl ManifestSet {
     #[doc(hidden)]
     pub fn may_lack_due_to_stand_in(&self, name: &str) -> bool {
         name.contains(STAND_IN_PREFIX)
-            || self.remarks.iter().any(|(_, remark)| remark.ends_with(IGNORED_SECRETS_REMARK))
+            || self.input_remarks().any(|((kind, ..), _)| kind == RemarkKind::IgnoredSecrets)
     }
 
     pub(crate) fn append(&mut self, mut other: Self) {
         self.objects.append(&mut other.objects);
         self.remarks.append(&mut other.remarks);
-    }
-
-    /// Records a remark on something that is odd but not fatal.
-    pub(crate) fn remark(&mut self, place: Place, message: impl Into<String>) {
-        self.remarks.push((place, message.into()));
     }
 }

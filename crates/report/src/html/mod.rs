@@ -265,7 +265,8 @@ fn footer(page: &Page<'_>) -> Markup {
     }
     about.push(("result", result));
 
-    let remarks = Vec::from_iter(run.verdict.remarks.iter().chain(&page.common_notes));
+    let remarks =
+        Vec::from_iter(run.verdict.remarks.iter().map(|it| &it.text).chain(&page.common_notes));
     html! {
         footer id="command" {
             h2 { "This run" }

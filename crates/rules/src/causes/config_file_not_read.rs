@@ -34,9 +34,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
-const MOUNT_FIX: &str = "Mount the volume in the container of Redis, and start Redis with that \
-                         file. If it turns on `appendonly`, run `CONFIG SET appendonly yes` \
-                         first; if it changes `dir`, copy the data.";
+fn mount_advice(holder: &str) -> String {
+    format!(
+        "Mount the {holder} in the container of Redis, and start Redis with that file. If it turns \
+         on `appendonly`, run `CONFIG SET appendonly yes` first; if it changes `dir`, copy the data."
+    )
+}
 
 /// The settings by which a Redis config file is recognised.
 const COMMON_SETTINGS: &[&str] = &[
@@ -58,7 +61,7 @@ const DATA_SETTINGS: &[&str] =
 /// Predicts from the manifests alone that the path is wrong, that no argument names the file, or
 /// that its volume is not mounted. An unused ConfigMap is left to [`explain_loose_end`].
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    explain_missing_file(facts)
+    explain_missing_file(facts, "would not start")
         .or_else(|| explain_file_not_passed(facts))
         .or_else(|| explain_unmounted_volume(facts))
 }
@@ -71,19 +74,18 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.server().id != server.id {
         return None;
     }
-    let prediction = explain_missing_file(context.facts)?;
+    let prediction = explain_missing_file(context.facts, "does not start")?;
     let (missing_path, _) = server.config.missing.first()?;
     if !crash.text.contains(missing_path.as_str()) {
         return None;
     }
 
-    let why = prediction.why.replacen("would not start", "does not start", 1);
     Some(Explanation {
         reported_cause: Some(Cause { text: crash.text.clone(), place: crash.place.clone() }),
         evidence: vec![crash.text.clone()],
         place: prediction.place,
         fix: prediction.fix,
-        ..context.explain(why)
+        ..context.explain(prediction.why)
     })
 }
 
@@ -117,7 +119,7 @@ fn explain_loose_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Opt
     }
 
     let why = format!("no Redis reads {key}: no pod mounts ConfigMap {}", config_map.name());
-    let fix = MOUNT_FIX.replace("the volume", "the ConfigMap");
+    let fix = mount_advice("ConfigMap");
     let explanation =
         facts.blame_redis(why).blame_object(config_map, &key_pointer).fix(fix).fix_endangers_data();
     Some(explanation.with_fact_source(FactSource::inferred("no other manifests mount it")))
@@ -270,12 +272,12 @@ fn explain_unmounted_volume(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         config.path, config.volume_name
     );
     let place = workload.object.place_of(&config.volume_pointer);
-    Some(Explanation::new(server, why).at(place).fix(MOUNT_FIX).fix_endangers_data())
+    Some(Explanation::new(server, why).at(place).fix(mount_advice("volume")).fix_endangers_data())
 }
 
 /// Explains the first config file that Redis is given and cannot open, if the pod has that file
 /// elsewhere: in a volume that is not mounted, or at another path.
-fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+fn explain_missing_file(facts: &ManifestFacts<'_>, fails: &str) -> Option<Explanation> {
     let server = &facts.redis.server;
     let (path, argument_place) = server.config.missing.first()?;
     let is_exact_path = path.starts_with('/') && !path.contains('$');
@@ -287,7 +289,7 @@ fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = container.workload;
     let has_start_script = facts.has_start_script();
 
-    let failure = format!("Redis would not start: it cannot open {path}");
+    let failure = format!("Redis {fails}: it cannot open {path}");
     let unmounted_volume = workload.unmounted_volumes().into_iter().find(|(_, _, volume)| {
         let files = facts.objects.files_of_volume(&workload, volume);
         files.iter().any(|file| file.path == file_name)

@@ -99,10 +99,9 @@ fn add_fix(
     if let Some(advice) = missing_folder_advice(context, &data.dir) {
         return explanation.at(data.place.clone()).fix(advice);
     }
-    if let Some(prediction) = explain_lost_and_found(context.facts) {
-        // The run has confirmed this prediction, so word it as a fact.
+    if let Some(prediction) = explain_lost_and_found(context.facts, "is not") {
         return Explanation {
-            why: prediction.why.replacen("would not be", "is not", 1),
+            why: prediction.why,
             place: prediction.place,
             fix: prediction.fix,
             ..explanation
@@ -146,7 +145,7 @@ pub(super) fn missing_folder_advice(context: &SymptomContext<'_>, path: &str) ->
 /// Predicts from the manifests alone that the user of Redis may not write to a new volume.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let Some(run_as_user) = facts.field_value("securityContext/runAsUser") else {
-        return explain_lost_and_found(facts);
+        return explain_lost_and_found(facts, "would not be");
     };
     let user = run_as_user.as_u64()?;
     if user == 0 || facts.field_value("securityContext/fsGroup").is_some() {
@@ -225,7 +224,7 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 ///
 /// The entry point of Redis 8 gives the data directory to the user of Redis only if the directory
 /// holds nothing else. But a new ext4 disk has the folder `lost+found` at its top.
-fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+fn explain_lost_and_found(facts: &ManifestFacts<'_>, is_not: &str) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let workload = facts.workload(server)?;
@@ -261,7 +260,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let why = format!(
-        "Redis would not be allowed to write to a disk of class {class_name}: its image leaves a \
+        "Redis {is_not} allowed to write to a disk of class {class_name}: its image leaves a \
          directory with lost+found to root"
     );
     let fix = format!("Set `fsGroup: {group}` in the pod's `securityContext`.");

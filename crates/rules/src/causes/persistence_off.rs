@@ -76,8 +76,10 @@ pub(super) fn advise_append_only(
     let fix = if context.facts.may_set(server, &["appendonly yes"])
         && let Some(place) = context.facts.line_mentioning(server, &["appendonly yes"])
     {
-        let advice = format!("make Redis use the `appendonly yes` at {place}, which has no effect");
-        RULE.fix.replace("set `appendonly yes`", &advice)
+        format!(
+            "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts \
+             empty. Then make Redis use the `appendonly yes` at {place}, which has no effect."
+        )
     } else {
         RULE.fix.to_owned()
     };

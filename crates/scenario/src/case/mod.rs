@@ -24,7 +24,7 @@ use async_trait::async_trait;
 pub use demand::NodeDemand;
 pub use estimate::expected_time;
 use redis_conformance_images::Replacement;
-use redis_conformance_manifest::{Object, ObjectIndex, Roles, roles::ContainerId};
+use redis_conformance_manifest::{Object, ObjectIndex, RemarkKind, Roles, roles::ContainerId};
 use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{
     built_in::BuiltIn,
@@ -255,7 +255,7 @@ impl Case {
             })
         });
         for remark in &representatives.remarks {
-            subject.remark(remark);
+            subject.remark(RemarkKind::NotRestarted.remark(remark));
         }
         !representatives.runs_event_on(redis, event)
     }

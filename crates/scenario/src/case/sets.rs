@@ -14,7 +14,6 @@ use redis_conformance_manifest::{
     roles::{ContainerId, Redis, Volume},
 };
 use redis_conformance_observation::events::{Event, EventNeeds};
-use redis_conformance_report::NOT_RESTARTED;
 
 /// The representatives of all Redis servers of one system under test.
 #[derive(Debug, Default)]
@@ -131,7 +130,7 @@ impl SetRepresentatives {
         let others = others.join(", ");
         Some(format!(
             "{subject} is tested in the place of {others}: they are one set, and configured \
-             alike; {NOT_RESTARTED}"
+             alike; the others are never restarted alone"
         ))
     }
 

@@ -11,7 +11,7 @@ use super::{sets::SetRepresentatives, shown_use::ShownUse, starts::StartHistory}
 use redis_conformance_base::{redact::Redactor, root::Under as _};
 use redis_conformance_manifest::{
     BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
-    Roles, Untested,
+    Remark, Roles, Untested,
     applications::{ApplicationAnalysis, RunApplications, Workers},
     compose, folders_near,
     inventory::{CandidateKind, DeploymentCandidate, OnBuildError},
@@ -122,7 +122,7 @@ pub struct Subject {
     pub untested: Option<Vec<Untested>>,
 
     // Recorded while scenarios run.
-    remarks: std::sync::Mutex<BTreeSet<String>>,
+    remarks: std::sync::Mutex<BTreeSet<Remark>>,
     inactive: std::sync::Mutex<InactiveObjects>,
     crashes: std::sync::Mutex<Vec<ExporterCrash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
@@ -186,7 +186,7 @@ impl Subject {
             untested: Some(untested),
             run_applications: self.run_applications.clone(),
             parts: self.parts.clone(),
-            remarks: BTreeSet::from_iter(self.remarks()).into(),
+            remarks: self.remarks_with_kinds().into(),
             ..Self::unrendered(
                 self.system.clone(),
                 self.supplied_paths.clone(),
@@ -235,7 +235,7 @@ impl Subject {
 
     /// Adds a remark about the whole system to the report. It appears once, however many scenarios
     /// add it.
-    pub fn remark(&self, remark: impl Into<String>) {
+    pub fn remark(&self, remark: impl Into<Remark>) {
         lock(&self.remarks).insert(remark.into());
     }
 
@@ -247,9 +247,16 @@ impl Subject {
     /// Returns the remarks that were added, sorted.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
+        let mut texts = Vec::from_iter(self.remarks_with_kinds().into_iter().map(|it| it.text));
+        texts.dedup();
+        texts
+    }
+
+    #[doc(hidden)]
+    pub fn remarks_with_kinds(&self) -> BTreeSet<Remark> {
         let mut remarks = lock(&self.remarks).clone();
-        remarks.extend(lock(&self.inactive).remarks());
-        remarks.into_iter().collect()
+        remarks.extend(lock(&self.inactive).remarks().into_iter().map(Remark::from));
+        remarks
     }
 
     /// Remembers a crash, so that later scenarios can leave the exporter out.

@@ -6,6 +6,7 @@
 //! after a change. A remark is a note on the whole run for the reader of the report.
 
 use super::{DecodeError, conversation::ReplyResult, decode, encode};
+use redis_conformance_manifest::Remark;
 use redis_conformance_verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -77,7 +78,7 @@ pub enum TestOutcome {
     },
 }
 
-/// The results of a run. Unlike in a [`Verdict`], each remark has a kind.
+/// The results of a run. Unlike a stored [`Verdict`], it keeps the kind of each remark.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunResults {
     pub scenarios: Vec<ScenarioResult>,
@@ -87,33 +88,11 @@ pub struct RunResults {
 
 impl RunResults {
     pub fn into_verdict(self) -> Verdict {
-        let remarks = self.remarks.into_iter().map(|remark| remark.text).collect();
         Verdict {
             scenarios: self.scenarios,
-            remarks,
+            remarks: self.remarks,
             interrupted: self.interrupted,
             ..Verdict::default()
         }
     }
-}
-
-/// A note on the whole run. `gate` decides by its kind how to report it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Remark {
-    pub text: String,
-    pub kind: RemarkKind,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RemarkKind {
-    Note,
-    /// A substitute ran instead of an image or a container runtime, such as a program of this
-    /// machine.
-    StandIn,
-    /// The image could not be pulled, so a program installed on this machine ran instead.
-    FailedPull {
-        image: String,
-    },
-    /// Something was left out, because `gate` does not trust the change under test.
-    Refusal,
 }

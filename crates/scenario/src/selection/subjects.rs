@@ -22,7 +22,7 @@ use crate::{
 };
 use redis_conformance_base::root::Under as _;
 use redis_conformance_manifest::{
-    LoadOptions, ManifestError,
+    LoadOptions, ManifestError, Remark,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory, OnBuildError},
 };
 use redis_conformance_plan::{
@@ -44,7 +44,7 @@ pub struct Subjects {
     pub equivalent_overlays: BTreeMap<String, Vec<DeploymentCandidate>>,
     /// Notes for the report on the manifests that were skipped, with the reasons. See
     /// [`Inventory`].
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
     /// For each path without a Redis, a description of the manifests that were searched.
     pub without_redis: Vec<String>,
 }

@@ -143,6 +143,7 @@ pub struct Verdict {
 
 impl From<engine::Verdict> for Verdict {
     fn from(engine::Verdict { scenarios, remarks, interrupted, .. }: engine::Verdict) -> Self {
+        let remarks = remarks.into_iter().map(|remark| remark.text).collect();
         Self { scenarios: scenarios.into_iter().map(Into::into).collect(), remarks, interrupted }
     }
 }
@@ -151,7 +152,7 @@ impl From<Verdict> for engine::Verdict {
     fn from(Verdict { scenarios, remarks, interrupted }: Verdict) -> Self {
         Self {
             scenarios: scenarios.into_iter().map(Into::into).collect(),
-            remarks,
+            remarks: remarks.into_iter().map(Into::into).collect(),
             interrupted,
             ..Self::default()
         }

@@ -12,6 +12,7 @@ use super::{
     guard::{Cost, Guard},
     json::bytes,
     pointer::MAX_KEYS_FOR_LINEAR_SEARCH,
+    remark::{InputRemark, RemarkKind},
     scalar,
     tree::{
         MAX_DEPTH, YamlContent, YamlEntry, YamlError, YamlKey, YamlMark, YamlNode, limit_error,
@@ -38,7 +39,7 @@ const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, 
                               of that name: quote it if it is meant as text";
 
 /// The non-empty documents of a file, and the warnings about it, each with its location.
-pub(crate) type ParsedYaml = (Vec<Object>, Vec<(Place, String)>);
+pub(crate) type ParsedYaml = (Vec<Object>, Vec<InputRemark>);
 
 /// The tool whose YAML parser is imitated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -256,7 +257,7 @@ struct YamlTreeBuilder<'t> {
     /// The anchored values of the current document, by anchor ID.
     anchors: HashMap<usize, Rc<YamlNode<'t>>>,
     /// The warnings about odd input, such as duplicate keys.
-    warnings: Vec<(Place, String)>,
+    warnings: Vec<InputRemark>,
     /// Limits the number of values in the tree. The expansion to JSON has a guard of its own.
     guard: Guard,
     /// The tree of the current document, once it is complete.
@@ -559,7 +560,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 "\"{}\" is given twice: this value counts, the one at {ignored} is ignored",
                 key.text
             );
-            self.warnings.push((key.mark.place(self.file), message));
+            self.warnings.push((RemarkKind::RepeatedKey, key.mark.place(self.file), message));
         }
         has_duplicates
     }
@@ -651,7 +652,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 "`{text}` is read as {boolean}, since Kubernetes follows YAML 1.1: quote it if \
                  the word is meant"
             );
-            self.warnings.push((mark.place(self.file), message));
+            self.warnings.push((RemarkKind::Note, mark.place(self.file), message));
         }
         resolved.ok_or_else(|| self.error_at(mark, format!("`{text}` has no value in JSON")))
     }

@@ -74,7 +74,9 @@ fn the_last_of_two_equal_keys_counts_as_in_kubectl() {
     let (documents, remarks) = read_all("a:\n  b: 1\n  c: 2\n  b: 3\n").unwrap();
     assert_eq!(documents[0].json, json!({"a": {"b": 3, "c": 2}}));
     assert_eq!(at(&documents[0], "/a/b"), "a.yaml:4:3");
-    let [(place, words)] = remarks.as_slice() else { panic!("{remarks:?}") };
+    let [(RemarkKind::RepeatedKey, place, words)] = remarks.as_slice() else {
+        panic!("{remarks:?}")
+    };
     assert_eq!(
         (place.to_string().as_str(), words.as_str()),
         ("a.yaml:4:3", "\"b\" is given twice: this value counts, the one at a.yaml:2:6 is ignored")
@@ -85,7 +87,7 @@ fn the_last_of_two_equal_keys_counts_as_in_kubectl() {
 fn old_booleans_are_booleans_and_remarked_upon_unless_quoted() {
     let (documents, remarks) = read_all("a: yes\nb: \"yes\"\nc: !!str yes\non: true\n").unwrap();
     assert_eq!(documents[0].json, json!({"a": true, "b": "yes", "c": "yes", "true": true}));
-    let places: Vec<_> = remarks.iter().map(|(place, _)| place.to_string()).collect();
+    let places: Vec<_> = remarks.iter().map(|(_, place, _)| place.to_string()).collect();
     assert_eq!(places, ["a.yaml:1:4", "a.yaml:4:1"]);
 }
 

@@ -202,26 +202,28 @@ fn create_object(
     let location = format_places(&requested.places);
 
     // Messages about the stand-in point to the operator's resource, or else to the first reference.
-    let place = if let Some(generator) = generator {
-        let resource = &draft.set.objects[generator.index];
-        let resource_place = resource.place.clone();
-        let generator_label = format!(
-            "{} {} ({})",
-            resource.kind(),
-            resource.name(),
-            format_places([&resource_place])
-        );
-        draft.add_remark(format!(
+    let place =
+        if let Some(generator) = generator {
+            let resource = &draft.set.objects[generator.index];
+            let resource_place = resource.place.clone();
+            let generator_label = format!(
+                "{} {} ({})",
+                resource.kind(),
+                resource.name(),
+                format_places([&resource_place])
+            );
+            draft.add_invention(key, format!(
             "{key} is in no file ({location}), and nothing here carries out {generator_label}: \
              made for this run{values_note}"
         ));
-        resource_place
-    } else {
-        draft.add_remark(format!(
-            "{key} is in no file ({location}): made for this run{values_note}"
-        ));
-        requested.places.first().cloned().unwrap_or_default()
-    };
+            resource_place
+        } else {
+            draft.add_invention(
+                key,
+                format!("{key} is in no file ({location}): made for this run{values_note}"),
+            );
+            requested.places.first().cloned().unwrap_or_default()
+        };
 
     let object = json!({
         "apiVersion": "v1",

@@ -70,7 +70,7 @@ pub(super) fn remove_exported_fields(draft: &mut StandInDraft<'_>) {
     }
 
     if !removed.is_empty() {
-        draft.add_remark(describe_removed(&removed));
+        draft.add_note("exported fields", describe_removed(&removed));
     }
 }
 

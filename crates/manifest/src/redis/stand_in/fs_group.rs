@@ -41,7 +41,7 @@ pub(super) fn remark_on_missing_fs_group(draft: &mut StandInDraft<'_>) {
 
     for redis in Roles::of(&draft.set).redis {
         if let Some(remark) = missing_fs_group_remark(draft, &redis) {
-            draft.add_remark(remark);
+            draft.add_note(format!("fsGroup of {}", redis.server.id.workload), remark);
         }
     }
 }

@@ -21,7 +21,9 @@ mod volumes;
 mod words;
 mod x509;
 
-use crate::{ManifestSet, Object, ObjectKey, Place, object::objects::is_built_in};
+use crate::{
+    ManifestSet, Object, ObjectKey, Place, Remark, RemarkKind, object::objects::is_built_in,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -55,6 +57,12 @@ pub struct Completed {
     pub remarks: Vec<String>,
 }
 
+/// Like [`Completed`], with the kind of each remark.
+pub struct CompletedSet {
+    pub set: ManifestSet,
+    pub remarks: Vec<Remark>,
+}
+
 /// Creates the objects that the set refers to but does not contain, and changes the parts that only
 /// another cluster could run.
 ///
@@ -62,6 +70,12 @@ pub struct Completed {
 /// like typing errors are left alone.
 #[must_use]
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
+    let CompletedSet { set, remarks } = complete_set(set, surroundings);
+    Completed { set, remarks: remarks.into_iter().map(|remark| remark.text).collect() }
+}
+
+/// Like [`complete`], with the kind of each remark.
+pub fn complete_set(set: &ManifestSet, surroundings: &Surroundings<'_>) -> CompletedSet {
     let mut draft = StandInDraft::new(set.clone(), surroundings);
     // This turns file shares into claims, so it must come before the storage classes are created.
     volumes::replace_external_volumes(&mut draft);
@@ -82,7 +96,7 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
         is_built_in(object.api_version()) || with_running_operator.contains(&object.key())
     });
 
-    Completed { set: draft.set, remarks: draft.remarks }
+    CompletedSet { set: draft.set, remarks: draft.remarks }
 }
 
 /// A manifest set that is being completed.
@@ -91,7 +105,7 @@ struct StandInDraft<'a> {
     /// The position of each object in the set.
     index: BTreeMap<ObjectKey, usize>,
     surroundings: &'a Surroundings<'a>,
-    remarks: Vec<String>,
+    remarks: Vec<Remark>,
 }
 
 impl<'a> StandInDraft<'a> {
@@ -151,16 +165,26 @@ impl<'a> StandInDraft<'a> {
         true
     }
 
-    fn add_remark(&mut self, remark: impl Into<String>) {
+    fn add_remark(&mut self, remark: impl Into<Remark>) {
         self.remarks.push(remark.into());
+    }
+
+    /// Adds a note on a change. `subject` is the same in each variant of the manifests that needs it.
+    fn add_note(&mut self, subject: impl Into<String>, text: String) {
+        self.add_remark(Remark::from(text).about(subject));
+    }
+
+    /// Adds a remark on an object that was created because no file has it.
+    fn add_invention(&mut self, key: &ObjectKey, text: String) {
+        self.add_remark(RemarkKind::Invented(key.kind.clone()).remark(text).about(key.to_string()));
     }
 }
 
-fn typing_error_remark(kind: &str, name: &str, intended: &str, place: &Place) -> String {
-    format!(
+fn typing_error_remark(kind: &str, name: &str, intended: &str, place: &Place) -> Remark {
+    RemarkKind::Deviation.remark(format!(
         "{} asks for {kind} {name}, which is in no file; {intended} is: a typing error?",
         format_places([place])
-    )
+    ))
 }
 
 fn object_key(kind: &str, namespace: &str, name: &str) -> ObjectKey {

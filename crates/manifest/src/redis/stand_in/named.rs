@@ -6,7 +6,7 @@
 
 use super::{StandInDraft, format_places};
 use crate::{
-    ManifestSet, Place, Workload,
+    ManifestSet, Object, Place, Remark, RemarkKind, Workload,
     object::{json::text, pointer},
 };
 use serde_json::{Value, json};
@@ -63,9 +63,12 @@ pub(super) fn create_named_objects(draft: &mut StandInDraft<'_>) {
 
         let location = format_places([&named.place]);
         draft.add_object(named.minimal_manifest(), named.place);
-        let created =
-            draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
-        draft.add_remark(format!("{created} is in no file ({location}): made for this run"));
+        if let Some(key) = draft.set.objects.last().map(Object::key) {
+            draft.add_invention(
+                &key,
+                format!("{key} is in no file ({location}): made for this run"),
+            );
+        }
     }
 
     remove_runtime_classes(draft);
@@ -121,11 +124,11 @@ fn remove_runtime_classes(draft: &mut StandInDraft<'_>) {
     }
 
     for (name, places) in places_by_class {
-        draft.add_remark(format!(
+        draft.add_remark(RemarkKind::Deviation.remark(format!(
             "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its \
              place",
             format_places(&places)
-        ));
+        )).about(format!("RuntimeClass {name}")));
     }
 }
 
@@ -137,11 +140,14 @@ pub(super) fn convert_replication_controllers(draft: &mut StandInDraft<'_>) {
         if object.kind() != "ReplicationController" {
             continue;
         }
-        remarks.push(format!(
-            "{} ({}) runs as a ReplicaSet",
-            object.key(),
-            format_places([&object.place])
-        ));
+        remarks.push(
+            Remark::from(format!(
+                "{} ({}) runs as a ReplicaSet",
+                object.key(),
+                format_places([&object.place])
+            ))
+            .about(object.key().to_string()),
+        );
 
         let selector = match object.at("/spec/selector") {
             Some(selector) if !selector.is_null() => selector.clone(),

@@ -49,22 +49,31 @@ pub(super) fn relax_scheduling(draft: &mut StandInDraft<'_>) {
     }
 
     for (name, SubstituteNode { node, places }) in &substitutes {
-        draft.add_remark(format!(
-            "No node of this cluster is called {name} ({}): {node} stands in for it",
-            format_places(places)
-        ));
+        draft.add_note(
+            format!("node {name}"),
+            format!(
+                "No node of this cluster is called {name} ({}): {node} stands in for it",
+                format_places(places)
+            ),
+        );
     }
     for (label, places) in &relaxer.removed_labels {
-        draft.add_remark(format!(
-            "No node of this cluster has the label {label} ({}): left out of the condition",
-            format_places(places)
-        ));
+        draft.add_note(
+            format!("label {label}"),
+            format!(
+                "No node of this cluster has the label {label} ({}): left out of the condition",
+                format_places(places)
+            ),
+        );
     }
     for (key, places) in &relaxer.replaced_topology_keys {
-        draft.add_remark(format!(
-            "No node of this cluster has the label {key} ({}): each node counts as one {key}",
-            format_places(places)
-        ));
+        draft.add_note(
+            format!("label {key}"),
+            format!(
+                "No node of this cluster has the label {key} ({}): each node counts as one {key}",
+                format_places(places)
+            ),
+        );
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     provisioners::{self, StorageBehavior},
 };
 use crate::{
-    Object, ObjectKey, Place, Workload,
+    Object, ObjectKey, Place, RemarkKind, Workload,
     object::{
         json::{has, list, text},
         pointer,
@@ -99,7 +99,10 @@ fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) 
     let description = set_provisioner(&mut class, storage, draft.surroundings);
     if is_named_by_user {
         let places = format_places(&demand.places);
-        draft.add_remark(format!("StorageClass {name} is in no file ({places}): {description}"));
+        draft.add_invention(
+            &object_key("StorageClass", "", name),
+            format!("StorageClass {name} is in no file ({places}): {description}"),
+        );
     }
     draft.add_object(class, demand.places.first().cloned().unwrap_or_default());
 }
@@ -120,10 +123,13 @@ fn adapt_class(draft: &mut StandInDraft<'_>, position: usize, name: &str, demand
 
     let reason = if original.is_some() { "this cluster does not have" } else { "is not known" };
     let location = format_places([&class.place_of("/provisioner")]);
-    draft.add_remark(format!(
-        "StorageClass {name} has the provisioner {provisioner} ({location}), which {reason}: \
+    draft.add_note(
+        format!("provisioner of {name}"),
+        format!(
+            "StorageClass {name} has the provisioner {provisioner} ({location}), which {reason}: \
          {description}"
-    ));
+        ),
+    );
 }
 
 /// Gives a class a provisioner of this cluster. Returns a description of how its volumes behave.
@@ -203,11 +209,11 @@ fn adapt_claims(draft: &mut StandInDraft<'_>) -> BTreeMap<String, ClassDemand> {
     }
 
     if !scan.empty_class_places.is_empty() {
-        draft.add_remark(format!(
+        draft.add_remark(RemarkKind::Deviation.remark(format!(
             "storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes \
              one",
             format_places(&scan.empty_class_places)
-        ));
+        )).about("storageClassName"));
     }
     if !scan.multi_node_places.is_empty() {
         let instead = if draft.surroundings.has_disks {
@@ -215,7 +221,7 @@ fn adapt_claims(draft: &mut StandInDraft<'_>) -> BTreeMap<String, ClassDemand> {
         } else {
             "ReadWriteOnce stands in for it"
         };
-        draft.add_remark(format!(
+        draft.add_note("accessModes", format!(
             "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: \
              {instead}",
             format_places(&scan.multi_node_places)
@@ -326,7 +332,7 @@ fn create_missing_claims(draft: &mut StandInDraft<'_>) {
         }
 
         let location = format_places(&places);
-        draft.add_remark(format!(
+        draft.add_invention(&object_key("PersistentVolumeClaim", &namespace, &name), format!(
             "PersistentVolumeClaim {namespace}/{name} is in no file ({location}): made for this \
              run with the cluster's own class"
         ));

@@ -44,7 +44,7 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
     let location = format_places([&volume.place]);
 
     if let Some(path) = volume.str_at("/spec/local/path").map(ToOwned::to_owned) {
-        draft.add_remark(format!(
+        draft.add_note(key.to_string(), format!(
             "{key} ({location}) needs the directory {path} on its node: it was made for this run"
         ));
         // The directory of a `local` volume must exist already. With `hostPath`, the kubelet
@@ -55,7 +55,7 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
             pointer::set(&mut volume.json, "/spec/hostPath", host_path);
         }
     } else if let Some(source) = external_source(&volume) {
-        draft.add_remark(format!(
+        draft.add_note(key.to_string(), format!(
             "{key} ({location}) lies outside this cluster ({source}): an empty volume stands in \
              for it"
         ));
@@ -175,10 +175,13 @@ fn share_address(source: &Value) -> String {
 
 fn create_claim(draft: &mut StandInDraft<'_>, claim: ShareClaim) {
     let ShareClaim { name, namespace, address, place } = claim;
-    draft.add_remark(format!(
-        "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
-        format_places([&place])
-    ));
+    draft.add_note(
+        format!("share {address}"),
+        format!(
+            "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
+            format_places([&place])
+        ),
+    );
 
     let manifest = json!({
         "apiVersion": "v1",

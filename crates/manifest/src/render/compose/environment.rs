@@ -8,7 +8,7 @@
 //! input may grow. A remark is a message for the user that is no error.
 
 use super::{
-    Remarks, STAND_IN_PASSWORD,
+    STAND_IN_PASSWORD,
     env_file::{self, EnvFileFormat},
     variables::{ComposeVariables, interpolate},
 };
@@ -18,6 +18,7 @@ use crate::{
         files,
         guard::Guard,
         json::{list, map, text, texts},
+        remark::{InputRemark, RemarkKind},
     },
     redis::redis_content::is_password,
 };
@@ -227,19 +228,19 @@ impl EnvLoader {
     }
 
     /// Returns a remark for each file with an invalid line, and one for all missing files.
-    pub(super) fn remarks(&self) -> Remarks {
-        let mut remarks = Remarks::new();
+    pub(super) fn remarks(&self) -> Vec<InputRemark> {
+        let mut remarks = Vec::new();
         for place in self.invalid_lines.values() {
             let message =
                 "this line cannot be read and is skipped: write NAME=value, and close each quote";
-            remarks.push((place.clone(), message.to_owned()));
+            remarks.push((RemarkKind::Note, place.clone(), message.to_owned()));
         }
 
         if let Some(place) = self.missing_files.values().next() {
             let names: Vec<String> =
                 self.missing_files.keys().map(|file| file.display().to_string()).collect();
             let message = format!("stand-ins replace the missing env files {}", names.join(", "));
-            remarks.push((place.clone(), message));
+            remarks.push((RemarkKind::Deviation, place.clone(), message));
         }
         remarks
     }

@@ -175,11 +175,12 @@ pub fn load(
 ) -> Result<Option<(ManifestSet, Vec<Untested>)>, ManifestError> {
     let Some(first) = files.first() else { return Ok(None) };
     let folder = files::normalize_path(first.parent().unwrap_or(Path::new("")));
-    let Resolved { mut project, mut remarks, .. } = resolve(files, &folder, trust)?;
+    let Resolved { mut project, remarks: remarks_on_files, .. } = resolve(files, &folder, trust)?;
     if !project.model["services"].is_object() && project.unread.is_empty() {
         return Ok(None);
     }
 
+    let mut remarks = Remarks::new();
     let unreadable_services = project.set_aside_unread(&mut remarks);
     project.choose_images_by_port(images, &mut remarks);
 
@@ -187,6 +188,7 @@ pub fn load(
     let services = project.model["services"].clone();
     let name = text(&project.model, "/name").to_owned();
     let (mut set, untested) = project.into_set(remarks)?;
+    remarks_on_files.into_iter().for_each(|remark| set.add_remark(remark));
     identity::record(&mut set, &name, &folder, files, &services);
     development::mark(&mut set, files, &services, trust.root());
     Ok(Some((set, [unreadable_services, untested].concat())))

@@ -9,7 +9,7 @@
 //! read.
 
 use super::{
-    Project, Remarks, canonical,
+    Project, canonical,
     canonical::{entries_mut, is_remote, scalar, visit},
     environment::{EnvLoader, PROJECT_NAME, check_path_is_allowed},
     merge::{merge, reset, take_tags},
@@ -26,6 +26,7 @@ use crate::{
         guard::{Cost, Guard},
         json::{list, map, text},
         pointer,
+        remark::{InputRemark, RemarkKind},
     },
 };
 use redis_conformance_base::{
@@ -43,7 +44,7 @@ use std::{
 /// A project with its variables filled in and its files merged.
 pub(super) struct Resolved {
     pub(super) project: Project,
-    pub(super) remarks: Remarks,
+    pub(super) remarks: Vec<InputRemark>,
     /// All Compose files and env files that were read.
     pub(super) files: BTreeSet<PathBuf>,
 }
@@ -115,7 +116,7 @@ pub(super) fn resolve(
     // and their uses. If there are any, a second pass reads the files again with the stand-ins.
     let mut resolver = Resolver::new(trust).run_pass(paths, folder)?;
     let mut unset_variables = std::mem::take(&mut resolver.project.unset_variables);
-    let mut remarks = Remarks::new();
+    let mut remarks = Vec::new();
     let mut files = BTreeSet::new();
 
     if let Some(first_unset) = unset_variables.keys().next() {
@@ -127,7 +128,7 @@ pub(super) fn resolve(
 
         let names: Vec<&str> = unset_variables.keys().map(String::as_str).collect();
         let place = resolver.project.source_map.place_of_variable(first_unset);
-        remarks.push((place, stand_in_message(&names, trust)));
+        remarks.push((RemarkKind::Deviation, place, stand_in_message(&names, trust)));
 
         // A variable that has a value in a sample no longer counts as unset.
         unset_variables.retain(|name, _| samples.get(name).is_none_or(String::is_empty));

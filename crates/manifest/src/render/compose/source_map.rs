@@ -31,7 +31,7 @@ impl ComposeFile {
             )?;
 
         // For Compose files, the YAML reader remarks only on duplicate keys.
-        let repeated_key = remarks.into_iter().next().map(|(place, _)| place);
+        let repeated_key = remarks.into_iter().next().map(|(_, place, _)| place);
         Ok(Self { text, repeated_key, documents: documents.into_iter().map(Arc::new).collect() })
     }
 

@@ -13,7 +13,7 @@ use super::{
     service::{POD_POINTER, ServiceConverter, append},
 };
 use crate::{
-    ManifestError, Object, Place,
+    ManifestError, Object, Place, RemarkKind,
     object::{
         files,
         json::{list, text},
@@ -411,6 +411,7 @@ impl ServiceConverter<'_> {
             let content = MountedContent::from_text(name, STAND_IN_PASSWORD, target.place.clone());
             self.mount_content(store, content, &target);
             let message = format!("a stand-in replaces the secret {name}, which is in no file");
+            self.deployment.mark_remark(&RemarkKind::Deviation, &target.place);
             self.remarks.push((target.place, message));
         } else {
             let message = format!("{name} is no file, and {} does not get it", self.name);

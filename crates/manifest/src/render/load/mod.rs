@@ -26,7 +26,11 @@ use super::{
 };
 use crate::{
     LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases, Roles, Untested,
-    object::{files, guard::Guard},
+    object::{
+        files,
+        guard::Guard,
+        remark::{InputRemark, RemarkKind},
+    },
     redis::{redis_content::has_redis_below, untested},
 };
 use redis_conformance_base::{
@@ -183,7 +187,7 @@ struct PlanObjects {
 struct RenderedCharts {
     /// The objects, by the absolute folder of their kustomization.
     by_folder: BTreeMap<PathBuf, ManifestSet>,
-    remarks: Vec<(Place, String)>,
+    remarks: Vec<InputRemark>,
     /// The error of the first chart that could not be rendered.
     first_failure: Option<ManifestError>,
 }
@@ -478,6 +482,7 @@ impl Loader {
         // depends on the `.gitignore` files that list it, so those count as inputs.
         for secret in &missing_secrets {
             remarks.push((
+                RemarkKind::IgnoredSecrets,
                 secret.place.clone(),
                 format!("{} {}", secret.name, ignore::IGNORED_SECRETS_REMARK),
             ));
@@ -496,7 +501,7 @@ impl Loader {
             run_blocking(given_path, move || build.objects(&path, &output, &rendered_in, charts))
                 .await?;
         check_redis_is_not_missing(&set, &missing_secrets)?;
-        set.remarks.append(&mut remarks);
+        remarks.into_iter().for_each(|remark| set.add_remark(remark));
         Ok(set)
     }
 
@@ -529,7 +534,8 @@ impl Loader {
                     words: failed.reason.clone(),
                 });
             }
-            charts.remarks.append(&mut set.remarks);
+            charts.remarks.extend(set.input_remarks().map(|(remark, _)| remark));
+            set.remarks.clear();
 
             let folder = Path::new(".").join(&kustomization.folder).under(self.options.root());
             let absolute_folder = folder

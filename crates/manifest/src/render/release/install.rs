@@ -16,7 +16,7 @@ use super::{
     variables::UnresolvedVariables,
 };
 use crate::{
-    LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+    LoadOptions, ManifestError, ManifestSet, Object, Place, RemarkKind, Roles, Untested,
     redis::redis_content::has_redis_below, render::ignore,
 };
 use futures::{StreamExt as _, stream};
@@ -236,22 +236,31 @@ impl Releases {
             self.stand_ins.insert(format!("the value {key} of the chart {chart}"), place.clone());
         }
         if !keys.is_empty() && untested_reason.is_none() {
-            remarks.push(format!(
-                "the chart {chart} got a stand-in for {}, which no file sets",
-                keys.join(", ")
+            remarks.push((
+                RemarkKind::Deviation,
+                format!(
+                    "the chart {chart} got a stand-in for {}, which no file sets",
+                    keys.join(", ")
+                ),
             ));
         }
 
         let switched_off = prepared.chart.unpulled_dependencies().join(", ");
         if !switched_off.is_empty() {
-            remarks.push(format!(
-                "an empty chart is the stand-in for each dependency that is switched off: \
+            remarks.push((
+                RemarkKind::Deviation,
+                format!(
+                    "an empty chart is the stand-in for each dependency that is switched off: \
                  {switched_off}"
+                ),
             ));
         }
 
         for file in &prepared.ignored_files {
-            remarks.push(format!("{} {}", file.display(), ignore::IGNORED_SECRETS_REMARK));
+            remarks.push((
+                RemarkKind::IgnoredSecrets,
+                format!("{} {}", file.display(), ignore::IGNORED_SECRETS_REMARK),
+            ));
             // The result depends on the `.gitignore` that excuses the missing file.
             self.referred_paths.extend(ignore::gitignores(file, prepared.trust.root()));
             let name = file.file_name().unwrap_or_default().display();
@@ -259,8 +268,8 @@ impl Releases {
         }
 
         if !remarks.is_empty() && has_server(set) {
-            for remark in remarks {
-                set.remark(place.clone(), remark);
+            for (kind, text) in remarks {
+                set.add_remark((kind, place.clone(), text));
             }
         }
         self.installed.push(installed);

@@ -55,7 +55,6 @@ use redis_conformance_base::{
     redact::Redactor,
     root::{BaseFolder, Under as _},
 };
-pub use render::SECOND_DOCUMENT;
 pub(crate) use repository::files_with_variables;
 use serde_json::{Value, json};
 pub(crate) use source_ignore::SOURCE_IGNORE;

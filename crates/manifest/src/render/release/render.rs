@@ -15,7 +15,7 @@ use super::{
     values::{self, SetValue, ValueChange, ValuesSource},
 };
 use crate::{
-    LoadOptions, ManifestError, ManifestSet, Object, Place,
+    LoadOptions, ManifestError, ManifestSet, Object, Place, RemarkKind,
     object::{files, json::text, kinds, pointer},
     render::{
         error_redactor::ErrorRedactor, helm::TemplateSources, ignore, overlay::KustomizeOverlay,
@@ -37,7 +37,7 @@ const REVISION_WORDS: [&str; 6] =
     ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
 
 /// The remark on a values file with several documents.
-pub const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would \
+const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would \
                                           deploy something else than was tested; merge the \
                                           documents of this file into one";
 
@@ -228,7 +228,7 @@ impl PreparedRelease {
 
         let mut set = self.objects_from(&output, ReleaseRevision::Install).await?;
         for place in &self.second_documents {
-            set.remark(place.clone(), SECOND_DOCUMENT);
+            set.add_remark((RemarkKind::Deviation, place.clone(), SECOND_DOCUMENT.into()));
         }
         Ok(set)
     }

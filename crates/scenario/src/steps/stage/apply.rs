@@ -13,8 +13,7 @@ use crate::steps::{
     stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_manifest::{Object, ObjectKey, Place};
-use redis_conformance_report::NOT_STARTED;
+use redis_conformance_manifest::{Object, ObjectKey, Place, RemarkKind};
 use redis_conformance_target::{
     Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted,
 };
@@ -156,8 +155,8 @@ impl ScenarioStage {
             }
 
             let reason = reason.clone().unwrap_or_else(|| no_program_reason(image));
-            let remark = format!("{owner}, container {container}{NOT_STARTED}{reason}");
-            self.case.subject.remark(remark);
+            let remark = format!("{owner}, container {container}, is not started: {reason}");
+            self.case.subject.remark(RemarkKind::NotStarted.remark(remark));
         }
     }
 

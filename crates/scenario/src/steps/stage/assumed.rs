@@ -21,7 +21,7 @@ use redis_conformance_base::assumption::{
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
-    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Workload,
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, RemarkKind, Workload,
     compose::BuiltImage,
     json::text,
     roles::{Server, Volume},
@@ -73,7 +73,7 @@ impl ScenarioAssumptions {
 
 /// Adds an assumption, and also puts its text among the report's notes about the whole system.
 pub(crate) fn announce(stage: &mut ScenarioStage, assumption: Assumption) {
-    stage.case.subject.remark(&assumption.text);
+    stage.case.subject.remark(RemarkKind::Deviation.remark(&assumption.text));
     stage.assumptions.add(assumption);
 }
 

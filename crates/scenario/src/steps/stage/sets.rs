@@ -18,8 +18,8 @@ use crate::{
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
-    Completed, ManifestSet, Place, Releases, Surroundings, applications::ApplicationAnalysis,
-    complete, compose, folders_near, home,
+    CompletedSet, ManifestSet, Place, Releases, RemarkKind, Surroundings,
+    applications::ApplicationAnalysis, complete_set, compose, folders_near, home,
 };
 use redis_conformance_plan::mutants::Change;
 use redis_conformance_target::Capability;
@@ -94,8 +94,8 @@ impl ScenarioStage {
     /// Saves the set as evidence, reports its remarks, and makes it the current set.
     fn record_set(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
         self.evidence().manifests(&set).map_err(|error| Failure::broken(format!("{error:#}")))?;
-        for (place, remark) in &set.remarks {
-            self.case.subject.remark(format!("{place}: {remark}"));
+        for remark in set.remarks_with_kinds() {
+            self.case.subject.remark(remark);
         }
         self.set_as_loaded = Some(Arc::clone(&set));
         self.replace_set(Arc::clone(&set));
@@ -287,26 +287,25 @@ impl ScenarioStage {
     pub(in crate::steps) async fn complete_for_cluster(
         &mut self,
         set: &ManifestSet,
-    ) -> StepResult<Completed> {
+    ) -> StepResult<CompletedSet> {
         let target = self.target().await?;
         let nodes = target.list("Node", None).await?;
         let classes = target.list("StorageClass", None).await?;
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
 
         let mut completed =
-            complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
-        let mut generated = changes::for_generated_objects(set, &completed.set);
+            complete_set(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
+        let mut generated = completed.set.clone();
 
         // A target that may create no class uses one of its own instead, and records that.
         if target.capability(Capability::StorageClasses).await.is_err() {
-            let is_of_class = |text: &str| {
-                let kinds = ["PriorityClass ", "StorageClass "];
-                kinds.iter().any(|kind| text.starts_with(kind)) && text.contains(" is in no file")
-            };
-            generated.retain(|assumption| !is_of_class(&assumption.text));
-            completed.remarks.retain(|remark| !is_of_class(remark));
+            let is_class = |kind: &str| matches!(kind, "PriorityClass" | "StorageClass");
+            generated.objects.retain(|it| !is_class(it.kind()) || set.get(&it.key()).is_some());
+            completed
+                .remarks
+                .retain(|it| !matches!(&it.kind, RemarkKind::Invented(kind) if is_class(kind)));
         }
-        self.assumptions.extend(generated);
+        self.assumptions.extend(changes::for_generated_objects(set, &generated));
         Ok(completed)
     }
 

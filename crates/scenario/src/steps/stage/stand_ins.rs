@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{
-    Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
+    CompletedSet, ManifestSet, Object, ObjectKey, Place, Remark, Roles, Surroundings, complete_set,
     describe_unrelated_objects, is_built_in,
 };
 use redis_conformance_target::{Capability, InactiveObject, Manner, Target};
@@ -47,7 +47,7 @@ pub(super) struct SetStandIns {
 
 impl SetStandIns {
     /// Adds stand-ins to the objects, and changes them to fit the cluster.
-    fn complete(&self, objects: Vec<Object>) -> Completed {
+    fn complete(&self, objects: Vec<Object>) -> CompletedSet {
         // A claim may name a storage class, such as `fast-ssd`, that the cluster lacks. It counts
         // as present here, so that the claim keeps it. The class is created only when the set is
         // applied, because a scenario may be about its absence.
@@ -62,7 +62,7 @@ impl SetStandIns {
         // which must not decide a guarantee, so they behave as the cluster's own do.
         let surroundings =
             Surroundings { nodes: &self.nodes, classes: &storage_classes, has_disks: false };
-        complete(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
+        complete_set(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
     }
 
     /// Changes the objects that a runbook applies so that they fit the cluster, in the same way as
@@ -160,19 +160,13 @@ fn placeholder(kind: &str, name: &str) -> Object {
 
 /// Adds the remarks that the system under test does not have yet. Locations are not compared,
 /// because each variant of the manifests needs the same stand-in at other lines.
-fn add_new_remarks(subject: &Subject, remarks: Vec<String>) {
-    let known = subject.remarks();
+fn add_new_remarks(subject: &Subject, remarks: Vec<Remark>) {
+    let known = subject.remarks_with_kinds();
     for remark in remarks {
-        let is_known = known.iter().any(|known| before_location(known) == before_location(&remark));
-        if !is_known {
+        if remark.subject.is_none() || known.iter().all(|known| known.subject != remark.subject) {
             subject.remark(remark);
         }
     }
-}
-
-/// Returns a remark up to its location, which stands in brackets.
-fn before_location(remark: &str) -> &str {
-    remark.split_once(" (").map_or(remark, |(text, _)| text)
 }
 
 impl ScenarioStage {

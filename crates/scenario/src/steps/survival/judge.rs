@@ -15,7 +15,9 @@ use crate::steps::{
     survival::{deploy, workers},
 };
 use redis_conformance_base::open_files;
-use redis_conformance_manifest::{ObjectIndex, Workload, compose::scaled_services};
+use redis_conformance_manifest::{
+    ObjectIndex, Remark, RemarkKind, Workload, compose::scaled_services,
+};
 use redis_conformance_observation::{
     check::check,
     events::Event,
@@ -35,7 +37,7 @@ use redis_conformance_verdicts::{
     finding::Finding,
     survival::{Cause, Details, RepresentedMember, Survival},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl World {
     /// Takes the scenario's row for the table of events, and completes its findings. Returns `None`
@@ -52,7 +54,7 @@ impl World {
 
         for finding in &mut row.details.findings {
             if finding.severity == Severity::Error {
-                let remarks = self.stage.case.subject.remarks();
+                let remarks = self.stage.case.subject.remarks_with_kinds();
                 let is_unexplained = rules::is_unexplained(finding);
                 blame_refused_object(finding, &self.stage.refused_objects, is_unexplained);
                 add_duplicates_as_evidence(finding, &remarks, is_unexplained);
@@ -518,15 +520,17 @@ fn names_object_but_points_elsewhere(error: &Finding, refusal: &RefusedObject) -
 
 /// Adds the remarks about duplicate definitions to the evidence of an error: those about its file,
 /// or all of them if the error has no known cause.
-fn add_duplicates_as_evidence(error: &mut Finding, remarks: &[String], is_unexplained: bool) {
-    let file_prefix = error.place.as_ref().map(|place| format!("{}:", place.file.display()));
+fn add_duplicates_as_evidence(
+    error: &mut Finding,
+    remarks: &BTreeSet<Remark>,
+    is_unexplained: bool,
+) {
+    let file = error.place.as_ref().map(|place| place.file.display().to_string());
 
     for remark in remarks {
-        let is_duplicate =
-            remark.contains(" is defined again at ") || remark.contains(" is given twice: ");
-        let is_in_file = file_prefix.as_ref().is_some_and(|prefix| remark.contains(prefix));
-        if is_duplicate && (is_unexplained || is_in_file) {
-            error.evidence.push(remark.clone());
+        let is_duplicate = matches!(remark.kind, RemarkKind::Redefined | RemarkKind::RepeatedKey);
+        if is_duplicate && (is_unexplained || remark.subject == file) {
+            error.evidence.push(remark.text.clone());
         }
     }
 }
