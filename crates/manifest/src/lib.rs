@@ -40,6 +40,7 @@ pub use object::{
     index::{ObjectIndex, service_selects},
     meaning::significant_content,
     network_policy,
+    platform::{Platform, Vocabulary},
     remark::{Remark, RemarkKind},
     resources, setters,
     yaml::only_document,

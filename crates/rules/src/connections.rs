@@ -345,10 +345,8 @@ fn exact_fix(
 fn fix_for_blocked(facts: &ManifestFacts<'_>, connection: &AppConnection) -> String {
     if connection.fault.as_ref().is_some_and(|fault| is_added_label(facts, &fault.place)) {
         network_policy::FIX_FOR_ADDED_LABEL.into()
-    } else if facts.is_compose(&facts.redis.server) {
-        "Put both services on one network.".into()
     } else {
-        "Admit the application in the policy.".into()
+        facts.platform(&facts.redis.server).words.admit_client.into()
     }
 }
 
@@ -356,7 +354,7 @@ fn fix_for_blocked(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Str
 fn fix_for_port(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option<String> {
     let server = &facts.redis.server;
     let dial = connection.dial.as_ref()?;
-    if facts.is_compose(server) || !facts.sentinels().is_empty() {
+    if !facts.platform(server).has_services || !facts.sentinels().is_empty() {
         return None;
     }
 
@@ -380,7 +378,7 @@ fn fix_for_host(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option
         return Some(format!("Use the host `{host}`."));
     }
 
-    if facts.is_compose(&facts.redis.server) {
+    if !facts.platform(&facts.redis.server).has_services {
         return Some("Use the name of a Redis service as the host.".into());
     }
     None
@@ -406,7 +404,7 @@ fn host_of_only_redis(facts: &ManifestFacts<'_>, connection: &AppConnection) -> 
     if facts.pod_count() != 1 || has_other_server {
         return None;
     }
-    if facts.is_compose(server) {
+    if !facts.platform(server).has_services {
         return Some(facts.redis_workload()?.written_name().to_owned());
     }
 

@@ -78,7 +78,7 @@ impl FailedPod<'_> {
         // Both errors come from our own container runtime. If it cannot make a mount point, a
         // Compose file is not to blame, because Docker can make any.
         let lacks_mount_point =
-            self.workload.is_of_compose() && error.contains("making the mount point");
+            self.workload.platform().mounts_host_files && error.contains("making the mount point");
         let has_runtime_failed = error.contains(": starting the container: ");
         if lacks_mount_point || has_runtime_failed {
             return CrashDiagnosis::Runtime(cause.text);

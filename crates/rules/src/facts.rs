@@ -6,7 +6,7 @@
 
 use crate::logs;
 use redis_conformance_manifest::{
-    Container, Object, ObjectIndex, Place, Roles, Workload,
+    Container, Object, ObjectIndex, Place, Platform, Roles, Workload,
     applications::RedisUsage,
     compose::{ComposeNames, in_compose_words},
     roles,
@@ -84,13 +84,13 @@ impl<'a> ManifestFacts<'a> {
         self.workload(server)?.containers().find(|container| container.pointer == server.id.pointer)
     }
 
-    pub(super) fn is_compose(&self, server: &Server) -> bool {
-        self.objects.get(&server.id.workload).is_some_and(Object::is_of_compose)
+    pub(super) fn platform(&self, server: &Server) -> &'static Platform {
+        Platform::of(self.objects.get(&server.id.workload))
     }
 
     /// Rewrites a finding in the terms of Compose, if the Redis under test is a Compose service.
     pub(super) fn reword_for_compose(&self, finding: &mut Finding) {
-        if !self.is_compose(&self.redis.server) {
+        if !self.redis_workload().is_some_and(Object::is_of_compose) {
             return;
         }
 

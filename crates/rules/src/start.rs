@@ -91,7 +91,7 @@ fn explain_refused_object(facts: &ManifestFacts<'_>, workload: &Object) -> Optio
 /// Returns the Services that select the object's pods. Returns none for a service of a Compose
 /// file, because the user has not written its Kubernetes Services.
 fn selecting_services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object> {
-    if object.is_of_compose() {
+    if !object.platform().has_services {
         return Vec::new();
     }
     let Some(workload) = Workload::of(object) else { return Vec::new() };

@@ -111,11 +111,7 @@ fn explain_exit(facts: &ManifestFacts<'_>, key: &ObjectKey, exit_code: i32) -> E
         "{key} never listens again: it exits with code {exit_code} when it loses Redis, and \
          nothing restarts it"
     );
-    let fix = if facts.is_compose(&facts.redis.server) {
-        "Set `restart: unless-stopped`."
-    } else {
-        "Set `restartPolicy: Always`."
-    };
+    let fix = format!("Set `{}`.", facts.platform(&facts.redis.server).words.restart_always);
     Explanation { why, ..Explanation::default() }.fix(fix).mark_as_failure(FactSource::Observed)
 }
 

@@ -49,7 +49,7 @@ pub(super) fn claim_mounts<'s>(index: &ObjectIndex<'s>) -> ClaimMounts<'s> {
     let mut mounts: ClaimMounts<'s> = HashMap::new();
     for workload in index.manifests.workloads() {
         let keeps_running = workload.lasts();
-        if keeps_running && !workload.object.is_of_compose() {
+        if keeps_running && workload.object.platform().has_init_containers {
             continue;
         }
 
@@ -84,7 +84,7 @@ pub(super) fn find(
     let data_volume = workload.object.str_at(&format!("{}/name", redis.data.mount))?;
 
     // For Compose, only another service counts as a restore.
-    if !workload.object.is_of_compose() {
+    if workload.object.platform().has_init_containers {
         for container in workload.containers().filter(|container| container.init) {
             let title = format!("init container {}", container.name());
             if let Some(restore) = find_in_container(index, redis, &container, data_volume, &title)

@@ -19,6 +19,7 @@ pub mod kinds;
 pub(super) mod meaning;
 pub mod network_policy;
 pub(super) mod objects;
+pub(super) mod platform;
 mod plugin_policy;
 pub mod pointer;
 pub mod quantity;

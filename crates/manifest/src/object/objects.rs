@@ -7,7 +7,7 @@ use super::{
     json::{controller, text},
     kinds, pointer, schema,
 };
-use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place, RemarkKind};
+use crate::{ManifestError, ManifestSet, Object, ObjectKey, RemarkKind};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

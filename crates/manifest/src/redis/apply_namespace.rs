@@ -55,7 +55,7 @@ impl Object {
 
     /// Whether `kubectl apply -n` would decide the object's namespace.
     fn follows_namespace_flag(&self) -> bool {
-        self.lacks_namespace() && !self.is_of_compose()
+        self.lacks_namespace() && self.platform().has_namespaces
     }
 
     #[doc(hidden)]

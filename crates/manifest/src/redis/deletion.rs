@@ -49,7 +49,9 @@ impl Redis {
     /// Returns the objects whose deletion also deletes the claim of this Redis.
     fn data_holders(&self, set: &ManifestSet) -> Vec<ObjectKey> {
         let workload_key = &self.server.id.workload;
-        let Some(workload) = set.get(workload_key).filter(|object| !object.is_of_compose()) else {
+        let Some(workload) =
+            set.get(workload_key).filter(|object| object.platform().has_namespaces)
+        else {
             return Vec::new();
         };
 

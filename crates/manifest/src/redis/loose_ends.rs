@@ -100,7 +100,7 @@ impl<'s> LooseEndFinder<'s> {
     /// reference to something that does not exist.
     pub fn find(&self, redis: &Redis) -> Vec<LooseEnd<'s>> {
         let key = &redis.server.id.workload;
-        let object = self.index.get(key).filter(|object| !object.is_of_compose());
+        let object = self.index.get(key).filter(|object| object.platform().has_written_objects);
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
 
         let mut loose_ends = self.missing_references(&workload);

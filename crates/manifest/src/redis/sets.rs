@@ -352,7 +352,7 @@ impl Redis {
 
         // The healthcheck of a Compose service may differ, because Docker sends clients to a
         // container whatever its health.
-        if object.is_of_compose() {
+        if !object.platform().awaits_readiness {
             pointer::remove(&mut json, &format!("{}/readinessProbe", self.server.id.pointer));
         }
 

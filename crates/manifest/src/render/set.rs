@@ -4,7 +4,7 @@
 //! folder of files that a run leaves behind.
 
 use super::{helm, release::STAND_IN_PREFIX};
-use crate::{ManifestError, ManifestSet, Object, ObjectKey, Place, RemarkKind, object::yaml};
+use crate::{ManifestError, ManifestSet, Object, ObjectKey, RemarkKind, object::yaml};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 

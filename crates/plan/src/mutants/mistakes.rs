@@ -363,7 +363,7 @@ fn open_ports(set: &mut ManifestSet) -> bool {
         else {
             continue;
         };
-        changed |= if workload.is_of_compose() {
+        changed |= if !workload.platform().has_services {
             workload.publish_port()
         } else {
             add_node_port(set, redis, index)

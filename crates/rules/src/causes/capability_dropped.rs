@@ -64,7 +64,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let server = &facts.redis.server;
-    let certainty = if facts.is_compose(server) {
+    let certainty = if facts.redis_workload()?.is_of_compose() {
         // A tag such as `7` stands for a range of versions.
         let [_oldest_version, newest_version] = server.id.image.versions();
         let is_known_to_switch_user = newest_version <= (7, 2);

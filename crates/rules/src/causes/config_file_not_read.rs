@@ -281,7 +281,7 @@ fn explain_missing_file(facts: &ManifestFacts<'_>, fails: &str) -> Option<Explan
     let server = &facts.redis.server;
     let (path, argument_place) = server.config.missing.first()?;
     let is_exact_path = path.starts_with('/') && !path.contains('$');
-    if !is_exact_path || facts.is_compose(server) {
+    if !is_exact_path || facts.platform(server).mounts_host_files {
         return None;
     }
     let (folder, file_name) = path.rsplit_once('/')?;

@@ -112,7 +112,7 @@ fn add_fix(
         .place_of_field("securityContext/runAsUser")
         .or_else(|| context.place_of_field("securityContext"));
     let explanation = explanation.at(place);
-    if context.facts.is_compose(context.server()) {
+    if !context.facts.platform(context.server()).has_fs_group {
         return explanation.fix(COMPOSE_FIX);
     }
 
@@ -153,7 +153,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let server = &facts.redis.server;
-    if facts.is_compose(server) {
+    if !facts.platform(server).has_fs_group {
         // A Compose service is read as a pod, in which its `user` has become `runAsUser`.
         let differs_from_image = user != IMAGE_USER && server.id.image.is_official();
         if !differs_from_image || !facts.is_persistent() {
@@ -289,10 +289,11 @@ fn starts_by_script(facts: &ManifestFacts<'_>) -> bool {
     own_script.start.iter().any(|command| command.calls_recorded_script)
 }
 
-/// Sets `fsGroup`. Returns `None` in Compose and on a read-only root, where that does not help.
+/// Sets `fsGroup`. Returns `None` without that field, and on a read-only root.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let set_fs_group = facts.set_fs_group()?;
-    if facts.is_compose(&facts.redis.server) || explain_read_only_root(facts).is_some() {
+    if !facts.platform(&facts.redis.server).has_fs_group || explain_read_only_root(facts).is_some()
+    {
         return None;
     }
     Some(vec![set_fs_group])

@@ -168,7 +168,7 @@ fn mount_existing_claim(
 
 fn mount_new_claim(facts: &ManifestFacts<'_>, workload: &Workload<'_>) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    if facts.is_compose(server) {
+    if !facts.platform(server).has_claims {
         return None;
     }
     // Take the first name that the pod does not use yet.

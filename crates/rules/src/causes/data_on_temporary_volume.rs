@@ -70,8 +70,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         // The test runs a Compose service as a pod, in which an emptyDir stands for the container's
         // own files or for an anonymous volume. Name what the user has in the Compose file.
         StorageKind::EmptyDir if workload.object.has_data_in_container() => "on no volume",
-        StorageKind::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
-        StorageKind::EmptyDir => "an emptyDir",
+        StorageKind::EmptyDir => workload.object.platform().words.temporary_volume,
         _ if is_ephemeral => "a volume that is deleted with its pod",
         _ => return None,
     };
@@ -214,7 +213,7 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
     if facts.pod_count() != 1 || data.place_in_host_tmp(facts.objects, &workload).is_some() {
         return None;
     }
-    if object.is_of_compose() {
+    if !object.platform().has_claims {
         return object.edits_for_named_volume(&data.dir, facts.objects.root);
     }
     // This rule also reports a claim that is bound to a hostPath. That is left as it is, because

@@ -68,7 +68,7 @@ fn find_exposure<'a>(facts: &ManifestFacts<'a>) -> Option<Exposure<'a>> {
     }
 
     // `check` has already looked at the ports that Compose publishes.
-    if facts.is_compose(server) {
+    if !facts.platform(server).has_services {
         return None;
     }
     Exposure::for_pod(&facts.workload(server)?)

@@ -31,7 +31,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     // Compose has one host, which keeps its image until the user pulls.
     let is_started_by_hand = facts
         .redis_workload()
-        .is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
+        .is_some_and(|object| !object.platform().has_nodes && !object.runs_unattended());
     let why = "a restart may bring another major version, whose files the old one cannot read: \
                the image has no version";
     Some(

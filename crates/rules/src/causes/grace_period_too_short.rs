@@ -3,7 +3,7 @@
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
 };
-use redis_conformance_manifest::Edit;
+use redis_conformance_manifest::{Edit, Object};
 use redis_conformance_observation::{
     capacity::format_size, events::Event, result::CapacityLimit, wordings::Logged,
 };
@@ -74,7 +74,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// name that the field has there.
 fn point_at_grace_period(context: &SymptomContext<'_>, explanation: Explanation) -> Explanation {
     let explanation = explanation.at(context.place_of_field("terminationGracePeriodSeconds"));
-    if context.facts.is_compose(context.server()) {
+    if context.facts.redis_workload().is_some_and(Object::is_of_compose) {
         explanation.fix("Raise `stop_grace_period`.")
     } else {
         explanation

@@ -27,7 +27,9 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let password = facts.redis.password.as_ref()?;
     let value = password.value.as_deref()?;
     let is_placeholder = value.starts_with("${");
-    if is_placeholder || facts.is_compose(&facts.redis.server) || may_be_in_secret(facts, password)
+    if is_placeholder
+        || !facts.platform(&facts.redis.server).has_secrets
+        || may_be_in_secret(facts, password)
     {
         return None;
     }

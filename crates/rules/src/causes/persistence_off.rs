@@ -154,7 +154,7 @@ fn convert_snapshot(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
          dump.rdb temp.rdb && mv temp.rdb appendonly.aof || {{ rm -f temp.rdb; exit 1; }}\nfi\n"
     );
 
-    if facts.is_compose(server) {
+    if !facts.platform(server).has_init_containers {
         add_entrypoint(facts, object, script)
     } else {
         add_init_container(facts, object, &script)

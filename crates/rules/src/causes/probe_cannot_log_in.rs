@@ -45,7 +45,7 @@ fn explain(facts: &ManifestFacts<'_>, probe: &str, password: Option<&str>) -> Op
     let needs_pong = facts.needs_pong(probe)?;
     let wrong_login = describe_wrong_login(facts, probe, password)?;
 
-    let name = if facts.is_compose(&facts.redis.server) { "healthcheck" } else { probe };
+    let name = if facts.redis_workload()?.is_of_compose() { "healthcheck" } else { probe };
     let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
     Some(
         facts.blame_field(
@@ -88,7 +88,10 @@ fn describe_wrong_login(
     // A probe without a password still shows that the process runs, and is common. It is harmless
     // unless another Compose service waits for it.
     let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
-    if !has_auth_variable && facts.is_compose(server) && facts.redis_workload()?.is_awaited() {
+    if !has_auth_variable
+        && facts.platform(server).orders_starts
+        && facts.redis_workload()?.is_awaited()
+    {
         return Some("no password".to_owned());
     }
     None

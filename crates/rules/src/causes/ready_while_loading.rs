@@ -67,7 +67,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let explanation = if facts.is_compose(&facts.redis.server) {
+    let explanation = if !facts.platform(&facts.redis.server).awaits_readiness {
         check_healthcheck(facts)?
     } else {
         check_probes(facts)?
@@ -151,7 +151,7 @@ fn trial_repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 /// `None` if the probe needs TLS, or runs no command.
 fn probe_for_pong(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    if server.port == 0 || facts.is_compose(server) {
+    if server.port == 0 || !facts.platform(server).has_written_objects {
         return None;
     }
 

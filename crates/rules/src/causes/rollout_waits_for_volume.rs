@@ -87,7 +87,7 @@ pub(super) fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// Whether Redis runs in a Deployment whose rollout starts a new pod before it stops an old one.
 pub(super) fn starts_new_pod_first(facts: &ManifestFacts<'_>) -> bool {
     let Some(object) = facts.redis_workload() else { return false };
-    if object.kind() != "Deployment" || object.is_of_compose() {
+    if object.kind() != "Deployment" || !object.platform().has_rollouts {
         return false;
     }
 

@@ -94,7 +94,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 fn find_read_only_config<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &'a str)> {
     for sentinel in facts.sentinels() {
         let server = &sentinel.server;
-        if facts.is_compose(server) {
+        if facts.platform(server).mounts_host_files {
             continue;
         }
 

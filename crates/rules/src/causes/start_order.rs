@@ -84,7 +84,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let evidence = log_lines[log_lines.len().saturating_sub(EVIDENCE_LINES)..].to_vec();
     // Compose can order the start of its services, so there the finding rests on an assumption.
     let source = FactSource::written_if(
-        !workload.object.is_of_compose(),
+        !workload.object.platform().orders_starts,
         "`depends_on` does not hold it back long enough",
     );
     Some(Explanation { evidence, ..explanation }.with_fact_source(source))

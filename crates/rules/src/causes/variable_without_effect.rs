@@ -9,7 +9,7 @@
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{
-    Edit, FactSource, Workload,
+    Edit, FactSource, Object, Workload,
     roles::{Config, Script, Setting, Variable},
 };
 use redis_conformance_verdicts::finding::Finding;
@@ -183,7 +183,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     config_files.retain(|file| server.config.files.contains(&file.path));
     let has_script = facts.has_start_script();
     // A script can edit a file that Compose mounts from the host, but not one from a ConfigMap.
-    let may_edit_files = has_script && facts.is_compose(server);
+    let may_edit_files = has_script && facts.platform(server).mounts_host_files;
 
     for (setting_name, setting) in candidates {
         let Some(variable) = referenced_variable(setting, &environment) else { continue };
@@ -234,7 +234,7 @@ fn explain_placeholder(
         "{setting_name} is the text of a placeholder and not the value of {variable}: Redis \
          fills in no variable, and no script does"
     );
-    let fix = if facts.is_compose(&facts.redis.server) {
+    let fix = if facts.redis_workload().is_some_and(Object::is_of_compose) {
         format!(
             "Pass `--{setting_name}` in `command`, where Compose fills in variables with one \
              dollar sign."

@@ -66,7 +66,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let pointer = field_to_blame(workload, server, new_shard, change);
     let explanation = context.explain(message).blame_object(workload.object, &pointer);
-    if workload.object.is_of_compose() {
+    if !workload.object.platform().has_claims {
         let fix = "Keep the volume's name and target, or copy the data to the new volume first.";
         return Some(explanation.fix(fix));
     }

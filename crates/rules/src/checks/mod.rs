@@ -153,7 +153,7 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
     // an address in a namespace without a Redis is recorded as external instead.
     let is_missing = match &connection.fault {
         Some(fault) => fault.kind == ConnectionFaultKind::Host,
-        None => connection.is_external && !client.is_of_compose(),
+        None => connection.is_external && client.platform().has_namespaces,
     };
     if !is_bare_name || !is_missing {
         return None;
@@ -248,7 +248,8 @@ impl<'a> ManifestFacts<'a> {
     /// Returns how certain the server's number of pods is. It is certain only if a Kubernetes
     /// manifest asks for several. Compose also takes that number from its command line.
     pub(super) fn scale_source(&self, server: &Server) -> FactSource {
-        let is_certain = !self.is_compose(server) && server.replicas.is_some_and(|pods| pods > 1);
+        let is_certain =
+            self.platform(server).states_replicas && server.replicas.is_some_and(|pods| pods > 1);
         FactSource::written_if(is_certain, "no more are started than these files name")
     }
 
@@ -332,7 +333,7 @@ impl<'a> ManifestFacts<'a> {
         let has_copies = self.redis.replicates
             || self.is_watched_by_sentinels()
             || self.known_setting_or("cluster-enabled", "no") == Some("yes");
-        self.pod_count() > 1 && has_copies && !self.is_compose(&self.redis.server)
+        self.pod_count() > 1 && has_copies && self.platform(&self.redis.server).has_nodes
     }
 
     /// Whether a probe, such as `livenessProbe`, passes only if Redis answers `PONG`. Such a probe

@@ -44,7 +44,7 @@ pub(super) fn predict_outlook(
     let retention = predict_retention(facts, workload, predicted);
     // Compose has no rollout, so `down` takes its place. Data in the container itself survives a
     // restart, so in that case the line names the recreate, which loses it.
-    let event_names = if !workload.is_of_compose() {
+    let event_names = if workload.platform().has_rollouts {
         ["a container restart", "a kill", "a rollout"]
     } else if workload.has_data_in_container() {
         ["a recreate", "a kill", "`down`"]
@@ -307,7 +307,7 @@ fn mark_unreported_unknowns(
     if facts.usage.restore.is_some() {
         retention.mark_unknown(POD_REPLACEMENTS, "a backup may replace its data");
     }
-    if !workload.is_of_compose()
+    if workload.platform().has_init_containers
         && scripts.iter().any(|script| script.is_init && may_change_data(facts, script))
     {
         retention.mark_unknown(POD_REPLACEMENTS, "an init container mounts its data");
@@ -358,7 +358,7 @@ fn may_change_data(facts: &ManifestFacts<'_>, script: &Script) -> bool {
 /// Returns how much Redis keeps, judging only by its settings and its volume. `None` if one of
 /// them is unknown.
 fn retention_by_settings(facts: &ManifestFacts<'_>, workload: &Object) -> Option<DataRetention> {
-    if !workload.is_of_compose() && facts.field_value("volumeMounts").is_none() {
+    if !workload.platform().keeps_image_volumes && facts.field_value("volumeMounts").is_none() {
         return Some(DataRetention::nothing("no volume"));
     }
 
@@ -392,19 +392,18 @@ fn retention_on_volume(
     append_only: bool,
 ) -> Option<DataRetention> {
     let data = &facts.redis.data;
-    let is_compose = workload.is_of_compose();
+    let platform = workload.platform();
     let volume_text = match &data.volume {
         Volume::Unknown { .. } => return None,
         Volume::Container => {
             return Some(DataRetention::nothing(&format!("{} is on no volume", data.dir)));
         }
-        Volume::EmptyDir { memory: true } if is_compose => {
+        Volume::EmptyDir { memory: true } if workload.is_of_compose() => {
             return Some(DataRetention::nothing("tmpfs"));
         }
         Volume::EmptyDir { .. } if workload.has_data_in_container() => "no volume".to_owned(),
-        Volume::EmptyDir { .. } if is_compose => "an anonymous volume".to_owned(),
-        Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
-        _ if is_compose => "a volume".to_owned(),
+        Volume::EmptyDir { .. } => platform.words.temporary_volume.to_owned(),
+        _ if !platform.has_claims => "a volume".to_owned(),
         // Rendering makes up a value that the files lack, and the claim's name may come from such
         // a value. The line does not show that name.
         Volume::Claim { name, object: None }
@@ -542,7 +541,7 @@ fn describe_reach(
 }
 
 fn why_no_client(facts: &ManifestFacts<'_>, workload: &Object) -> String {
-    if workload.is_of_compose() {
+    if !workload.platform().has_services {
         return "no file gives another service its address".into();
     }
 

@@ -297,7 +297,7 @@ impl ManifestFacts<'_> {
         arguments: &str,
         map_word: impl Fn(&Value) -> Value,
     ) -> Option<Edit> {
-        if self.is_compose(server) {
+        if !self.platform(server).has_written_objects {
             return None;
         }
         let container = self.container(server)?;
@@ -374,7 +374,7 @@ impl ManifestFacts<'_> {
         let list_edit = if let Some(field) = list_field {
             Edit::Push { place: object.place_of(&format!("{}/{field}", container.pointer)), values }
         } else {
-            let new_field = if self.is_compose(server) { "command" } else { "args" };
+            let new_field = self.platform(server).words.arguments;
             Edit::set(object, &format!("{}/{new_field}", container.pointer), values)
         };
 

@@ -45,7 +45,7 @@ fn is_changed(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
 pub(super) fn has_no_old_files(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -> bool {
     let Some(workload) = set.get(&old.server.id.workload) else { return false };
     // Even without a mount, Docker Compose may have kept the files on an anonymous volume.
-    if workload.is_of_compose() {
+    if workload.platform().keeps_image_volumes {
         return false;
     }
 

@@ -56,12 +56,12 @@ pub async fn add_other_findings(
     }
 
     let mut excerpts = Excerpts::default();
-    let is_compose = manifests.objects.iter().any(Object::is_of_compose);
+    let of_compose = manifests.objects.iter().any(Object::is_of_compose);
     for mut finding in start_errors.into_iter().chain(predictions) {
         redact_finding(redactor, &mut excerpts, &mut finding);
         let excerpt = finding.excerpt.clone();
         verdict.other_findings.push(Reported {
-            of_compose: is_compose,
+            of_compose,
             names: ComposeNames::for_set(&manifests),
             ..Reported::new(finding, system, excerpt)
         });

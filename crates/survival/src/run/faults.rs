@@ -9,7 +9,7 @@ use super::SurvivalRun;
 use crate::{Result, deadline::Timeouts, fault, fault::Deletion};
 use futures::future::try_join_all;
 use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::Object;
+use redis_conformance_manifest::Platform;
 use redis_conformance_observation::{
     observation::{Election, InjectedFault},
     view::{HealthView, Member, MemberState, RedisTopology},
@@ -125,10 +125,10 @@ impl SurvivalRun {
 
         let is_graceful = deletion == Deletion::InOrder;
         self.tracker.borrow_mut().has_deleted_gracefully |= is_graceful;
-        let are_compose_services = workloads
+        let are_stopped_first = workloads
             .iter()
-            .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose));
-        if is_graceful && are_compose_services {
+            .all(|workload| !Platform::of(self.plan.set.get(workload)).has_rollouts);
+        if is_graceful && are_stopped_first {
             self.keep_compose_addresses(members).await?;
             // A Compose service runs here as a Deployment. Deleting its pod would start the new one
             // while the old one still shuts down, which Compose never does. A restart of the

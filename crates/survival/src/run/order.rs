@@ -101,7 +101,7 @@ impl SurvivalRun {
         let Some(redis) = set.get(&self.plan.redis.server.id.workload) else { return false };
 
         let annotations = json::map(&object.json, "/metadata/annotations");
-        let may_be_ordered = object.is_of_compose()
+        let may_be_ordered = object.platform().orders_starts
             || ORDERING_ANNOTATIONS.iter().any(|name| annotations.contains_key(*name));
         !may_be_ordered && (self.plan.is_applied_at_once || object.place.file == redis.place.file)
     }

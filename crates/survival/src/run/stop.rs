@@ -21,7 +21,7 @@ use crate::{
 };
 use futures::future::try_join_all;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
-use redis_conformance_manifest::{Object, ObjectKey, json, roles};
+use redis_conformance_manifest::{Object, ObjectKey, Platform, json, roles};
 use redis_conformance_observation::view::{HealthView, Member};
 use redis_conformance_target::{
     Capability, ContainerRef, Order, TargetError, status::ContainerStatus,
@@ -407,7 +407,7 @@ impl SurvivalRun {
     /// takes its place.
     pub(crate) fn restarts_in_place(&self, member: &Member) -> Result<bool> {
         let workload = self.workload_of(member)?;
-        Ok(workload.kind == "Pod" || self.plan.set.get(workload).is_some_and(Object::is_of_compose))
+        Ok(workload.kind == "Pod" || Platform::of(self.plan.set.get(workload)).restarts_in_place)
     }
 
     fn workload_of(&self, member: &Member) -> Result<&ObjectKey> {

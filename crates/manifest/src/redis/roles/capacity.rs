@@ -31,7 +31,7 @@ impl Redis {
     /// written. `None` if no file states a size.
     pub fn claim_size(&self, index: &ObjectIndex<'_>) -> Option<(u64, Place)> {
         let workload = index.get(&self.server.id.workload)?;
-        if workload.is_of_compose() {
+        if !workload.platform().has_claims {
             return None;
         }
 

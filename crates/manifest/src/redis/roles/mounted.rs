@@ -101,7 +101,7 @@ pub(super) fn other_entry(index: &ObjectIndex<'_>, workload: &Workload<'_>, name
         .iter()
         .any(|it| volume.get(it).is_some());
     // A folder that Compose binds can be written to, and may hold more than its object does.
-    if !is_filled_by_kubelet || workload.object.is_of_compose() {
+    if !is_filled_by_kubelet || workload.object.platform().mounts_host_files {
         return Entry::Leftover;
     }
 

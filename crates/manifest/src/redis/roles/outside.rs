@@ -40,8 +40,8 @@ impl Roles {
         index: &ObjectIndex<'_>,
         server: &Server,
     ) -> Vec<Assumption> {
-        // This applies only to Kubernetes manifests, and not to Compose services.
-        let object = index.get(&server.id.workload).filter(|object| !object.is_of_compose());
+        let object =
+            index.get(&server.id.workload).filter(|object| !object.platform().mounts_host_files);
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
         let containers = workload
             .containers()
@@ -129,7 +129,7 @@ impl Container<'_> {
     /// is on an outside volume.
     pub fn outside_file(&self, index: &ObjectIndex<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
-        if object.is_of_compose() {
+        if object.platform().mounts_host_files {
             let mount_path = data::find_storage(index, self, normalize_path(path)).mount_path;
             let (_, place) =
                 object.outside_binds().find(|(target, _)| normalize_path(target) == mount_path)?;

@@ -59,7 +59,7 @@ pub(super) fn plain_and_tls_services(
         Some(tls) if port == 0 => (tls.port, true),
         _ => (port, false),
     };
-    if service_ports.is_empty() && pod_port != 0 && workload.object.is_of_compose() {
+    if service_ports.is_empty() && pod_port != 0 && !workload.object.platform().has_services {
         for service in set.selecting_objects("Service", workload) {
             if selects_labels(service, workload.labels()) {
                 service_ports.push(unlisted_port(service, pod_port, uses_tls));

@@ -50,8 +50,7 @@ pub(super) fn remark_on_missing_fs_group(draft: &mut StandInDraft<'_>) {
 fn missing_fs_group_remark(draft: &StandInDraft<'_>, redis: &Redis) -> Option<String> {
     let id = &redis.server.id;
     let object = draft.get(&id.workload)?;
-    // Compose has neither cloud disks nor `fsGroup`.
-    if object.is_of_compose() {
+    if !object.platform().has_fs_group {
         return None;
     }
 

@@ -140,7 +140,7 @@ fn found_data_on_node(
 /// Whether the pods of the workload always come back on the same node.
 fn is_pinned_to_node(object: &Object) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
-    if object.kind() == "DaemonSet" || object.is_of_compose() {
+    if object.kind() == "DaemonSet" || !object.platform().has_nodes {
         return true;
     }
 

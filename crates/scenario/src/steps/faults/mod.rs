@@ -134,11 +134,12 @@ pub(super) async fn inject_fault(
     }
 
     // A stopped Compose service keeps its container, so it may lose only what a kill would lose.
-    let is_compose_stop = kind == RedisFaultKind::Stop && world.stage.redis()?.is_from_compose;
-    if is_compose_stop {
+    let keeps_container =
+        kind == RedisFaultKind::Stop && world.stage.redis()?.platform.restarts_in_place;
+    if keeps_container {
         world.stage.assumptions.mark_topic(VerdictTopic::Stop);
     }
-    let similar_kind = if is_compose_stop { RedisFaultKind::Kill } else { kind };
+    let similar_kind = if keeps_container { RedisFaultKind::Kill } else { kind };
 
     // The built-in scenarios are about Kubernetes, which restarts a container that has ended. Only
     // a user's scenario follows the `restart` policy of a Compose service.

@@ -58,7 +58,7 @@ async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> StepRe
 
 fn require_evictable_pods(world: &World) -> StepResult {
     let redis = world.stage.redis()?;
-    if redis.workload.kind == "DaemonSet" || redis.is_from_compose {
+    if redis.workload.kind == "DaemonSet" || !redis.platform.has_nodes {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
     Ok(())

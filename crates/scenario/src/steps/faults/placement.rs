@@ -45,7 +45,7 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("no two Redis run on the same node")]
 async fn no_two_on_the_same_node(world: &mut World) -> StepResult {
-    if world.stage.redis()?.is_from_compose {
+    if !world.stage.redis()?.platform.has_nodes {
         return Err(Failure::skipped("Compose has no nodes: it runs all services on one machine"));
     }
 

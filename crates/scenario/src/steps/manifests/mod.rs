@@ -261,7 +261,7 @@ async fn its_image_is(world: &mut World, image: String) -> StepResult {
         Failure::violated_at(workload.place_of(&pointer), format!("its image is {actual}"))
             .titled("Redis has another image than expected")
             .titled(&format!("the image of Redis is {actual}, expected {image}"));
-    if redis.is_from_compose {
+    if !redis.platform.has_written_objects {
         return Err(failure);
     }
 

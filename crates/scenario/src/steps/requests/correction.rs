@@ -46,7 +46,10 @@ fn correct_field(
     // A Compose service is checked as the Kubernetes object that it is converted to, so the pointer
     // does not exist in the user's file. An edit of a Secret would put its value in the report. A
     // bare field name, without a leading `/`, does not say where the edit belongs.
-    if object.kind() == "Secret" || object.is_of_compose() || !pointer.starts_with('/') {
+    if object.kind() == "Secret"
+        || !object.platform().has_written_objects
+        || !pointer.starts_with('/')
+    {
         return None;
     }
 

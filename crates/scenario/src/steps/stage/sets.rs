@@ -267,7 +267,9 @@ impl ScenarioStage {
         set: Arc<ManifestSet>,
     ) -> StepResult<Arc<ManifestSet>> {
         let mut volumes_by_image = BTreeMap::new();
-        for service in set.workloads().filter(|workload| workload.object.is_of_compose()) {
+        for service in
+            set.workloads().filter(|workload| workload.object.platform().keeps_image_volumes)
+        {
             for container in service.containers() {
                 let image = container.json["image"].as_str().unwrap_or_default();
                 let target = self.target().await?;

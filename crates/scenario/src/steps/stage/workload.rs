@@ -12,7 +12,7 @@ use crate::steps::{
     },
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
+    ManifestSet, Object, ObjectKey, Platform, Roles, Workload, json::holds, roles, roles::Volume,
 };
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::ContainerRef;
@@ -35,6 +35,7 @@ pub struct RedisUnderTest {
     pub(in crate::steps) template_pointer: String,
     /// Whether it is a service of a Docker Compose file.
     pub(in crate::steps) is_from_compose: bool,
+    pub(in crate::steps) platform: &'static Platform,
     /// Whether Docker would keep its data in the container itself, without a volume.
     pub(in crate::steps) data_in_container: bool,
 }
@@ -125,6 +126,7 @@ impl RedisUnderTest {
             container: id.name.clone(),
             template_pointer: workload.template.to_owned(),
             is_from_compose: object.is_of_compose(),
+            platform: object.platform(),
             data_in_container: object.has_data_in_container(),
         })
     }

@@ -168,7 +168,7 @@ impl World {
         let subject = &self.stage.case.subject;
         let file = &redis.role.server.id.place.file;
         let is_in_other_path = subject.parts.is_joined
-            && !redis.is_from_compose
+            && redis.platform.has_written_objects
             && !file.starts_with(&subject.system.manifests);
         is_in_other_path.then(|| file.display().to_string())
     }

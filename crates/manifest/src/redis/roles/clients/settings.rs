@@ -312,7 +312,7 @@ fn refers_to_file(value: &str, path: &str) -> bool {
 
 /// Whether Compose mounts the file only as part of a host folder, which may hold anything.
 fn is_in_mounted_host_folder(container: &Container<'_>, file: &MountedFile) -> bool {
-    container.workload.object.is_of_compose()
+    container.workload.object.platform().mounts_host_files
         && container
             .items("volumeMounts")
             .all(|(_, mount)| mount["mountPath"] != file.path.as_str())

@@ -18,7 +18,7 @@ use super::{
 };
 use cucumber::when;
 use redis_conformance_base::wait::Look;
-use redis_conformance_manifest::{Object, ObjectKey, words};
+use redis_conformance_manifest::{ObjectKey, words};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_scenario::steps::{
     Failure, StepResult, World, faults,
@@ -127,9 +127,7 @@ async fn the_server_is_restarted(world: &mut World, server_name: String) -> Step
         faults::record_fault_start(world, &format!("{container} is restarted"));
 
         let target = world.stage.target().await?;
-        let is_compose =
-            world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
-        if is_compose {
+        if world.stage.set()?.platform().restarts_in_place {
             // With `restart: no`, the container would stay stopped after SIGTERM, while
             // `docker compose restart` always starts it again.
             fault::restart_after_next_exit(target.as_ref(), &container).await?;

@@ -21,7 +21,7 @@ use crate::mcp::workloads::{
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::{
-    Container, ManifestSet, Object, ObjectKey, Place, Workload, json::holds,
+    Container, ManifestSet, Object, ObjectKey, Place, Platform, Workload, json::holds,
 };
 use redis_conformance_plan::config_file::{
     FILE,
@@ -309,9 +309,9 @@ pub(super) async fn await_ready_pod(
     server: &TenantServer,
     replaced_uid: Option<&Value>,
 ) -> StepResult<Value> {
-    let is_compose = stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
+    let platform = stage.set()?.platform();
     let is_done =
-        |pods: &[Value], _desired_count| Ok(is_one_ready_pod(pods, replaced_uid, is_compose));
+        |pods: &[Value], _desired_count| Ok(is_one_ready_pod(pods, replaced_uid, platform));
     let mut pods = stage.await_pods(&server.workload, is_done).await?;
     Ok(pods.remove(0))
 }
@@ -394,11 +394,12 @@ fn lacks_image(applied: &Applied, server: &TenantServer) -> bool {
     applied.without_program.iter().any(|entry| entry.owner == server.workload)
 }
 
-fn is_one_ready_pod(pods: &[Value], replaced_uid: Option<&Value>, is_compose: bool) -> bool {
+fn is_one_ready_pod(pods: &[Value], replaced_uid: Option<&Value>, platform: &Platform) -> bool {
     let [pod] = pods else { return false };
 
     // Docker sends requests to an unhealthy container too.
-    let is_ready = holds(pod, "Ready") || (is_compose && pod["status"]["phase"] == "Running");
+    let is_ready =
+        holds(pod, "Ready") || (!platform.awaits_readiness && pod["status"]["phase"] == "Running");
     let is_new = !is_terminating(pod) && replaced_uid != Some(&pod["metadata"]["uid"]);
     is_ready && is_new
 }

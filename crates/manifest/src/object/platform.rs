@@ -1,0 +1,120 @@
+//! The ways in which Kubernetes and Docker Compose differ.
+//!
+//! A Compose service is read as Kubernetes objects. Code that must treat it differently asks its
+//! [`Platform`] for the property that it depends on, and its [`Vocabulary`] for the user's words.
+
+use crate::{ManifestSet, Object};
+
+#[derive(Debug)]
+pub struct Platform {
+    /// The objects are what the user has written, so a field can be added to them.
+    pub has_written_objects: bool,
+    /// Pods may run on several nodes, and move between them.
+    pub has_nodes: bool,
+    pub has_namespaces: bool,
+    /// Clients need a Service and its ports. Otherwise a container's name reaches all its ports.
+    pub has_services: bool,
+    /// Volumes are claimed, with a size and a class.
+    pub has_claims: bool,
+    pub has_fs_group: bool,
+    pub has_init_containers: bool,
+    /// An update may start the new pod before it stops the old one.
+    pub has_rollouts: bool,
+    /// The files of a deployment can refer to a password in a Secret.
+    pub has_secrets: bool,
+    /// The files state the number of pods. Otherwise a command line may ask for more.
+    pub states_replicas: bool,
+    /// A container that is not ready gets no traffic.
+    pub awaits_readiness: bool,
+    /// A mounted config file is a file of the host. It is writable, and may have unseen neighbours.
+    pub mounts_host_files: bool,
+    /// A folder that the image declares as a volume gets one, which outlasts the container.
+    pub keeps_image_volumes: bool,
+    /// One workload can wait for another, as with `depends_on`.
+    pub orders_starts: bool,
+    /// A container that is stopped and started again keeps its files.
+    pub restarts_in_place: bool,
+    pub words: Vocabulary,
+}
+
+/// The names that a user knows from the platform's files.
+#[derive(Debug)]
+pub struct Vocabulary {
+    /// A volume that goes with its pod, with its article.
+    pub temporary_volume: &'static str,
+    /// The field with the arguments of a container.
+    pub arguments: &'static str,
+    /// The setting that restarts a container which has ended.
+    pub restart_always: &'static str,
+    /// The advice for a client that may not reach Redis.
+    pub admit_client: &'static str,
+}
+
+const KUBERNETES: Platform = Platform {
+    has_written_objects: true,
+    has_nodes: true,
+    has_namespaces: true,
+    has_services: true,
+    has_claims: true,
+    has_fs_group: true,
+    has_init_containers: true,
+    has_rollouts: true,
+    has_secrets: true,
+    states_replicas: true,
+    awaits_readiness: true,
+    mounts_host_files: false,
+    keeps_image_volumes: false,
+    orders_starts: false,
+    restarts_in_place: false,
+    words: Vocabulary {
+        temporary_volume: "an emptyDir",
+        arguments: "args",
+        restart_always: "restartPolicy: Always",
+        admit_client: "Admit the application in the policy.",
+    },
+};
+
+const COMPOSE: Platform = Platform {
+    has_written_objects: false,
+    has_nodes: false,
+    has_namespaces: false,
+    has_services: false,
+    has_claims: false,
+    has_fs_group: false,
+    has_init_containers: false,
+    has_rollouts: false,
+    has_secrets: false,
+    states_replicas: false,
+    awaits_readiness: false,
+    mounts_host_files: true,
+    keeps_image_volumes: true,
+    orders_starts: true,
+    restarts_in_place: true,
+    words: Vocabulary {
+        temporary_volume: "an anonymous volume",
+        arguments: "command",
+        restart_always: "restart: unless-stopped",
+        admit_client: "Put both services on one network.",
+    },
+};
+
+impl Platform {
+    /// Returns the platform of a workload. One that is missing counts as Kubernetes'.
+    pub fn of(workload: Option<&Object>) -> &'static Self {
+        if workload.is_some_and(Object::is_of_compose) { &COMPOSE } else { &KUBERNETES }
+    }
+}
+
+#[doc(hidden)]
+impl Object {
+    pub fn platform(&self) -> &'static Platform {
+        Platform::of(Some(self))
+    }
+}
+
+#[doc(hidden)]
+impl ManifestSet {
+    pub fn platform(&self) -> &'static Platform {
+        Platform::of(self.objects.iter().find(|object| object.is_of_compose()))
+    }
+}
