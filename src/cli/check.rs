@@ -15,9 +15,9 @@ use super::{
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
-    ManifestError, ManifestSet, Object, ObjectIndex, Releases, RemarkKind, Roles, Untested,
+    ManifestError, ManifestSet, ObjectIndex, Releases, RemarkKind, Roles, Untested,
     applications::{ApplicationAnalysis, RedisUsage},
-    compose::{ComposeNames, Development, is_for_development},
+    compose::{Development, Wording, is_for_development},
     describe_partly_unknown,
     inventory::{CandidateKind, DiscoveredDeployment, Inventory, OnBuildError, installers},
     normalize_path,
@@ -183,7 +183,7 @@ impl Checker<'_> {
         // A set without a Redis may still have a client of one. That is only worth reporting if no
         // other set can provide the Redis.
         for set_without_redis in &inventory.sets_without_redis {
-            let may_use_other_redis = if is_compose(set_without_redis) {
+            let may_use_other_redis = if !set_without_redis.platform().has_shared_network {
                 // Compose files of one folder share their project and its network.
                 set_without_redis
                     .objects
@@ -234,8 +234,9 @@ impl Checker<'_> {
             equivalent_overlays,
             ..
         } = deployment;
-        let compose_names =
-            loaded.as_ref().map(|(set, _)| ComposeNames::for_set(set)).unwrap_or_default();
+        let mut wording =
+            loaded.as_ref().map(|(set, _)| Wording::of(&set.objects)).unwrap_or_default();
+        wording.of_compose = candidate.kind == CandidateKind::Compose;
         // Overlays that give the same Redis are checked once. If `dev` and `prod` give the same
         // one, it is not just for development.
         let is_development_overlay = candidate.kind != CandidateKind::Compose
@@ -262,12 +263,7 @@ impl Checker<'_> {
         };
 
         self.predicted.deployments.push(listed);
-        let origin = FindingsOrigin {
-            system: &system,
-            path: candidate.path(),
-            is_compose: candidate.kind == CandidateKind::Compose,
-            names: compose_names,
-        };
+        let origin = FindingsOrigin { system: &system, path: candidate.path(), wording };
         self.add_findings(findings, &origin, &redactor);
         Ok(())
     }
@@ -348,7 +344,9 @@ impl Checker<'_> {
         let mut applications = ApplicationAnalysis::without_redis(&index);
         // The search for installers reads further files and adds remarks, so it is made only if
         // there would be a finding. The check then runs again on the connections that are left.
-        if !is_compose(set) && !rules::check_without_redis(&index, &applications).is_empty() {
+        if set.platform().has_shared_network
+            && !rules::check_without_redis(&index, &applications).is_empty()
+        {
             self.allow_for_installers(&mut applications, paths);
         }
 
@@ -370,8 +368,7 @@ impl Checker<'_> {
         let origin = FindingsOrigin {
             system: &first_place.file.display().to_string(),
             path: &first_place.file,
-            is_compose: is_compose(set),
-            names: ComposeNames::for_set(set),
+            wording: applications.wording,
         };
         self.add_findings(findings, &origin, &redactor);
     }
@@ -419,11 +416,7 @@ impl Checker<'_> {
             };
 
             let reported = Reported::new(finding, origin.system, excerpt);
-            self.predicted.findings.push(Reported {
-                of_compose: origin.is_compose,
-                names: origin.names.clone(),
-                ..reported
-            });
+            self.predicted.findings.push(Reported { wording: origin.wording.clone(), ..reported });
         }
     }
 }
@@ -444,13 +437,7 @@ struct FindingsOrigin<'o> {
     /// The name of the deployment in reports.
     system: &'o str,
     path: &'o Path,
-    is_compose: bool,
-    /// For a Compose file, maps substituted names back to those that the user wrote.
-    names: ComposeNames,
-}
-
-fn is_compose(set: &ManifestSet) -> bool {
-    set.objects.iter().any(Object::is_of_compose)
+    wording: Wording,
 }
 
 fn folder_of(file: &Path) -> PathBuf {

@@ -157,8 +157,7 @@ pub(super) fn body(
 ) -> String {
     let reported = group.first;
     let width = style.width.unwrap_or(usize::MAX);
-    // For a Compose file, `display_text` names services in place of pods.
-    let description = reported.display_text(&with_subject(reported, show_system));
+    let description = reported.wording.without_pods(&with_subject(reported, show_system));
     let mut lines = vec![format!("    {}", wrap_to_width(&description, INDENT, width))];
 
     let excerpt_width = style.width.map(|width| width.saturating_sub(INDENT));
@@ -201,6 +200,6 @@ fn named_row(reported: &Reported, name: &str, text: &str, style: &Style) -> Stri
     format!(
         "    {}  {}",
         style.paint(Paint::Quiet, format!("{name:8}")),
-        wrap_to_width(&reported.display_text(text), ROW_TEXT_COLUMN, width)
+        wrap_to_width(&reported.wording.without_pods(text), ROW_TEXT_COLUMN, width)
     )
 }

@@ -177,21 +177,12 @@ fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, remaining_findings: &
         " Correct it by hand."
     };
 
-    // For a Compose file, the message uses the names and terms of Compose, not of Kubernetes.
-    let compose_finding = remaining_findings
-        .iter()
-        .find(|reported| reported.finding.subject == *subject && reported.of_compose);
-    let subject = match compose_finding {
-        Some(reported) => reported.subject(),
-        None => subject.clone(),
-    };
-    let message = format!("No fix for {id} of {subject}: {reason}");
+    let mut message = format!("No fix for {id} of {subject}: {reason}");
+    if let Some(reported) = remaining_findings.iter().find(|it| it.finding.subject == *subject) {
+        message = reported.wording.translate(&message);
+    }
 
-    let _ = writeln!(
-        out,
-        "\n{}.{next_step}",
-        escape_ci_commands(&survival::translate_if_compose(compose_finding.is_some(), &message))
-    );
+    let _ = writeln!(out, "\n{}.{next_step}", escape_ci_commands(&message));
     out.extend(diff.lines().map(|line| format!("    {}\n", escape_ci_commands(line))));
 }
 

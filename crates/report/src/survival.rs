@@ -15,7 +15,6 @@ use super::{
     shared::FindingNumbers,
     style::{Paint, plural, seconds, strip_control_chars, wrap_to_width},
 };
-use redis_conformance_manifest::compose::in_compose_words;
 use redis_conformance_verdicts::{
     Guarantee, Reported, Standing,
     survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
@@ -40,16 +39,13 @@ pub(super) fn redis_name(redis: &Survivals<'_>) -> String {
     in_native_terms(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
 }
 
-/// Translates `text` into the terms of Docker Compose, if this Redis comes from a Compose file.
+/// Returns `text` with the names and terms of this Redis's deployment.
 fn in_native_terms(redis: &Survivals<'_>, text: &str) -> String {
-    let compose_result = redis.results.values().find(|result| result.details.of_compose);
-    let Some(Outcome { details, .. }) = compose_result else { return text.to_owned() };
-
-    // A Compose file is tested as Kubernetes objects. Put its names back (`redis_1` for `redis-1`),
-    // then its terms (service for StatefulSet), and then name each pod after its service.
-    let with_compose_names = details.compose_names.restore(text);
-    let with_compose_terms = in_compose_words(&with_compose_names);
-    details.compose_names.without_pods(&with_compose_terms, &details.scaled_services)
+    let mut wordings = redis.results.values().map(|result| &result.details.wording);
+    match wordings.find(|wording| wording.of_compose) {
+        Some(wording) => wording.without_pods(&wording.translate(text)),
+        None => text.to_owned(),
+    }
 }
 
 /// Returns the name of the deployment that a Redis belongs to. If that is a path that does not
@@ -59,11 +55,6 @@ fn origin(redis: &Survivals<'_>) -> String {
         Some(file) => format!("{file}, deployed with {}", redis.system),
         None => redis.system.to_owned(),
     }
-}
-
-/// Translates Kubernetes terms into those of Docker Compose, if `of_compose` is set.
-pub(super) fn translate_if_compose(of_compose: bool, text: &str) -> String {
-    if of_compose { in_compose_words(text) } else { text.to_owned() }
 }
 
 /// One row of the table.
@@ -318,9 +309,9 @@ pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Sty
         .as_ref()
         .map(|reason| format!(": {}", strip_control_chars(reason)))
         .unwrap_or_default();
-    let is_compose = survival.details.of_compose;
-    let event = translate_if_compose(is_compose, &survival.event.words());
-    let words = translate_if_compose(is_compose, &(result_text(survival, standing) + &reason));
+    let wording = &survival.details.wording;
+    let event = wording.translate(&survival.event.words());
+    let words = wording.translate(&(result_text(survival, standing) + &reason));
     format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
@@ -682,7 +673,7 @@ mod tests {
         );
         let (old_master, new_master) =
             ("a-v5fpmg6fdf-4cq84".to_owned(), Some("b-rdh644dfdh-j6hw4".into()));
-        survival.details.of_compose = true;
+        survival.details.wording.of_compose = true;
         survival.details.findings[0].evidence = vec![format!("{old_master} is master")];
         survival.details.failovers = vec![Failover {
             fault: format!("{old_master} crashes"),

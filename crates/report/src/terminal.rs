@@ -19,7 +19,7 @@ use super::{
     style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
-use redis_conformance_manifest::Remark;
+use redis_conformance_manifest::{Remark, compose::Wording};
 use redis_conformance_plan::spec::Coverage;
 use redis_conformance_verdicts::{
     DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
@@ -693,20 +693,12 @@ fn write_verdict(out: &mut String, run: &RunReport, style: &Style) {
     let _ = writeln!(out, "{}", style.wrap(&in_native_terms(run, &line), 0, 2));
 }
 
-/// Translates `text` into the terms of Docker Compose, if every Redis of the run is a Compose
-/// service.
+/// Returns `text` with the names and terms that all scenarios of the run share.
 fn in_native_terms(run: &RunReport, text: &str) -> String {
-    let mut text = text.to_owned();
-    let mut is_all_compose = true;
-    for scenario in &run.verdict.scenarios {
-        if let Some(survival) = &scenario.survival {
-            text = survival.details.compose_names.restore(&text);
-            is_all_compose &= survival.details.of_compose;
-        } else {
-            is_all_compose = false;
-        }
-    }
-    survival::translate_if_compose(is_all_compose, &text)
+    let unchanged = Wording::default();
+    let rows = run.verdict.scenarios.iter().map(|scenario| scenario.survival.as_ref());
+    let wordings = rows.map(|row| row.map_or(&unchanged, |row| &row.details.wording));
+    Wording::shared_by(wordings).translate(text)
 }
 
 /// Returns the colour of the verdict line.

@@ -8,7 +8,7 @@ use crate::logs;
 use redis_conformance_manifest::{
     Container, Object, ObjectIndex, Place, Platform, Roles, Workload,
     applications::RedisUsage,
-    compose::{ComposeNames, in_compose_words},
+    compose::Wording,
     roles,
     roles::{Script, ScriptCommand, Server, Setting},
 };
@@ -94,14 +94,13 @@ impl<'a> ManifestFacts<'a> {
             return;
         }
 
-        let names = ComposeNames::for_set(self.objects.manifests);
-        let translate = |text: &str| in_compose_words(&names.restore(text));
-        finding.text = translate(&finding.text);
+        let wording = Wording::of(&self.objects.manifests.objects);
+        finding.text = wording.translate(&finding.text);
         if let Some(title) = &mut finding.title {
-            *title = translate(title);
+            *title = wording.translate(title);
         }
         if let Some(fix) = &mut finding.fix {
-            fix.text = translate(&fix.text);
+            fix.text = wording.translate(&fix.text);
         }
     }
 

@@ -4,7 +4,10 @@
 //! In a scenario, built-in tools replace both programs and support only some of their commands.
 //! This scan lets a run report unsupported calls before it starts a scenario.
 
-use super::verbs::{has_variable_verb, refusal_by_docker, refusal_by_kubectl};
+use super::{
+    tools::BuiltInTool,
+    verbs::{has_variable_verb, refusal_by_docker, refusal_by_kubectl},
+};
 use redis_conformance_shell::written_commands;
 use std::{
     collections::BTreeSet,
@@ -104,9 +107,11 @@ impl CallScanner<'_> {
                 ScriptCalls::from_open_question("which verb of kubectl a variable holds".into())
             }
             "kubectl" => ScriptCalls::from_refusal(refusal_by_kubectl(arguments)),
-            "docker" | "docker-compose" if !self.has_real_docker => {
-                let is_compose = program != "docker";
-                ScriptCalls::from_refusal(refusal_by_docker(is_compose, arguments))
+            "docker" if !self.has_real_docker => {
+                ScriptCalls::from_refusal(refusal_by_docker(BuiltInTool::Docker, arguments))
+            }
+            "docker-compose" if !self.has_real_docker => {
+                ScriptCalls::from_refusal(refusal_by_docker(BuiltInTool::Compose, arguments))
             }
             "cd" | "pushd" => {
                 self.working_dir =

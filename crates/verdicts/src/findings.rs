@@ -12,10 +12,7 @@ use super::{
     step_and_message,
     survival::{Fate, Survival},
 };
-use redis_conformance_manifest::{
-    Place,
-    compose::{ComposeNames, in_compose_words},
-};
+use redis_conformance_manifest::{Place, compose::Wording};
 use serde::Serialize;
 use std::{cmp::Reverse, fmt};
 
@@ -33,15 +30,9 @@ pub struct Reported {
     /// The line to edit, without secrets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub excerpt: Option<String>,
-    /// Whether the manifests were made from a Compose file.
+    /// The names and terms of the manifests.
     #[serde(skip)]
-    pub of_compose: bool,
-    /// Translates the names of Kubernetes objects back to those in the Compose file.
-    #[serde(skip)]
-    pub names: ComposeNames,
-    /// The Compose services with several containers.
-    #[serde(skip)]
-    pub scaled_services: Vec<String>,
+    pub wording: Wording,
 }
 
 /// Serializes a finding with its title filled in.
@@ -51,32 +42,12 @@ fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<
 
 impl Reported {
     pub fn new(finding: Finding, system: &str, excerpt: Option<String>) -> Self {
-        Self {
-            finding,
-            system: system.into(),
-            excerpt,
-            of_compose: false,
-            names: ComposeNames::default(),
-            scaled_services: Vec::new(),
-        }
+        Self { finding, system: system.into(), excerpt, wording: Wording::default() }
     }
 
     /// Returns the subject, with Compose's names and terms if the input is a Compose file.
     pub fn subject(&self) -> String {
-        if self.of_compose {
-            in_compose_words(&self.names.restore(&self.finding.subject))
-        } else {
-            self.finding.subject.clone()
-        }
-    }
-
-    /// Prepares a text of the finding for display. For Compose, it names services in place of pods.
-    pub fn display_text(&self, text: &str) -> String {
-        if self.of_compose {
-            self.names.without_pods(text, &self.scaled_services)
-        } else {
-            text.to_owned()
-        }
+        self.wording.translate(&self.finding.subject)
     }
 
     /// Whether `other` has the same system, id, subject and location.
@@ -436,9 +407,7 @@ fn add_event_finding(
         finding,
         system: system.to_owned(),
         excerpt,
-        of_compose: details.of_compose,
-        names: details.compose_names.clone(),
-        scaled_services: details.scaled_services.clone(),
+        wording: details.wording.clone(),
     });
 }
 
@@ -511,11 +480,11 @@ fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding
     let mut finding = survival.finding("not-tested", Severity::Untested, text);
     finding.place = scenario.manifests.first().cloned();
 
-    if survival.details.of_compose {
-        let names = &survival.details.compose_names;
+    let wording = &survival.details.wording;
+    if wording.of_compose {
         let title = format!("{} was not tested", survival.redis_name());
-        finding.title = Some(in_compose_words(&names.restore(&title)));
-        finding.text = in_compose_words(&names.restore(&finding.text));
+        finding.title = Some(wording.translate(&title));
+        finding.text = wording.translate(&finding.text);
     }
     finding
 }

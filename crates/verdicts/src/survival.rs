@@ -16,7 +16,7 @@ use super::{
 use redis_conformance_manifest::{
     Place,
     applications::{RedisPurpose, Use, UseOrigin},
-    compose::ComposeNames,
+    compose::Wording,
 };
 pub use redis_conformance_observation::{
     capacity::{Capacity, Probe, WhenFull},
@@ -100,15 +100,9 @@ pub struct RepresentedMember {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Details {
-    /// Whether the Redis is a service of a Compose file.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub of_compose: bool,
-    /// Translates the names of Kubernetes objects back to those in the Compose file.
-    #[serde(skip_serializing_if = "ComposeNames::is_empty")]
-    pub compose_names: ComposeNames,
-    /// The Compose services with several containers, by their names in JSON.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub scaled_services: Vec<String>,
+    /// The names and terms of its deployment.
+    #[serde(flatten)]
+    pub wording: Wording,
     /// The file that defines the Redis, if its deployment consists of several paths and is named
     /// after a path that does not contain this file.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -69,7 +69,8 @@ impl<'m> Members<'m> {
             has_replicas: self.redis_pods() > 1,
             has_sentinels: !self.sentinels.is_empty(),
             is_cluster: self.redis.is_cluster(),
-            is_compose: self.workload().is_some_and(|workload| workload.object.is_of_compose()),
+            restarts_in_place: self.set.platform().restarts_in_place,
+            lacks_kubectl: !self.set.platform().has_written_objects,
         }
     }
 

@@ -42,7 +42,7 @@ use redis_conformance_base::{redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
     LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
     applications::{ApplicationAnalysis, RedisUsage},
-    compose::{Development, in_compose_words},
+    compose::{Development, Wording},
     guard::canonical_path,
     inventory::{DeploymentCandidate, DiscoveredDeployment, OnBuildError},
     normalize_path, relative,
@@ -120,6 +120,7 @@ struct ExampleRedis<'f> {
     /// The shortest name that no other Redis of its system has.
     name: String,
     topology: ExampleTopology,
+    wording: Wording,
     /// The Rules that fit its manifests.
     guarantees: FirstGuarantees,
     /// The YAML lines of the key `start` of its system, which lists the workloads that start beside
@@ -591,6 +592,7 @@ impl<'f> ExampleRedis<'f> {
             manifests,
             name,
             topology: members.topology(),
+            wording: Wording::of(&set.objects),
             guarantees: FirstGuarantees::new(&members, &usage),
             start_yaml: start::yaml_lines(set, roles),
         })
@@ -619,9 +621,7 @@ impl<'f> ExampleRedis<'f> {
         if was_written {
             let hint =
                 if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
-            let workload = self.redis.workload.to_string();
-            let workload =
-                if self.topology.is_compose { in_compose_words(&workload) } else { workload };
+            let workload = self.wording.translate(&self.redis.workload.to_string());
             let about = format!(
                 "It is about {workload} (manifests: {}).{hint}",
                 built_in::join_paths(&self.manifests.paths)

@@ -16,7 +16,10 @@ pub(super) struct ExampleTopology {
     pub(super) has_replicas: bool,
     pub(super) has_sentinels: bool,
     pub(super) is_cluster: bool,
-    pub(super) is_compose: bool,
+    /// A restart keeps the container and its files.
+    pub(super) restarts_in_place: bool,
+    /// `kubectl` does not reach it.
+    pub(super) lacks_kubectl: bool,
 }
 
 /// A Rule with its scenario.
@@ -163,9 +166,8 @@ impl RedisClaim<'_> {
             faults.push("killed");
         }
         if !is_crash || self.has("restart*|reboot*|reschedul*|recreat*|redeploy*|delet*") {
-            // A restart keeps the container in Compose, whereas Kubernetes replaces the pod.
-            let is_compose_restart = self.topology.is_compose && self.has("restart*");
-            faults.push(if is_compose_restart { "terminated" } else { "deleted" });
+            let keeps_container = self.topology.restarts_in_place && self.has("restart*");
+            faults.push(if keeps_container { "terminated" } else { "deleted" });
         }
         faults
     }
@@ -492,7 +494,7 @@ impl RedisClaim<'_> {
     fn backup_rule(&self) -> Option<RecognizedRule> {
         let is_about_backup =
             self.heading.has("backup*|back up") || self.statement.lead.has("backup*|back up");
-        if !is_about_backup || self.topology.is_cluster || self.topology.is_compose {
+        if !is_about_backup || self.topology.is_cluster || self.topology.lacks_kubectl {
             return None;
         }
 

@@ -32,7 +32,7 @@ pub(super) fn yaml_lines(manifest_set: &ManifestSet, roles: &Roles) -> String {
 
 /// Returns the name of a workload in `start`: its Compose service, or else `Kind/name`.
 fn name(object: &Object) -> String {
-    if object.is_of_compose() {
+    if object.platform().starts_by_name {
         object.written_name().to_owned()
     } else {
         format!("{}/{}", object.kind(), object.name())

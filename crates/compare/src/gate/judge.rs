@@ -20,7 +20,7 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use redis_conformance_manifest::{Object, Remark, RemarkKind, Roles, normalize_path, roles::Redis};
+use redis_conformance_manifest::{Remark, RemarkKind, Roles, normalize_path, roles::Redis};
 use redis_conformance_observation::result::Fate;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_rules::{Category, category};
@@ -345,7 +345,8 @@ fn ephemeral_services(
     configs: &[Config; 2],
     pairs: &[RedisPair],
 ) -> Vec<String> {
-    if !set.states.iter().flatten().all(is_of_compose) {
+    if !set.states.iter().flatten().all(|state| state.needed_objects.platform().keeps_image_volumes)
+    {
         return Vec::new();
     }
     pairs
@@ -353,10 +354,6 @@ fn ephemeral_services(
         .filter(|pair| is_ephemeral(&pair.before, configs) && is_ephemeral(&pair.after, configs))
         .map(|pair| pair.after.server.id.workload.to_string())
         .collect()
-}
-
-fn is_of_compose(state: &DeploymentState) -> bool {
-    state.needed_objects.objects.iter().any(Object::is_of_compose)
 }
 
 fn is_ephemeral(redis: &Redis, configs: &[Config; 2]) -> bool {
@@ -472,8 +469,7 @@ pub(super) fn reported_for(
     state: &DeploymentState,
 ) -> Reported {
     Reported {
-        of_compose: is_of_compose(state),
-        names: state.applications.compose_names.clone(),
+        wording: state.applications.wording.clone(),
         ..Reported::new(finding, &set.name, None)
     }
 }

@@ -391,7 +391,7 @@ impl AppConnection {
                 );
             }
             // The service uses the host's network, so `localhost` is the machine that runs Docker.
-            Destination::Loopback { .. } if workload.object.is_of_compose() => {
+            Destination::Loopback { .. } if workload.object.platform().publishes_ports => {
                 let source = FactSource::inferred("the host runs no Redis of its own");
                 self.add_fault_at_address(
                     ConnectionFaultKind::Port,

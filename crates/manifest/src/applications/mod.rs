@@ -27,7 +27,7 @@ use self::{client::ClientContainer, destination::RedisNetwork, policies::Undecid
 use super::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload,
     redis::{relevant::describe_unrelated_objects, roles::Redis},
-    render::compose::{ComposeNames, Development},
+    render::compose::{Development, Wording},
 };
 pub use connection::{AppConnection, Dial, Outdated, Via, is_for_readers};
 pub use fault::{ConnectionFault, ConnectionFaultKind};
@@ -50,9 +50,8 @@ pub use workers::{RunApplications, Workers, likely_workers};
 pub struct ApplicationAnalysis {
     /// The distinct connections. Clients with equal connections share one entry.
     pub connections: Vec<AppConnection>,
-    /// The names that the user wrote in Compose files, by the Kubernetes names that replace them.
     /// This covers the whole set, of which a run applies only a part.
-    pub compose_names: ComposeNames,
+    pub wording: Wording,
     /// For each Redis workload, the indices of its entries in `connections`.
     connection_indices_by_redis: HashMap<ObjectKey, Vec<usize>>,
     /// For each Redis workload, the signs of what its clients use it for. There is one inner list
@@ -183,7 +182,7 @@ impl ApplicationAnalysis {
             unknown_policies: policies::partly_enforced_by_namespace(index, roles),
             undecided_links: policies::undecided_links(index, roles),
             restores: restores_by_redis(index, roles),
-            compose_names: ComposeNames::for_set(index.manifests),
+            wording: Wording::of(&index.manifests.objects),
             ..applications
         }
     }

@@ -13,7 +13,7 @@ use crate::{
     FactSource, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     object::json,
     redis::roles::{Redis, Variable},
-    render::compose::ComposeNames,
+    render::compose::Wording,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -245,13 +245,7 @@ impl ApplicationAnalysis {
             new_analysis.connections.push(connection);
         }
 
-        // This maps the Kubernetes names of Compose services back to the names that the user wrote.
-        // It must cover the services of both versions.
-        if !old_analysis.compose_names.is_empty() {
-            let objects = [&old_set.objects[..], &new_set.objects[..]].concat();
-            new_analysis.compose_names =
-                ComposeNames::for_set(&ManifestSet { objects, remarks: Vec::new() });
-        }
+        new_analysis.wording = Wording::of(old_set.objects.iter().chain(&new_set.objects));
         new_analysis.passwords.extend(old_analysis.passwords);
         new_analysis
     }

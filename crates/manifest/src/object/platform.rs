@@ -34,6 +34,16 @@ pub struct Platform {
     pub orders_starts: bool,
     /// A container that is stopped and started again keeps its files.
     pub restarts_in_place: bool,
+    /// Other deployments share the network. They may bring a Redis, or be its clients.
+    pub has_shared_network: bool,
+    /// A task that ends is a Job. Otherwise any workload may be one.
+    pub has_jobs: bool,
+    /// A port can be published on the machine that runs the containers.
+    pub publishes_ports: bool,
+    /// An update replaces a container if a file gives one of its variables another value.
+    pub updates_variables: bool,
+    /// One workload can be started by its name, without the others.
+    pub starts_by_name: bool,
     pub words: Vocabulary,
 }
 
@@ -42,6 +52,12 @@ pub struct Platform {
 pub struct Vocabulary {
     /// A volume that goes with its pod, with its article.
     pub temporary_volume: &'static str,
+    /// What an update replaces.
+    pub pod: &'static str,
+    /// The command that runs a program in a container.
+    pub exec: &'static str,
+    /// The advice for a workload that must read a changed file again.
+    pub restart_for_file: &'static str,
     /// The field with the arguments of a container.
     pub arguments: &'static str,
     /// The setting that restarts a container which has ended.
@@ -66,7 +82,16 @@ const KUBERNETES: Platform = Platform {
     keeps_image_volumes: false,
     orders_starts: false,
     restarts_in_place: false,
+    has_shared_network: true,
+    has_jobs: true,
+    publishes_ports: false,
+    updates_variables: false,
+    starts_by_name: false,
     words: Vocabulary {
+        pod: "pod",
+        exec: "kubectl exec POD --",
+        restart_for_file: "Put a checksum of the ConfigMap or Secret into the annotations of the \
+                           pod template, or restart it after the rollout.",
         temporary_volume: "an emptyDir",
         arguments: "args",
         restart_always: "restartPolicy: Always",
@@ -90,7 +115,15 @@ const COMPOSE: Platform = Platform {
     keeps_image_volumes: true,
     orders_starts: true,
     restarts_in_place: true,
+    has_shared_network: false,
+    has_jobs: false,
+    publishes_ports: true,
+    updates_variables: true,
+    starts_by_name: true,
     words: Vocabulary {
+        pod: "container",
+        exec: "docker compose exec SERVICE",
+        restart_for_file: "Run `docker compose restart` for it after the rollout.",
         temporary_volume: "an anonymous volume",
         arguments: "command",
         restart_always: "restart: unless-stopped",

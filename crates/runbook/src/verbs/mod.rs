@@ -215,8 +215,7 @@ pub(super) async fn run_tool(
     match BuiltInTool::named(program) {
         Some(BuiltInTool::Kubectl) => run_kubectl(call, words).await,
         Some(tool @ (BuiltInTool::Docker | BuiltInTool::Compose)) => {
-            let is_compose = tool == BuiltInTool::Compose;
-            docker::run_docker(call, is_compose, words).await
+            docker::run_docker(call, tool, words).await
         }
         Some(BuiltInTool::Helm) => helm::run(call, words).await,
         Some(BuiltInTool::Sudo) => match without_sudo_flags(words) {
@@ -249,8 +248,7 @@ fn without_sudo_flags(words: &[String]) -> &[String] {
 }
 
 fn redis_client_refusal(call: &ToolCall, program: &str) -> CallError {
-    let is_compose = call.scope.manifests.objects.iter().any(Object::is_of_compose);
-    let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
+    let exec = call.scope.manifests.platform().words.exec;
     CallError::refused(
         program,
         format!("it would reach a Redis outside the scenario; write `{exec} {program}`"),

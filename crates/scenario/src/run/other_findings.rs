@@ -5,7 +5,7 @@
 
 use crate::case::Subject;
 use redis_conformance_base::redact::Redactor;
-use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames};
+use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, compose::Wording};
 use redis_conformance_rules as rules;
 use redis_conformance_verdicts::{
     Reported, ScenarioResult, Verdict,
@@ -56,15 +56,13 @@ pub async fn add_other_findings(
     }
 
     let mut excerpts = Excerpts::default();
-    let of_compose = manifests.objects.iter().any(Object::is_of_compose);
+    let wording = Wording::of(&manifests.objects);
     for mut finding in start_errors.into_iter().chain(predictions) {
         redact_finding(redactor, &mut excerpts, &mut finding);
         let excerpt = finding.excerpt.clone();
-        verdict.other_findings.push(Reported {
-            of_compose,
-            names: ComposeNames::for_set(&manifests),
-            ..Reported::new(finding, system, excerpt)
-        });
+        verdict
+            .other_findings
+            .push(Reported { wording: wording.clone(), ..Reported::new(finding, system, excerpt) });
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{
-    ManifestSet, ObjectIndex, Place, Roles, compose::in_compose_words, normalize_path, roles::Redis,
+    ManifestSet, ObjectIndex, Place, Roles, compose::Wording, normalize_path, roles::Redis,
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
@@ -93,9 +93,7 @@ impl World {
         };
         let mut fix =
             join_applicable(candidates, |condition| traits.meets(condition) == Some(true))?;
-        if redis.is_from_compose {
-            fix.text = in_compose_words(&fix.text);
-        }
+        fix.text = Wording::of(&set.objects).translate(&fix.text);
         Some(fix)
     }
 }

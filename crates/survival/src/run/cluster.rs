@@ -143,7 +143,7 @@ impl SurvivalRun {
             return Vec::new();
         }
         let mut setups = setup::cluster_setups(&self.plan.set, &self.plan.roles);
-        setups.retain(|setup| setup.is_of_compose());
+        setups.retain(|setup| !setup.platform().has_jobs);
         setups
     }
 

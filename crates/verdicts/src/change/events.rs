@@ -252,7 +252,7 @@ impl Changes {
     ) -> usize {
         let first_cause = cause_indices.first().map(|index| &self.findings[*index]);
         let system = first_cause.map_or(system, |cause| cause.system.as_str()).to_owned();
-        let is_from_compose = first_cause.is_some_and(|cause| cause.of_compose);
+        let wording = first_cause.map(|cause| cause.wording.clone()).unwrap_or_default();
 
         let text = "Redis does not start, so nothing shows what the change does to its data. \
                     Correct the error that stops it"
@@ -264,10 +264,7 @@ impl Changes {
             return index;
         }
 
-        self.findings.push(Reported {
-            of_compose: is_from_compose,
-            ..Reported::new(finding, &system, None)
-        });
+        self.findings.push(Reported { wording, ..Reported::new(finding, &system, None) });
         self.findings.len() - 1
     }
 }

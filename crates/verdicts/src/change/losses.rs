@@ -67,9 +67,8 @@ impl Changes {
     }
 
     fn add_result_of_prediction(&mut self, finding_index: usize, system: String) {
-        let Reported { finding, of_compose: is_from_compose, .. } =
-            &mut self.findings[finding_index];
-        if *is_from_compose {
+        let Reported { finding, wording, .. } = &mut self.findings[finding_index];
+        if wording.of_compose {
             self.of_compose.insert(system.clone());
         }
 

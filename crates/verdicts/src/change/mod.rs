@@ -22,7 +22,7 @@ pub use account::{AccountedEdit, EditState};
 pub use coverage::NotRun;
 pub use edits::{EditKind, RuleEdit};
 pub use guarantees::GuaranteeRuns;
-use redis_conformance_manifest::{Place, compose::in_compose_words};
+use redis_conformance_manifest::{Place, compose::Wording};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -238,22 +238,18 @@ impl Changes {
 
     /// Records the system as a Compose file if either verdict is about one.
     fn note_compose(&mut self, system: &str, verdicts: [&Verdict; 2]) {
-        let is_of_compose = verdicts
-            .iter()
-            .flat_map(|verdict| verdict.event_results())
-            .any(|(_, survival)| survival.details.of_compose);
-        if is_of_compose {
+        let mut results = verdicts.iter().flat_map(|verdict| verdict.event_results());
+        if results.any(|(_, survival)| survival.details.wording.of_compose) {
             self.of_compose.insert(system.to_owned());
         }
     }
 
     /// Rewrites a text about a system to use Compose's names and terms, if it is a Compose file.
     pub fn in_input_terms(&self, system: &str, text: &str) -> String {
-        let mut text = text.to_owned();
-        for reported in self.findings.iter().filter(|reported| reported.system == system) {
-            text = reported.names.restore(&text);
-        }
-        if self.of_compose.contains(system) { in_compose_words(&text) } else { text }
+        let findings = self.findings.iter().filter(|reported| reported.system == system);
+        let mut wording = Wording::shared_by(findings.map(|reported| &reported.wording));
+        wording.of_compose = self.of_compose.contains(system);
+        wording.translate(text)
     }
 
     /// Adds the findings of a verdict, each once, and returns their indices.

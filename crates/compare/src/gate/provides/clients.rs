@@ -237,7 +237,8 @@ fn has_stranded_command(
     closed_routes: &[&ServicePort],
 ) -> bool {
     let mut calls = closed_routes.iter().filter_map(|route| redis.stranded_command(route));
-    !redis.pair.old.is_of_compose(redis.old) && calls.any(|call| call.workload == *workload)
+    redis.pair.old.platform(redis.old).has_shared_network
+        && calls.any(|call| call.workload == *workload)
 }
 
 /// Returns the containers that use Redis, except init containers, which often only wait for it.

@@ -10,9 +10,7 @@ use crate::gate::{
     applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
     version::Side,
 };
-use redis_conformance_manifest::{
-    ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis,
-};
+use redis_conformance_manifest::{ObjectKey, ObjectRemoval, Place, roles::Redis};
 use redis_conformance_verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +50,7 @@ fn describe_dropped_claim(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str)
         Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
         None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
     };
-    if pair.old.is_of_compose(redis) { in_compose_words(&text) } else { text }
+    pair.old.state.applications.wording.translate(&text)
 }
 
 /// Returns a loss at this Redis that asks the user to migrate the data.
@@ -74,7 +72,7 @@ fn loss_needing_migration(redis: &Redis, text: String) -> PredictedLoss {
 /// deployment tool leaves in the cluster. A workload whose claims stay in use has no entry.
 pub(super) fn predict_deletions(pair: &DeploymentPair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
     let mut deletions = BTreeMap::new();
-    for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
+    for redis in pair.old.roles.redis.iter().filter(|redis| pair.old.platform(redis).has_claims) {
         let key = &redis.server.id.workload;
         let deletion =
             redis.claim_deletion(pair.old.index.manifests, |holder| removal_by_tool(pair, holder));
@@ -113,7 +111,7 @@ fn why_claim_data_is_deleted(
     redis: &Redis,
     claim: &str,
 ) -> Option<String> {
-    if pair.old.is_of_compose(redis) {
+    if !pair.old.platform(redis).has_claims {
         return None;
     }
 

@@ -6,7 +6,7 @@
 use super::view::{DeploymentPair, DeploymentView};
 use crate::gate::{loss::PredictedLoss, state::DeploymentState};
 use redis_conformance_manifest::{
-    Object, ObjectKey, Place, Releases, Workload,
+    Object, ObjectKey, Place, Releases, Vocabulary, Workload,
     applications::{changed_configuration, is_reloaded},
     roles::{ContainerId, Redis},
 };
@@ -101,17 +101,11 @@ fn stale_until_restart(
     effect: &str,
     place: Place,
 ) -> PredictedLoss {
-    let unit = if workload.is_of_compose() { "container" } else { "pod" };
+    let Vocabulary { pod, restart_for_file: fix, .. } = workload.platform().words;
     let text = format!(
-        "The change restarts no {unit} of {}, so it {effect} until its next restart.",
+        "The change restarts no {pod} of {}, so it {effect} until its next restart.",
         workload.report_name()
     );
-    let fix = if workload.is_of_compose() {
-        "Run `docker compose restart` for it after the rollout."
-    } else {
-        "Put a checksum of the ConfigMap or Secret into the annotations of the pod template, or \
-         restart it after the rollout."
-    };
     PredictedLoss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix)
 }
 
@@ -136,7 +130,7 @@ fn startup_values(
             continue;
         }
 
-        if !workload.object.is_of_compose() {
+        if !workload.object.platform().updates_variables {
             for variable in view.index.environment(&container) {
                 let Some(content) = variable.value else { continue };
                 values.insert(variable.name, StartupValue { content, place: variable.place });

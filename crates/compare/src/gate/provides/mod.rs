@@ -88,13 +88,12 @@ fn access_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         losses.extend(passwords::losses(&redis));
         losses.extend(redis.unpublished_ports());
 
-        if pair.old.is_of_compose(old) {
-            // Only the services of its project know the names of a Compose service, and a run tests
-            // their connections.
-            losses.extend(redis.changed_port());
-        } else {
+        if pair.old.platform(old).has_shared_network {
             losses.extend(redis.lost_routes(&routes_to_any_redis));
             losses.extend(policies::losses(&redis));
+        } else {
+            // Only the services of its project know its names, and a run tests their connections.
+            losses.extend(redis.changed_port());
         }
     }
     losses

@@ -6,7 +6,8 @@
 
 use crate::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState};
 use redis_conformance_manifest::{
-    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Platform, Roles, SecretGenerator,
+    Workload,
     applications::RedisUsage,
     roles::{HostCall, Proxy, Redis},
 };
@@ -71,8 +72,8 @@ impl<'s> DeploymentView<'s> {
         self.config.usage(&self.state.applications, redis)
     }
 
-    pub(super) fn is_of_compose(&self, redis: &Redis) -> bool {
-        self.index.get(&redis.server.id.workload).is_some_and(Object::is_of_compose)
+    pub(super) fn platform(&self, redis: &Redis) -> &'static Platform {
+        Platform::of(self.index.get(&redis.server.id.workload))
     }
 }
 

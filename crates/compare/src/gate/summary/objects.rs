@@ -82,7 +82,7 @@ pub(super) fn edits(
     redis_workloads: &BTreeSet<String>,
     redactor: &Redactor,
 ) -> Vec<ObjectEdit> {
-    let is_compose_project = new.objects.iter().any(Object::is_of_compose);
+    let are_generated = !new.platform().has_written_objects;
     let edits_of_compose_keys = compose_only_edits(&old, &new);
 
     let sets = [old, new].map(without_name_hashes);
@@ -94,14 +94,14 @@ pub(super) fn edits(
     for key in &keys {
         let objects = indexes.each_ref().map(|index| index.get(key));
         let Some(object) = objects[Side::Change].or(objects[Side::Base]) else { continue };
-        let Some(subject) = subject_of(object, is_compose_project) else { continue };
+        let Some(subject) = subject_of(object, are_generated) else { continue };
 
         for field in fields_edited_by_author(objects, hides_checksums) {
             let rank = EditRank {
                 is_of_metadata: field.pointers[Side::Change].contains("/metadata/"),
                 is_outside_redis: !redis_workloads.contains(&key.to_string()),
             };
-            for text in describe(object, &field, is_compose_project, redactor) {
+            for text in describe(object, &field, are_generated, redactor) {
                 let places = Side::BOTH.map(|side| place_of_field(&field, objects[side], side));
                 let origin = Some((key.kind.clone(), object.place.clone()));
                 ranked.push((rank, ObjectEdit { subject: subject.clone(), text, origin, places }));
@@ -197,8 +197,8 @@ fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
 
 /// Returns the name under which the summary shows an object. Returns `None` for an object that was
 /// generated for a Compose project and has no counterpart in the Compose file.
-fn subject_of(object: &Object, is_compose_project: bool) -> Option<String> {
-    if !is_compose_project || object.is_of_compose() {
+fn subject_of(object: &Object, are_generated: bool) -> Option<String> {
+    if !are_generated || object.is_of_compose() {
         return Some(object.report_name());
     }
     match object.kind() {
@@ -250,7 +250,7 @@ fn fields_edited_by_author(
 fn describe(
     object: &Object,
     field: &FieldEdit<'_>,
-    is_compose_project: bool,
+    are_generated: bool,
     redactor: &Redactor,
 ) -> Vec<String> {
     let verb = match field.values {
@@ -270,7 +270,7 @@ fn describe(
         Some(name) => return vec![format!(": {name} changed")],
         // The path of a generated field is not in the Compose file, so it is not shown. An entry
         // under `/data/` is the content of a mounted file, and is described below.
-        None if is_compose_project && !pointer.starts_with("/data/") => {
+        None if are_generated && !pointer.starts_with("/data/") => {
             return vec![" is changed".into()];
         }
         None => redactor.text(short_path(&field.path)),

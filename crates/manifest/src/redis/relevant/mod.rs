@@ -8,7 +8,7 @@ mod system;
 
 use super::stand_in::typos::is_typo_of;
 use crate::{
-    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Platform, Roles, Workload, is_built_in,
     object::{index::service_selects, json::text, selector},
 };
 use redis_conformance_base::products;
@@ -185,7 +185,7 @@ impl<'s> RedisDependencies<'s> {
         let clients = roles.clients.iter().map(|client| &client.id);
         for id in exporters.chain(clients) {
             let has_redis_tools = id.image.family().is_some();
-            if has_redis_tools || !index.get(&id.workload).is_some_and(Object::is_of_compose) {
+            if has_redis_tools || !Platform::of(index.get(&id.workload)).starts_by_name {
                 needed.add_workload(&id.workload);
             }
         }

@@ -84,7 +84,7 @@ pub(crate) use dns::{Dns, DnsAnswer};
 pub use fields::is_field as is_service_field;
 pub use life::{ContainerLifecycle, DependencyCondition, LIFECYCLE_ANNOTATION};
 pub use misplaced::MISPLACED_VOLUME;
-pub use names::{ComposeNames, scaled_services};
+pub use names::Wording;
 pub(crate) use paths::{
     ServiceNames, files_named_in_env, has_default_name, has_redis_image, is_named_for_compose,
     mounted_folders, only_changes, override_of, sources,
@@ -103,7 +103,6 @@ use std::{
     path::{Path, PathBuf},
 };
 pub use volume_names::with_claim_names_of;
-pub use words::in_compose_words;
 
 /// The label by which Docker Compose marks the resources of a service. Its value is the name of the
 /// service.

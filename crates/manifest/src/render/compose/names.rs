@@ -3,8 +3,8 @@
 //! Docker allows names that Kubernetes does not, such as `redis_1`. The objects get a substitute,
 //! such as `redis-1`, and reports show the name as the user wrote it.
 
-use super::variables::strings_mut;
-use crate::{ManifestSet, Object, object::json::every_text};
+use super::{variables::strings_mut, words::in_compose_words};
+use crate::{Object, object::json::every_text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -128,47 +128,78 @@ fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
     })
 }
 
-/// Maps the Kubernetes names that were substituted in a Compose project back to the names that the
-/// user wrote.
+/// The names and terms in which reports speak of a deployment. The default is that of Kubernetes,
+/// and changes no text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ComposeNames(BTreeMap<String, String>);
+#[serde(default)]
+pub struct Wording {
+    /// Whether the terms are those of Docker Compose.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub of_compose: bool,
+    /// The names that the user wrote, by the Kubernetes names that replace them.
+    #[serde(rename = "compose_names", skip_serializing_if = "BTreeMap::is_empty")]
+    written_names: BTreeMap<String, String>,
+    /// The Deployments that stand for services with several containers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    scaled_services: Vec<String>,
+}
 
-impl ComposeNames {
-    pub fn for_set(set: &ManifestSet) -> Self {
-        let written_names = set
-            .objects
-            .iter()
-            .filter(|object| object.name() != object.written_name())
-            .map(|object| (object.name().to_owned(), object.written_name().to_owned()))
-            .collect();
-        Self(written_names)
+impl Wording {
+    pub fn of<'o>(objects: impl IntoIterator<Item = &'o Object>) -> Self {
+        let mut wording = Self::default();
+        for object in objects {
+            let name = object.name();
+            if name != object.written_name() {
+                wording.written_names.insert(name.to_owned(), object.written_name().to_owned());
+            }
+            if object.is_of_compose() {
+                wording.of_compose = true;
+                if object.json["spec"]["replicas"].as_u64().is_some_and(|count| count > 1) {
+                    wording.scaled_services.push(name.to_owned());
+                }
+            }
+        }
+        wording
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Returns the wording for a text about several deployments. It has the names of each, and the
+    /// terms of Compose only if all have them.
+    pub fn shared_by<'w>(wordings: impl IntoIterator<Item = &'w Self>) -> Self {
+        let mut wordings = wordings.into_iter();
+        let mut shared = wordings.next().cloned().unwrap_or_default();
+        for wording in wordings {
+            shared.of_compose &= wording.of_compose;
+            shared.written_names.extend(wording.written_names.clone());
+        }
+        shared
+    }
+
+    /// Returns a message about Kubernetes objects with the user's names and terms.
+    pub fn translate(&self, text: &str) -> String {
+        let text = self.with_written_names(text);
+        if self.of_compose { in_compose_words(&text) } else { text }
     }
 
     /// Puts the written names back into a message that still uses the terms of Kubernetes. For
     /// example, `Service redis-1` becomes `Service redis_1`. The same word elsewhere in the text
     /// stays.
-    pub fn restore(&self, text: &str) -> String {
+    fn with_written_names(&self, text: &str) -> String {
         replace_words(text, |preceding_text, word| {
-            let written_name = self.0.get(word)?;
+            let written_name = self.written_names.get(word)?;
             let names_an_object =
                 OBJECT_NAME_PREFIXES.iter().any(|prefix| preceding_text.ends_with(prefix));
             names_an_object.then_some(written_name.as_str())
         })
     }
 
-    /// Replaces the name of each pod by the name of its service. The pods of the `scaled` services
-    /// keep their names.
-    pub fn without_pods(&self, text: &str, scaled: &[String]) -> String {
+    /// Replaces the name of each pod by the name of its Compose service, unless that has several.
+    pub fn without_pods(&self, text: &str) -> String {
         replace_words(text, |_, word| {
-            let deployment = deployment_of_pod(word)?;
-            if scaled.iter().any(|name| name == deployment) {
+            let deployment = deployment_of_pod(word).filter(|_| self.of_compose)?;
+            if self.scaled_services.iter().any(|name| name == deployment) {
                 return None;
             }
-            Some(self.0.get(deployment).map_or(deployment, String::as_str))
+            Some(self.written_names.get(deployment).map_or(deployment, String::as_str))
         })
     }
 }
@@ -183,16 +214,6 @@ fn deployment_of_pod(pod: &str) -> Option<&str> {
     let has_generated_characters =
         suffix.chars().chain(hash.chars()).all(|letter| GENERATED_CHARACTERS.contains(letter));
     (has_generated_lengths && has_generated_characters).then_some(deployment)
-}
-
-/// Returns the names of the Deployments that stand for services with several containers.
-pub fn scaled_services(set: &ManifestSet) -> Vec<String> {
-    set.objects
-        .iter()
-        .filter(|object| object.is_of_compose())
-        .filter(|object| object.json["spec"]["replicas"].as_u64().is_some_and(|count| count > 1))
-        .map(|object| object.name().to_owned())
-        .collect()
 }
 
 impl Object {
@@ -232,20 +253,25 @@ mod tests {
 
     #[test]
     fn only_names_of_objects_are_restored() {
-        let names = ComposeNames([("redis-server".into(), "redis_server".into())].into());
+        let written_names = [("redis-server".into(), "redis_server".into())].into();
+        let wording = Wording { written_names, ..Wording::default() };
         assert_eq!(
-            names.restore("Run redis-server in Deployment default/redis-server."),
+            wording.translate("Run redis-server in Deployment default/redis-server."),
             "Run redis-server in Deployment default/redis_server."
         );
     }
 
     #[test]
     fn a_pod_is_called_by_its_service_unless_that_has_several() {
-        let names = ComposeNames([("redis-1".into(), "redis_1".into())].into());
+        let wording = Wording {
+            of_compose: true,
+            written_names: [("redis-1".into(), "redis_1".into())].into(),
+            scaled_services: vec!["copy".into()],
+        };
         let text = "redis-1-v5fpmg6fdf-4cq84 crashes: copy-rdh644dfdh-j6hw4 took over, says \
                     watch-j4bvxkpjvd-ldgbc. See my-second-redis.";
         assert_eq!(
-            names.without_pods(text, &["copy".into()]),
+            wording.without_pods(text),
             "redis_1 crashes: copy-rdh644dfdh-j6hw4 took over, says watch. See my-second-redis."
         );
     }

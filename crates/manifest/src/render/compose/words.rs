@@ -41,7 +41,7 @@ const WORDS: [(&str, &str); 8] = [
 
 /// Rewrites a message for a reader of Compose files. Names and paths that only contain a Kubernetes
 /// term stay as they are.
-pub fn in_compose_words(text: &str) -> String {
+pub(super) fn in_compose_words(text: &str) -> String {
     let mut text = text.to_owned();
     for (kubernetes, compose) in PHRASES {
         text = replace_phrase(&text, kubernetes, compose);

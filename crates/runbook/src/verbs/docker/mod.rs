@@ -20,6 +20,7 @@ mod run;
 mod variables;
 
 use super::{CallError, ToolCall, flags::Args};
+use crate::tools::BuiltInTool;
 use containers::{ComposeContainer, DockerNameKind};
 use redis_conformance_manifest::Object;
 use redis_conformance_survival::fault::FaultError;
@@ -84,10 +85,10 @@ struct DockerCommand {
 }
 
 impl DockerCommand {
-    /// Parses the arguments of `docker`, or of `docker-compose` if `is_compose` is set.
-    fn parse(is_compose: bool, words: &[String]) -> Result<Self, CallError> {
+    /// Parses the arguments of `docker` or `docker-compose`.
+    fn parse(tool: BuiltInTool, words: &[String]) -> Result<Self, CallError> {
         let (name_kind, words) = match words {
-            _ if is_compose => (DockerNameKind::ComposeServices, words),
+            _ if tool == BuiltInTool::Compose => (DockerNameKind::ComposeServices, words),
             [first, rest @ ..] if first == "compose" => (DockerNameKind::ComposeServices, rest),
             // `docker container stop` is another spelling of `docker stop`.
             [first, rest @ ..] if first == "container" => (DockerNameKind::DockerContainers, rest),
@@ -214,8 +215,8 @@ fn unknown_command(command: &str) -> CallError {
 /// Returns `None` if the command is supported. It also does so if the reason quotes a shell
 /// variable, as for `docker $ACTION`, because the variable may expand to something that is
 /// supported.
-pub(crate) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
-    match DockerCommand::parse(is_compose, words) {
+pub(crate) fn refusal(tool: BuiltInTool, words: &[String]) -> Option<String> {
+    match DockerCommand::parse(tool, words) {
         Err(CallError::Refused(reason)) if !reason.contains('$') => {
             Some(reason.replacen("was refused", "is not supported", 1))
         }
@@ -223,14 +224,14 @@ pub(crate) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
     }
 }
 
-/// Runs a call of `docker`, or of `docker-compose` if `is_compose` is set.
+/// Runs a call of `docker` or `docker-compose`.
 pub(super) async fn run_docker(
     call: &mut ToolCall,
-    is_compose: bool,
+    tool: BuiltInTool,
     words: &[String],
 ) -> Result<(), CallError> {
     let DockerCommand { name_kind, program, project_flags, verb, args } =
-        DockerCommand::parse(is_compose, words)?;
+        DockerCommand::parse(tool, words)?;
 
     if !call.scope.manifests.objects.iter().any(Object::is_of_compose) {
         return Err(CallError::refused(

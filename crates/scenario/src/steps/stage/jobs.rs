@@ -72,7 +72,7 @@ pub(in crate::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> StepResult
 fn can_run_as_job(workload: &Workload<'_>) -> bool {
     let object = workload.object;
     let is_long_running = workload.lasts();
-    !is_long_running || (object.is_of_compose() && object.restart_policy() != Restart::Always)
+    !is_long_running || (!object.platform().has_jobs && object.restart_policy() != Restart::Always)
 }
 
 /// Finds the job, and checks that the target can run it. The objects that the job refers to were
@@ -324,7 +324,9 @@ impl ScenarioStage {
             // The step itself reports an unknown name.
             let Ok(object) = find(&set, name) else { continue };
             let key = object.key();
-            if object.is_of_compose() && roles.servers().all(|server| server.id.workload != key) {
+            if !object.platform().has_jobs
+                && roles.servers().all(|server| server.id.workload != key)
+            {
                 services.push(key);
             }
         }

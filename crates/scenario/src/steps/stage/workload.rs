@@ -33,8 +33,6 @@ pub struct RedisUnderTest {
     pub(crate) container: String,
     /// The JSON pointer to the pod template; empty for a Pod.
     pub(in crate::steps) template_pointer: String,
-    /// Whether it is a service of a Docker Compose file.
-    pub(in crate::steps) is_from_compose: bool,
     pub(in crate::steps) platform: &'static Platform,
     /// Whether Docker would keep its data in the container itself, without a volume.
     pub(in crate::steps) data_in_container: bool,
@@ -125,7 +123,6 @@ impl RedisUnderTest {
             workload: id.workload.clone(),
             container: id.name.clone(),
             template_pointer: workload.template.to_owned(),
-            is_from_compose: object.is_of_compose(),
             platform: object.platform(),
             data_in_container: object.has_data_in_container(),
         })

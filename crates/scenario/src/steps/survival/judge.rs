@@ -15,9 +15,7 @@ use crate::steps::{
     survival::{deploy, workers},
 };
 use redis_conformance_base::open_files;
-use redis_conformance_manifest::{
-    ObjectIndex, Remark, RemarkKind, Workload, compose::scaled_services,
-};
+use redis_conformance_manifest::{ObjectIndex, Remark, RemarkKind, Workload, compose::Wording};
 use redis_conformance_observation::{
     check::check,
     events::Event,
@@ -65,12 +63,10 @@ impl World {
 
     /// Returns a row for the table of events that names the Redis, but has no measurements yet.
     pub(super) fn empty_event_row(&self, event: Event, fate: Fate) -> Survival {
-        let scaled_services = self.stage.set().map(|set| scaled_services(&set)).unwrap_or_default();
-        let compose_names = self
-            .stage
-            .applications()
-            .map(|applications| applications.compose_names.clone())
-            .unwrap_or_default();
+        let wording = match self.stage.applications() {
+            Ok(applications) => applications.wording.clone(),
+            Err(_) => Wording::default(),
+        };
         let case = &self.stage.case;
         // The report may list the failover of this Redis under another workload.
         let failover_under = case
@@ -96,20 +92,13 @@ impl World {
             down_ms: None,
             causes: Vec::new(),
             pods: BTreeMap::new(),
-            details: Details {
-                compose_names,
-                scaled_services,
-                failover_under,
-                represents,
-                ..Details::default()
-            },
+            details: Details { wording, failover_under, represents, ..Details::default() },
         };
 
         // If the manifests have no Redis, these fields stay empty. The row's `reason` will then say
         // what the manifests hold instead.
         if let Ok(redis) = self.stage.redis() {
-            if redis.is_from_compose {
-                row.details.of_compose = true;
+            if row.details.wording.of_compose {
                 row.compose = self.compose_commands(event, &redis);
             }
             row.details.defined_in = self.other_file_of(&redis);

@@ -14,7 +14,7 @@
 //! Most mutants here call `set_mistake`, which switches on a bug in the example server that plays
 //! an MCP server. `servers/mistake.rs` describes each bug.
 
-use redis_conformance_manifest::{ManifestSet, Object};
+use redis_conformance_manifest::ManifestSet;
 use redis_conformance_plan::mutants::{
     Change, Killer, Mutant,
     change::{
@@ -172,8 +172,7 @@ pub(in crate::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S8",
         what: "the volume redis-data is left out of the Compose file",
         change: Change::Objects(|manifests| {
-            let is_compose = manifests.objects.iter().any(Object::is_of_compose);
-            is_compose && claim_becomes_empty_dir(manifests)
+            !manifests.platform().has_claims && claim_becomes_empty_dir(manifests)
         }),
         killer: Killer {
             step: "works for the tenant \"fedfina\" as before",
