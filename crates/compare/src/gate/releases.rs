@@ -85,7 +85,7 @@ pub(super) async fn render(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) {
 
     // Two releases clash if the Redis of one would replace that of the other. They are then meant
     // for different clusters and are no real neighbours, so render again without the neighbours.
-    if sides.iter().flat_map(ComparedSide::releases).any(|(_, releases)| releases.has_clash()) {
+    if sides.iter().flat_map(ComparedSide::releases).any(|(_, releases)| releases.has_clash) {
         render_both(sides, &candidates, &selected).await;
     }
 }

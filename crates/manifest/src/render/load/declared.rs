@@ -16,8 +16,8 @@ use crate::{
     },
     render::{
         release::{
-            AppliedFolder, GitOpsTool, Installs, ReleaseDeclaration, files_with_variables,
-            may_declare_release,
+            AppliedFolder, GitOpsTool, Installs, ReleaseDeclaration, ReleaseFailure,
+            files_with_variables, may_declare_release,
         },
         sources::{find_releases, find_releases_below},
     },
@@ -272,11 +272,11 @@ impl Loader {
                 }
                 match self.merge_nested(result, &mut installed)? {
                     Ok(()) => mark_folder_as_read(declaration, folder, pending, used_paths),
-                    Err(reason) => self.releases.leave_out_folder(
+                    Err(failure) => self.releases.leave_out_folder(
                         declaration,
                         folder,
                         siblings,
-                        &reason,
+                        failure,
                         &mut installed,
                     ),
                 }
@@ -369,15 +369,15 @@ impl Loader {
         &mut self,
         result: NestedResult,
         installed: &mut ManifestSet,
-    ) -> Result<Result<(), String>, ManifestError> {
+    ) -> Result<Result<(), ReleaseFailure>, ManifestError> {
         let (set, releases) = match result {
             Ok(loaded) => loaded,
             Err(error) if self.guard.check().is_err() => return Err(error),
-            Err(error) => return Ok(Err(error.to_string())),
+            Err(error) => return Ok(Err(error.to_string().into())),
         };
         let set = match Releases::refuse_clash(set, installed) {
             Ok(set) => set,
-            Err(reason) => return Ok(Err(reason)),
+            Err(failure) => return Ok(Err(failure)),
         };
 
         installed.append(set);
@@ -414,8 +414,8 @@ impl Loader {
                 let result = loader.install(&declarations, &mut siblings).await;
                 let result = result.map(|set| (set, loader.releases));
 
-                if let Err(reason) = self.merge_nested(result, installed)? {
-                    self.releases.leave_out(first, &siblings.objects, &reason, installed);
+                if let Err(failure) = self.merge_nested(result, installed)? {
+                    self.releases.leave_out(first, &siblings.objects, &failure, installed);
                 }
             }
             Ok(())

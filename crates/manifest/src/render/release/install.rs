@@ -30,10 +30,18 @@ use tokio::sync::Mutex;
 /// How many releases are pulled and rendered at the same time.
 const MAX_CONCURRENT_RELEASES: usize = 8;
 
-/// The beginning of the error for a *clash*: a release whose Redis has the same name as that of
-/// another release, and would replace it. Errors are plain texts here, so a clash is recognised by
-/// these words.
-const CLASH_MESSAGE_START: &str = "another release has the same";
+/// Why the objects of a release are not added to the set.
+pub(crate) struct ReleaseFailure {
+    reason: String,
+    /// Its Redis has the same name as that of another release, and would replace it.
+    is_clash: bool,
+}
+
+impl From<String> for ReleaseFailure {
+    fn from(reason: String) -> Self {
+        Self { reason, is_clash: false }
+    }
+}
 
 /// The results of rendering the releases of one manifest set.
 #[derive(Debug, Default)]
@@ -45,6 +53,8 @@ pub struct Releases {
     pub(super) installed: Vec<InstalledRelease>,
     /// The releases and objects that may have a Redis and cannot be tested.
     pub untested: Vec<Untested>,
+    /// Whether a release is untested because its Redis would replace that of another release.
+    pub has_clash: bool,
     /// The releases that cannot be rendered and mention no Redis.
     pub left_out: Vec<Untested>,
     /// All declared releases, including those that are not selected.
@@ -303,6 +313,7 @@ impl Releases {
     pub(crate) fn append(&mut self, mut other: Self) {
         self.installed.append(&mut other.installed);
         self.untested.append(&mut other.untested);
+        self.has_clash |= other.has_clash;
         self.left_out.append(&mut other.left_out);
         self.declared.append(&mut other.declared);
         self.owned.append(&mut other.owned);
@@ -395,7 +406,7 @@ impl Releases {
 
         for (declaration, result) in declarations.iter().zip(results) {
             let Some(result) = result else { continue };
-            let result = result.and_then(|(installed, set)| {
+            let result = result.map_err(ReleaseFailure::from).and_then(|(installed, set)| {
                 Ok((installed, Self::refuse_clash(set, combined_set)?))
             });
 
@@ -405,9 +416,8 @@ impl Releases {
                 }
                 // For example, an operator's chart cannot be pulled. Its name mentions Redis, but
                 // it runs none, so it is not reported as untested.
-                Err(reason)
-                    if !reason.contains(CLASH_MESSAGE_START)
-                        && runs_no_redis(declaration, options) =>
+                Err(ReleaseFailure { reason, is_clash: false })
+                    if runs_no_redis(declaration, options) =>
                 {
                     self.leave_out_without_redis(
                         declaration,
@@ -416,7 +426,9 @@ impl Releases {
                         combined_set,
                     );
                 }
-                Err(reason) => self.leave_out(declaration, sibling_objects, &reason, combined_set),
+                Err(failure) => {
+                    self.leave_out(declaration, sibling_objects, &failure, combined_set);
+                }
             }
         }
     }
@@ -450,19 +462,16 @@ impl Releases {
         declaration: &ReleaseDeclaration,
         folder: &AppliedFolder,
         sibling_objects: &[Object],
-        reason: &str,
+        mut failure: ReleaseFailure,
         set: &mut ManifestSet,
     ) {
         // Our messages give their remedy after a semicolon. One is added if there is none and the
         // declaration changes the folder, such as by patches, because either may be at fault.
-        let has_remedy = reason.contains("; ");
-        let remedy = if folder.overlay.is_empty() || has_remedy {
-            ""
-        } else {
-            "; correct the folder or what this declaration changes in it"
-        };
+        if !folder.overlay.is_empty() && !failure.reason.contains("; ") {
+            failure.reason.push_str("; correct the folder or what this declaration changes in it");
+        }
         self.unread_folders.push((folder.clone(), declaration.subject()));
-        self.leave_out(declaration, sibling_objects, &format!("{reason}{remedy}"), set);
+        self.leave_out(declaration, sibling_objects, &failure, set);
     }
 
     /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as
@@ -471,13 +480,15 @@ impl Releases {
         &mut self,
         declaration: &ReleaseDeclaration,
         sibling_objects: &[Object],
-        reason: &str,
+        ReleaseFailure { reason, is_clash }: &ReleaseFailure,
         set: &mut ManifestSet,
     ) {
+        self.has_clash |= is_clash;
+
         let folder_files = declaration.folder().into_iter().flat_map(AppliedFolder::files);
         let mut paths = declaration.paths().into_iter().chain(folder_files);
         let may_have_redis = declaration.suggests_redis
-            || reason.contains(CLASH_MESSAGE_START)
+            || *is_clash
             || paths.any(|path| has_redis_below(&path, &declaration.root));
 
         if may_have_redis {
@@ -501,25 +512,21 @@ impl Releases {
         set.remark(declaration.place.clone(), remark);
     }
 
-    /// Whether a release is untested because its Redis would replace that of another release.
-    pub fn has_clash(&self) -> bool {
-        self.untested.iter().any(|untested| untested.reason.contains(CLASH_MESSAGE_START))
-    }
-
     /// Returns the objects of a release, or an error if its Redis would replace one of `earlier`.
     /// That happens when one folder has the releases of two environments. A release that only
     /// repeats objects of `earlier` is no clash.
     pub(crate) fn refuse_clash(
         set: ManifestSet,
         earlier: &ManifestSet,
-    ) -> Result<ManifestSet, String> {
+    ) -> Result<ManifestSet, ReleaseFailure> {
         for redis in Roles::of(&set).redis {
             let workload = redis.server.id.workload;
             if earlier.get(&workload).is_some() && adds_or_changes_objects(&set, earlier) {
-                return Err(format!(
-                    "{CLASH_MESSAGE_START} {} {}; test this file or its folder by itself",
+                let reason = format!(
+                    "another release has the same {} {}; test this file or its folder by itself",
                     workload.kind, workload.name
-                ));
+                );
+                return Err(ReleaseFailure { reason, is_clash: true });
             }
         }
         Ok(set)

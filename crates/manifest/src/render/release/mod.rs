@@ -47,6 +47,7 @@ pub use effective_values::EffectiveValues;
 pub(crate) use folder::{AppliedFolder, GitOpsTool};
 pub use given_secrets::GivenSecrets;
 pub(crate) use helmfile::{files_in as helmfiles_in, is_helmfile};
+pub(crate) use install::ReleaseFailure;
 pub use install::Releases;
 pub(crate) use kustomize::read as of_kustomization;
 pub use ownership::{ObjectRemoval, OwnedObjects, OwningRelease};
