@@ -171,7 +171,7 @@ impl Text {
     }
 
     /// Returns the text that is one of the two. Their common beginning stays certain.
-    pub(crate) fn either(first: &Self, second: &Self) -> Self {
+    pub fn either(first: &Self, second: &Self) -> Self {
         let common = first.0.iter().zip(&second.0).take_while(|(one, other)| one == other).count();
         let mut pieces = first.0[..common].to_vec();
         if common == first.0.len().max(second.0.len()) {

@@ -65,7 +65,7 @@ fn differences(path: &Path, settings: &[(&str, String)]) -> Option<Vec<String>> 
     let report = repository.run("verify own --format json").json();
     let scenario = &report["guarantees"][0]["scenarios"][0];
     let has_started = scenario["steps"].as_array()?.len() > 1;
-    let difference = (scenario["outcome"] == "failed").then(|| scenario["message"].to_string());
+    let difference = (scenario["outcome"] != "passed").then(|| scenario.to_string());
     has_started.then(|| Vec::from_iter(difference))
 }
 

@@ -121,6 +121,11 @@ fn a_system_may_list_plain_manifests() {
 #[rstest]
 #[case::once("$master 6379", "$master 6379", true)]
 #[case::with_a_default("$master 6379", "${master:-stock-0.stock} 6379", false)]
+#[case::with_a_fallback(
+    "master=",
+    r#"master=; for h in a b; do m=$(redis-cli -h $h role); [ "$m" ] && master=$m; done; [ "$master" ] || master=stock-0.stock; other="#,
+    false
+)]
 #[case::with_a_wait(
     "master=",
     "until redis-cli -h stock-1.stock ping; do sleep 1; done; master=",

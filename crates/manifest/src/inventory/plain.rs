@@ -12,7 +12,7 @@
 use super::{CandidateKind, DeploymentCandidate, rendered::RenderedPaths};
 use crate::{
     LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
-    object::{files, json},
+    object::{files, index::service_selects},
     redis::{redis_content::is_about_redis, untested},
     render::{
         plan::{RenderPlan, hints_at_redis},
@@ -20,10 +20,9 @@ use crate::{
     },
 };
 use redis_conformance_base::{products::mentions_redis, root::Under as _};
-use serde_json::{Map, Value};
 use std::{
     cell::{LazyCell, OnceCell},
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs,
     path::{Path, PathBuf},
     sync::OnceLock,
@@ -414,6 +413,8 @@ impl<'a> Grouping<'a> {
         let lone_followers: Vec<&PlainFile> =
             others.extract_if(.., |file| is_lone_follower(file, &main_files)).collect();
 
+        let masters = masters_of_followers(&main_files, &others);
+
         // The files that already belong to a candidate, and must not start another one.
         let mut taken: BTreeSet<&Path> = BTreeSet::new();
         for &file in main_files.iter().chain(&lone_followers) {
@@ -430,8 +431,9 @@ impl<'a> Grouping<'a> {
                 neighbors.extend(followers.filter(|other| !taken.contains(other.path.as_path())));
             }
             if file.has_redis() {
-                let is_free =
-                    |other: &&PlainFile| !follows_another(other, file, &main_files, &others);
+                let is_free = |other: &&PlainFile| {
+                    masters.get(other.path.as_path()).is_none_or(|it| it.contains(&*file.path))
+                };
                 neighbors.extend(others.iter().copied().filter(is_free));
             }
 
@@ -581,18 +583,23 @@ fn is_lone_follower(file: &PlainFile, main_files: &[&PlainFile]) -> bool {
     !has_master || main_files.iter().any(|&main| are_alternatives(&[main, file]))
 }
 
-/// Whether a file has replicas or Sentinels of another main file than `main`. `others` may hold
-/// the Services by which they name their master.
-fn follows_another(
-    file: &PlainFile,
-    main: &PlainFile,
-    main_files: &[&PlainFile],
-    others: &[&PlainFile],
-) -> bool {
-    file.content() == FileContent::Followers
-        && main_files.len() > 1
-        && !follows(file, main, others)
-        && main_files.iter().any(|other| follows(file, other, others))
+/// Returns the main files that each file of replicas or Sentinels follows, if there is a choice and
+/// it follows any. `others` may hold the Services by which they name their master.
+fn masters_of_followers<'f>(
+    main_files: &[&'f PlainFile],
+    others: &[&'f PlainFile],
+) -> BTreeMap<&'f Path, BTreeSet<&'f Path>> {
+    let mut masters: BTreeMap<&Path, BTreeSet<&Path>> = BTreeMap::new();
+    if main_files.len() < 2 {
+        return masters;
+    }
+
+    for &file in others.iter().filter(|file| file.content() == FileContent::Followers) {
+        for &main in main_files.iter().filter(|main| follows(file, main, others)) {
+            masters.entry(&file.path).or_default().insert(&main.path);
+        }
+    }
+    masters
 }
 
 fn follows(followers: &PlainFile, main: &PlainFile, others: &[&PlainFile]) -> bool {
@@ -611,16 +618,9 @@ fn follows(followers: &PlainFile, main: &PlainFile, others: &[&PlainFile]) -> bo
 fn has_service_for(services: &PlainFile, file: &PlainFile) -> bool {
     let mut services = services.written_objects().iter().filter(|it| it.kind() == "Service");
     services.any(|service| {
-        let selector = json::map(&service.json, "/spec/selector");
         let mut workloads = file.written_objects().iter().filter_map(Workload::of);
-        !selector.is_empty() && workloads.any(|workload| has_labels(&workload, selector))
+        workloads.any(|workload| service_selects(service, &workload))
     })
-}
-
-fn has_labels(workload: &Workload<'_>, wanted: &Map<String, Value>) -> bool {
-    let pointer = format!("{}/metadata/labels", workload.template);
-    let labels = json::map(&workload.object.json, &pointer);
-    wanted.iter().all(|(name, value)| labels.get(name) == Some(value))
 }
 
 /// Keeps the neighbors that redefine no object of `file`, and none of an earlier neighbor. Those

@@ -112,9 +112,7 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
     let is_in_redis_pod =
         facts.roles.redis.iter().any(|redis| redis.server.id.workload == server.id.workload);
     let monitors_only_variables = server.configured_masters().all(|host| host.starts_with('$'));
-    // One path through the script writes `sentinel monitor NAME PORT QUORUM`.
-    let mut lines = server.config.settings("sentinel").iter();
-    let may_lack_host = lines.any(|line| line.values.len() == 4 && line.values[0] == "monitor");
+    let may_lack_host = may_write_no_host(sentinel);
     let has_looked_up_host = monitors_only_variables || may_lack_host;
     if is_in_redis_pod || !has_looked_up_host || facts.may_run(server, may_wait_or_fail) {
         return None;
@@ -140,6 +138,20 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
                master once, and goes on without an answer";
     let source = FactSource::inferred("both are applied together");
     Some(Explanation::new(server, message).at(master_query.place.clone()).with_fact_source(source))
+}
+
+/// Whether one path through the script writes `sentinel monitor NAME PORT QUORUM`, and none has a
+/// fixed host to fall back on.
+fn may_write_no_host(sentinel: &Sentinel) -> bool {
+    let mut lacks_host = false;
+    for line in sentinel.server.config.settings("sentinel") {
+        match &line.values[..] {
+            [word, _, _, _] if word == "monitor" => lacks_host = true,
+            [word, _, host, _, _] if word == "monitor" && !host.starts_with('$') => return false,
+            _ => {}
+        }
+    }
+    lacks_host
 }
 
 /// Whether the command itself has the words `sentinel monitor`. A call such as `sh -c '…'` does not

@@ -14,16 +14,30 @@ use redis_conformance_verdicts::{
     redaction::redact_finding,
     survival::Fate,
 };
+use std::collections::BTreeMap;
 
-/// Whether an error kept all events of a subject from running, so that the run could neither
-/// confirm nor refute the other findings of `check`.
+/// Whether an error kept all events of a Redis from running, so that the run could neither confirm
+/// nor refute the other findings of `check` about it.
 pub fn is_stopped_by_error(verdict: &Verdict, subject: &Subject) -> bool {
-    let mut scenarios = verdict.scenarios.iter().filter(|it| it.system == subject.system.name);
+    let scenarios = verdict.scenarios.iter().filter(|it| it.system == subject.system.name);
     let has_error = scenarios
         .clone()
         .flat_map(ScenarioResult::findings)
         .any(|it| it.severity == Severity::Error);
-    has_error && scenarios.all(|it| it.survival.as_ref().is_none_or(|it| it.fate == Fate::NotTried))
+    let reached = reached_redis(scenarios);
+    has_error && (reached.is_empty() || reached.values().any(|is_reached| !is_reached))
+}
+
+/// Returns each Redis of the table of events, and whether any event has hit it.
+fn reached_redis<'s>(
+    scenarios: impl IntoIterator<Item = &'s ScenarioResult>,
+) -> BTreeMap<&'s str, bool> {
+    let mut reached = BTreeMap::new();
+    for row in scenarios.into_iter().filter_map(|scenario| scenario.survival.as_ref()) {
+        let never_ran = row.fate == Fate::NeverStarts && row.acknowledged == 0;
+        *reached.entry(row.redis.as_str()).or_default() |= row.fate != Fate::NotTried && !never_ran;
+    }
+    reached
 }
 
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
@@ -48,6 +62,11 @@ pub async fn add_other_findings(
 
     let mut predictions =
         unreported_predictions(subject, &manifests, &scenarios, &reported, redactor).await;
+    let reached = reached_redis(scenarios.iter().copied());
+    let has_only_events = scenarios.iter().all(|scenario| scenario.survival.is_some());
+    if has_only_events && reached.values().any(|is_reached| *is_reached) {
+        predictions.retain(|finding| reached.get(finding.subject.as_str()) == Some(&false));
+    }
     for finding in &mut predictions {
         finding.accepted = reason_for_acceptance(subject, finding);
         if finding.accepted.is_some() || !is_whole_run {

@@ -674,7 +674,10 @@ pub(super) fn check_all_are_lost(
     }
 
     fault_caveats::qualify_total_loss(world);
-    world.stage.case.subject.shown_use.record_promised_loss();
+    // A loss despite lasting storage comes from the scenario, which may have deleted that storage.
+    if world.describe_persistent_storage().is_none() {
+        world.stage.case.subject.shown_use.record_promised_loss();
+    }
     world.premises.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())

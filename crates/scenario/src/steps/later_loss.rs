@@ -11,7 +11,7 @@ use redis_conformance_manifest::{
     Container, ObjectIndex, Roles,
     roles::{HostCall, Script, ScriptCommand, Server, has_words},
 };
-use redis_conformance_shell::{KeyDeletion, leading_name, written_commands};
+use redis_conformance_shell::{KeyDeletion, Operator, leading_name, written_commands};
 use redis_conformance_survival::run::peers;
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
@@ -247,9 +247,18 @@ fn is_cron_entry(line: &str) -> bool {
 
 /// Whether the text of a shell script empties a database, or lists and removes keys.
 fn deletes_with_redis_cli(script: &str) -> bool {
-    // `-cli ` matches `redis-cli` and the clients of its forks, also in a quoted part of a crontab.
-    let mut calls = Vec::from_iter(written_commands(script).iter().map(|it| it.words.join(" ")));
-    calls.retain(|call| call.contains("-cli "));
+    // `-cli` matches `redis-cli` and the clients of its forks, also in a quoted part of a crontab.
+    let mut calls = Vec::new();
+    let mut is_before_call = false;
+    for command in written_commands(script).into_iter().rev() {
+        let words = command.words.join(" ");
+        is_before_call =
+            words.contains("-cli") || (is_before_call && command.followed_by == Operator::Pipe);
+        if is_before_call {
+            calls.push(words);
+            calls.extend(command.input_text);
+        }
+    }
 
     let requests = calls.join("\n");
     let lists_keys = LIST_COMMANDS.iter().any(|name| has_words(&requests, name));
@@ -274,6 +283,14 @@ fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[rstest::rstest]
+    #[case("0 3 * * * echo FLUSHALL | redis-cli -h redis", true)]
+    #[case("redis-cli -h redis <<END\nFLUSHDB\nEND", true)]
+    #[case("echo never FLUSHALL; redis-cli ping", false)]
+    fn the_input_of_a_call_deletes_too(#[case] script: &str, #[case] expected: bool) {
+        assert_eq!(deletes_with_redis_cli(script), expected);
+    }
 
     #[rstest::rstest]
     #[case::python("redis.from_url(url).flushdb()", true)]

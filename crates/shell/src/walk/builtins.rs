@@ -58,7 +58,8 @@ impl Walker<'_> {
                 let script = Text::new(pieces.join(" "), words[0].location.line_above());
                 self.walk_in_this_shell(&script, index);
             }
-            "." | "source" => self.source_file(arguments, index),
+            "." => self.source_file(arguments, index),
+            "source" => self.walk_bash_form(|walker| walker.source_file(arguments, index)),
             _ => return false,
         }
         true
@@ -162,7 +163,9 @@ impl Walker<'_> {
         if is_name(name) {
             self.export(name);
         }
-        self.state.process.has_hidden_changes |= has_unresolved_part(name);
+        if has_unresolved_part(name) {
+            self.forget_all();
+        }
     }
 
     fn change_directory(&mut self, words: &[Word]) {

@@ -38,7 +38,7 @@ impl Walker<'_> {
 
         let holds = any(alternatives).filter(|_| self.may_decide())?;
         let needs_bash = texts[0] == "[[" || operands.contains(&"==");
-        let may_be_refused = needs_bash && !self.scope.has_bash_tests;
+        let may_be_refused = needs_bash && !self.scope.has_bash_forms;
         if holds && may_be_refused { None } else { Some(holds) }
     }
 

@@ -10,6 +10,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// What compiling a pattern takes from the budget.
 pub(super) const COST_OF_PATTERN: usize = 4096;
+/// How many folders of a path are searched for one with unknown content.
+const MAX_FOLDERS: usize = 16;
 
 /// What is at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +30,7 @@ pub enum Entry {
 /// The changes that scripts have made to files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
-    /// By [`Machine::shared_path`].
+    /// By [`Machine::shared_path`]. `FOLDER/*` stands for the other paths below a folder.
     changes: BTreeMap<String, Arc<Change>>,
     /// Whether a program that is not modelled has run, and may have created any file.
     may_have_others: bool,
@@ -48,13 +50,21 @@ impl Files {
 
     /// Returns what a machine has at an absolute path.
     pub fn entry(&self, machine: &dyn Machine, path: &str) -> Entry {
-        if let Some(change) = self.changes.get(&machine.shared_path(path)) {
+        let key = machine.shared_path(path);
+        if let Some(change) = self.changes.get(&key) {
             return change.entry.clone();
         }
         match machine.entry(path) {
+            Entry::Missing | Entry::Leftover if self.is_in_unknown_folder(&key) => Entry::Unknown,
             Entry::Missing if self.may_have_others => Entry::Leftover,
             entry => entry,
         }
+    }
+
+    fn is_in_unknown_folder(&self, key: &str) -> bool {
+        let folders = key.match_indices('/').take(MAX_FOLDERS).map(|(end, _)| &key[..end]);
+        let mut contents = folders.filter_map(|folder| self.changes.get(&format!("{folder}/*")));
+        contents.any(|change| change.entry == Entry::Unknown)
     }
 
     /// Returns the files for the next container, which shares only volumes with this one.
@@ -203,18 +213,35 @@ impl Walker<'_> {
         }
     }
 
-    /// Records that a command which is not understood may have written to a path.
+    /// Records that a command which is not understood may have written to a path or a pattern.
     pub(super) fn doubt_file(&mut self, path: &Word, command: &str) {
-        let absolute = self.absolute_path(&path.text);
-        match self.entry(&absolute) {
-            Entry::File(_) | Entry::OptionalFile(_) => {
-                self.append_to_file(&absolute, &unknown_last_line(command, &path.location));
+        let line = unknown_last_line(command, &path.location);
+        for absolute in self.paths_of(&path.text).0 {
+            match self.entry(&absolute) {
+                Entry::File(_) | Entry::OptionalFile(_) => self.append_to_file(&absolute, &line),
+                Entry::Folder if !path.text.is_empty() => self.doubt_folder(&absolute, &line),
+                Entry::Missing | Entry::Leftover if path.text.contains(['/', '.']) => {
+                    self.set_entry(&absolute, Entry::Unknown);
+                    self.doubt_folder(&absolute, &line);
+                }
+                _ => {}
             }
-            Entry::Missing | Entry::Leftover if path.text.contains(['/', '.']) => {
-                self.set_entry(&absolute, Entry::Unknown);
-            }
-            _ => {}
         }
+    }
+
+    /// Records that a folder may hold any file, and appends a line to the written files in it.
+    pub(super) fn doubt_folder(&mut self, absolute: &str, line: &Text) {
+        self.spend(self.state.files.len());
+        let folder = format!("{}/", self.machine.shared_path(absolute).trim_end_matches('/'));
+        for (path, change) in &mut self.state.files.changes {
+            if path.starts_with(&folder)
+                && let Entry::File(text) | Entry::OptionalFile(text) =
+                    &mut Arc::make_mut(change).entry
+            {
+                text.append(line);
+            }
+        }
+        self.set_entry(&format!("{}/*", absolute.trim_end_matches('/')), Entry::Unknown);
     }
 
     /// Removes a file, or a folder with the written files in it.

@@ -181,8 +181,8 @@ struct Walker<'m> {
 struct Scope {
     source: Rc<Source>,
     shell: ShellBehavior,
-    /// Whether the shell has `[[` and `==`. Debian's `sh` fails at both.
-    has_bash_tests: bool,
+    /// Whether the shell has `[[`, `==`, `+=` and `source`. Debian's `sh` fails at each.
+    has_bash_forms: bool,
     sink: Sink,
     branch: Option<usize>,
     parent: ParentProcess,

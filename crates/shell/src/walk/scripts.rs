@@ -113,7 +113,9 @@ impl Walker<'_> {
         let starts_unknown_line = |(lines, _): &(&str, _)| {
             lines.lines().any(|line| line.trim_start().starts_with(UNRESOLVED_START))
         };
-        self.state.process.has_hidden_changes |= text.all_lines().iter().any(starts_unknown_line);
+        if text.all_lines().iter().any(starts_unknown_line) {
+            self.forget_all();
+        }
         self.scoped(|walker| {
             walker.scope.shell = ShellBehavior::Stays;
             walker.walk_script(text);
@@ -130,6 +132,23 @@ impl Walker<'_> {
         self.commands[index].unread_script = Some(path.clone());
         self.state.process.has_hidden_changes = true;
         self.state.status = None;
+
+        // A library of the image defines functions and defaults. Another file is there to override.
+        let is_library = path.text.ends_with(".sh")
+            && self.entry(&self.absolute_path(&path.text)) == Entry::Unknown;
+        if !is_library {
+            self.forget_all();
+        }
+    }
+
+    /// Calls `walk` for a form that Debian's `sh` lacks. That shell reports it and goes on.
+    pub(super) fn walk_bash_form(&mut self, walk: impl FnOnce(&mut Self)) {
+        if self.scope.has_bash_forms || self.machine.has_busybox_shell() != Some(false) {
+            return walk(self);
+        }
+        let skipped = self.fork(None);
+        walk(self);
+        self.join(Some(skipped));
     }
 
     /// Follows the script that a command runs, through a shell or by its path. Returns whether
@@ -203,8 +222,12 @@ impl Walker<'_> {
             let parent = std::mem::take(&mut walker.state.process);
             let mut variables = parent.variables;
             variables.retain(|name, variable| variable.is_exported || name == DIRECTORY);
-            let has_hidden_changes = parent.has_hidden_changes;
-            walker.state.process = Process { variables, has_hidden_changes, ..Process::default() };
+            walker.state.process = Process {
+                variables,
+                has_hidden_changes: parent.has_hidden_changes,
+                has_hidden_values: parent.has_hidden_values,
+                ..Process::default()
+            };
             walker.set_options(options);
             walker.set(ARGUMENTS, arguments.to_vec());
             if !name.is_empty() {
@@ -213,7 +236,7 @@ impl Walker<'_> {
 
             walker.scope.is_in_block = false;
             walker.scope.handles_failure = false;
-            walker.scope.has_bash_tests = matches!(shell, "ash" | "bash" | "busybox")
+            walker.scope.has_bash_forms = matches!(shell, "ash" | "bash" | "busybox")
                 || (shell == "sh" && walker.machine.has_busybox_shell() == Some(true));
             walker.walk_script(text);
             walker.list_uncalled_functions(outer_functions);

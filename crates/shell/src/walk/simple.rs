@@ -91,7 +91,11 @@ impl Walker<'_> {
 
         if words.is_empty() {
             for assignment in assignments {
-                self.assign(assignment);
+                if appends_text(assignment) {
+                    self.walk_bash_form(|walker| walker.assign(assignment));
+                } else {
+                    self.assign(assignment);
+                }
             }
             self.input = None;
             self.redirect(&command.redirects);
@@ -289,6 +293,12 @@ impl Walker<'_> {
 
 pub(super) fn is_assignment(word: &WordNode) -> bool {
     split_assignment(word.plain_start()).is_some()
+}
+
+/// Whether an assignment is `NAME+=text`.
+fn appends_text(word: &WordNode) -> bool {
+    let is_array = matches!(word.parts.last().map(|part| &part.kind), Some(PartKind::Array(_)));
+    !is_array && split_assignment(word.plain_start()).is_some_and(|(name, _)| name.ends_with('+'))
 }
 
 /// Returns the `NAME` of `NAME`, `NAME=value` or `NAME+=value`.

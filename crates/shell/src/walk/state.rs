@@ -45,6 +45,8 @@ pub(super) struct Process {
     pub(super) functions: BTreeMap<String, Rc<Function>>,
     /// Whether a text that could not be read may have changed any variable.
     pub(super) has_hidden_changes: bool,
+    /// Whether such a text may have replaced the values of the container's variables too.
+    pub(super) has_hidden_values: bool,
     /// `set -a`
     pub(super) exports_all: bool,
     /// `set -e`
@@ -175,6 +177,7 @@ impl Walker<'_> {
             process.has_hidden_changes |= !Rc::ptr_eq(kept, function);
         }
         process.has_hidden_changes |= earlier.has_hidden_changes;
+        process.has_hidden_values |= earlier.has_hidden_values;
         process.exits_at_failure &= earlier.exits_at_failure;
     }
 
@@ -184,7 +187,8 @@ impl Walker<'_> {
     /// Unresolved options of a server could set anything. So a variable with options keeps its
     /// values while `spares_options` is set, in the hope that no further ones appear.
     pub(super) fn forget_changes_since(&mut self, before: &Process, spares_options: bool) -> bool {
-        let mut differs = self.state.process.has_hidden_changes != before.has_hidden_changes;
+        let mut differs = self.state.process.has_hidden_changes != before.has_hidden_changes
+            || self.state.process.has_hidden_values != before.has_hidden_values;
         for name in changed_variables(&self.state.process, before) {
             let old = self.variable_in(before, &name);
             let new = self.variable(&name);
@@ -213,7 +217,9 @@ impl Walker<'_> {
             text = self.machine.variable(name);
         }
         let is_exported = text.is_some();
-        if text.is_none() && process.has_hidden_changes && is_name(name) {
+        let is_hidden =
+            if is_exported { process.has_hidden_values } else { process.has_hidden_changes };
+        if is_hidden && is_name(name) {
             text = Some(mark_unresolved(name));
         }
         let value = Vec::from_iter(text.map(|text| Word::new(text, &Location::default())));
@@ -240,6 +246,17 @@ impl Walker<'_> {
 
     pub(super) fn forget(&mut self, name: &str) {
         self.set(name, common_value(name, &[]));
+    }
+
+    /// Makes each variable unresolved, after a text that could not be read.
+    pub(super) fn forget_all(&mut self) {
+        let names = Vec::from_iter(self.state.process.variables.keys().cloned());
+        self.spend(names.len() * size_of::<Word>());
+        for name in names.iter().filter(|name| is_name(name)) {
+            self.forget(name);
+        }
+        self.state.process.has_hidden_changes = true;
+        self.state.process.has_hidden_values = true;
     }
 
     pub(super) fn export(&mut self, name: &str) {

@@ -1,7 +1,11 @@
 //! Models the tools with which start scripts build a configuration, such as `echo`, `cat` and `cp`.
 //! Any other program prints an unresolved line, and may change the files that it is given.
 
-use super::{Entry, Walker, files::file_name, parent::Launch};
+use super::{
+    Entry, Walker,
+    files::{file_name, unknown_last_line},
+    parent::Launch,
+};
 use crate::{
     text::{Location, Text, Word, unescape},
     unresolved::{has_unresolved_part, mark_unresolved},
@@ -19,6 +23,14 @@ const READERS: &str = "awk base64 basename cmp command cut date df diff dig dirn
 
 fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|other| other == name)
+}
+
+fn may_change_files(words: &[Word]) -> bool {
+    let name = file_name(&words[0].text);
+    // As in `find /data ! -user redis -exec chown redis {} +`.
+    let sets_owners =
+        name == "find" && words.iter().any(|word| is_among(SILENT_PROGRAMS, &word.text));
+    !is_among(READERS, name) && !products::is_redis_with_suffix(name, "-cli") && !sets_owners
 }
 
 impl Walker<'_> {
@@ -74,7 +86,7 @@ impl Walker<'_> {
         if self.machine.starts_server(words) {
             self.spend(self.state.files.len() * size_of::<usize>());
             self.commands[index].files = Some(self.state.files.clone());
-        } else if !is_among(READERS, name) && !products::is_redis_with_suffix(name, "-cli") {
+        } else if may_change_files(words) {
             self.allow_other_files();
             for word in &words[1..] {
                 let path = word.text.rsplit('=').next().unwrap_or_default();
@@ -208,6 +220,7 @@ impl Walker<'_> {
             Entry::Missing if self.scope.handles_failure => self.state.status = Some(false),
             _ => {
                 self.set_entry(target, Entry::Unknown);
+                self.doubt_folder(target, &unknown_last_line("cp", location));
                 self.allow_other_files();
                 self.state.status = None;
             }

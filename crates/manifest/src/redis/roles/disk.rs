@@ -265,10 +265,15 @@ impl ContainerDisk<'_> {
 
         let pattern = normalize_path(&resolve_path(&self.working_directory(), path));
         let mut content = Text::default();
-        for (_, text) in
-            self.files.matching(self.machine, &pattern).iter().filter_map(|it| self.find(it))
-        {
-            content.append(&text);
+        for path in self.files.matching(self.machine, &pattern) {
+            match self.files.entry(self.machine, &path) {
+                Entry::File(text) => content.append(&text),
+                Entry::OptionalFile(mut text) => {
+                    text.end_line();
+                    content.append(&Text::either(&text, &Text::default()));
+                }
+                _ => {}
+            }
             content.end_line();
         }
         Some(content)

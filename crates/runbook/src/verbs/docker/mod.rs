@@ -380,7 +380,7 @@ mod tests {
     #[case("kill -s KILL shop-redis-1", None)]
     fn a_flag_of_the_other_program_is_refused(#[case] line: &str, #[case] start: Option<&str>) {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let reason = refusal(false, &words);
+        let reason = refusal(BuiltInTool::Docker, &words);
         assert_eq!(reason.is_some(), start.is_some(), "{reason:?}");
         assert!(reason.unwrap_or_default().starts_with(start.unwrap_or_default()));
     }

@@ -333,7 +333,11 @@ async fn the_probe_runs(
 /// A shell around the command, a redirection and a pipe to `grep` are allowed. `|| true`, anything
 /// after a `;`, and a pipe to a program that never fails (`| cat`) would hide the exit code.
 fn probe_exits_as(words: &[&str], command: &str) -> bool {
-    let commands = written_commands(&probe_script(words));
+    let script = probe_script(words);
+    if script.trim_start().starts_with('!') {
+        return false;
+    }
+    let commands = written_commands(&script);
     let [first, filters @ ..] = &commands[..] else { return false };
 
     // A further argument, as in `redis-cli ping -h elsewhere`, would check something else.

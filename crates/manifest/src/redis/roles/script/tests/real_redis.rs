@@ -96,6 +96,10 @@ fn a_placeholder_that_a_branch_replaces_is_no_password() {
     r#"if [ "$U" ]; then echo appendonly yes; else echo appendonly yes; fi > f"#,
     Some("yes")
 )]
+#[case::an_optional_include(
+    r#"echo 'include /d/*' >> f; [ "$U" = p ] && echo appendonly yes > /d/a"#,
+    None
+)]
 #[case::another_start(r#"[ "$U" ] && exec redis-server f --appendonly yes --port 1"#, None)]
 #[case::a_start_as_a_replica(r#"[ "$U" ] && exec redis-server f --replicaof a 1"#, Some("no"))]
 fn a_setting_is_known_if_all_branches_agree(#[case] script: &str, #[case] expected: Option<&str>) {
