@@ -15,6 +15,7 @@ mod fingerprint;
 mod intent;
 mod markdown;
 mod passwords;
+mod pieces;
 mod properties;
 mod syntax;
 mod system;

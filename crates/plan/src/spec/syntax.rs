@@ -1,6 +1,7 @@
 //! Parses the text of a feature, and says in plain words which line is not valid Gherkin.
 
-use cucumber::gherkin::{Feature, GherkinEnv, ParseError};
+use super::pieces;
+use cucumber::gherkin::{Feature, ParseError};
 
 pub(super) const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 const HEADINGS: [&str; 7] =
@@ -8,6 +9,9 @@ const HEADINGS: [&str; 7] =
 
 /// A message quotes at most this many characters of a line.
 const MAX_QUOTED_CHARS: usize = 60;
+
+/// Gherkin's parser gets this many Rules at a time.
+const RULES_PER_PIECE: usize = 32;
 
 /// A line of a feature file.
 struct SourceLine<'t> {
@@ -25,6 +29,23 @@ impl SourceLine<'_> {
     fn can_end_feature(&self) -> bool {
         let has_content = self.text.trim().starts_with(|first| first != '@' && first != '#');
         has_content && !self.leaves_doc_string_open
+    }
+
+    /// Replaces the no-break spaces that text from a wiki has in its indentation and after
+    /// keywords. A doc string stays as it is.
+    fn with_plain_spaces(&self) -> String {
+        if self.is_in_doc_string {
+            return self.text.to_owned();
+        }
+        let text = self.text.trim_start();
+        let indentation =
+            self.text[..self.text.len() - text.len()].replace(|space| space != '\t', " ");
+        match text.split_once(char::is_whitespace) {
+            Some((first, rest)) if is_keyword(first) => {
+                format!("{indentation}{first} {}", rest.trim_start())
+            }
+            _ => indentation + text,
+        }
     }
 }
 
@@ -52,27 +73,35 @@ fn opening_fence(line: &str) -> Option<&'static str> {
 
 /// Parses a feature. Outside of doc strings, it accepts no-break spaces in place of plain ones.
 pub(super) fn parse(text: &str) -> Result<Feature, ParseError> {
-    let mut lines = Vec::new();
-    for line in source_lines(text) {
-        lines.push(if line.is_in_doc_string {
-            line.text.to_owned()
-        } else {
-            with_plain_spaces(line.text)
-        });
-    }
-    Feature::parse(lines.join("\n"), GherkinEnv::default())
+    parse_in_pieces(text, RULES_PER_PIECE)
 }
 
-/// Replaces the no-break spaces that text from a wiki has in its indentation and after keywords.
-fn with_plain_spaces(line: &str) -> String {
-    let text = line.trim_start();
-    let indentation = line[..line.len() - text.len()].replace(|space| space != '\t', " ");
-    match text.split_once(char::is_whitespace) {
-        Some((first, rest)) if is_keyword(first) => {
-            format!("{indentation}{first} {}", rest.trim_start())
-        }
-        _ => indentation + text,
-    }
+fn parse_in_pieces(text: &str, rule_count: usize) -> Result<Feature, ParseError> {
+    let lines = source_lines(text);
+    let plain_lines: Vec<String> = lines.iter().map(SourceLine::with_plain_spaces).collect();
+    pieces::parse(&plain_lines, rule_starts(&lines).skip(rule_count).step_by(rule_count))
+}
+
+/// Returns the index of the first line of tags of each Rule. The parser may take a Rule without tags
+/// for a description, so it begins no piece. A feature that names its language has other keywords,
+/// and stays in one piece.
+fn rule_starts(lines: &[SourceLine<'_>]) -> impl Iterator<Item = usize> {
+    let is_english = !lines
+        .iter()
+        .take_while(|line| !line.can_end_feature())
+        .any(|line| line.text.contains("language"));
+    let is_heading =
+        |line: &SourceLine<'_>| !line.is_in_doc_string && line.text.trim().starts_with("Rule:");
+
+    (0..lines.len()).filter(move |index| is_english && is_heading(&lines[*index])).filter_map(
+        |heading| {
+            (0..heading)
+                .rev()
+                .take_while(|index| !lines[*index].can_end_feature())
+                .filter(|index| lines[*index].text.trim().starts_with('@'))
+                .last()
+        },
+    )
 }
 
 fn is_keyword(word: &str) -> bool {
@@ -187,6 +216,8 @@ fn remedy(line: &str, is_at_start: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cucumber::gherkin::GherkinEnv;
+    use proptest::{collection::vec, sample::select};
 
     const START: &str = "Feature: F\n@A-1\nRule: R\nScenario: s\nGiven a\n";
 
@@ -221,5 +252,35 @@ mod tests {
             assert!(parse(&format!("{START}{steps}")).is_ok());
             assert_eq!(first_mistake(&format!("{START}{steps}?\n{steps}")).0, 6 + steps.lines().count());
         }
+    }
+
+    const PARTS: &[&str] = &[
+        "Rule: r\n",
+        "  Rule: r\n  A description.\n",
+        "@A-1\n# why\n\n@slow\nRule: r\nBackground:\nGiven a\n",
+        "\n# why\n@A-2\n  Rule: r\n  Scenario: s\n  Given é\n  | a | b |\n",
+        "@slow\nScenario: s\nGiven a\n\"\"\"\n@A-3\nRule: none\n\"\"\"\n",
+        "Scenario Outline: s\nWhen <a>\n@x\nExamples:\n| a |\n| 1 |\n",
+        "\n",
+        "# the end\n",
+        "@lone\n",
+    ];
+
+    proptest::proptest! {
+        #![proptest_config(redis_conformance_testing::seeded(256))]
+
+        #[test]
+        fn the_pieces_give_what_the_whole_gives(parts in vec(select(PARTS), 0..9), count in 1..3_usize) {
+            let text = format!("Feature: F\n{}", parts.concat());
+            let whole = Feature::parse(&text, GherkinEnv::default()).ok();
+            assert_eq!(parse_in_pieces(&text, count).ok(), whole, "{text}");
+        }
+    }
+
+    #[test]
+    fn only_an_english_feature_is_cut() {
+        let starts = |text| rule_starts(&source_lines(text)).collect::<Vec<_>>();
+        assert_eq!(starts("Feature: F\nRule: a\n\n@A-1\nRule: b\n"), [3]);
+        assert!(starts("# language: de\nFunktionalität: F\n@A-1\nRule: a\n").is_empty());
     }
 }
