@@ -96,19 +96,29 @@ impl ComparedEvent {
         self.event.traits().fills == Some(FilledResource::Memory)
     }
 
+    /// Returns the name of the Redis if this event has shown that no volume keeps its data.
+    pub(super) fn redis_without_volume(&self) -> Option<String> {
+        (self.event == Event::PodDeleted && self.lacks_volume).then(|| self.key.redis.clone())
+    }
+
     /// Corrects the `turn` of an event that only the change brings up. `old_results` are the other
-    /// results of the base.
+    /// results of the base, and `without_volume` names each Redis of the change that has no volume.
     ///
-    /// A base without a memory bound is never full, and evicts nothing. If a volume keeps its
-    /// data, eviction is a new harm in place of unbounded growth.
-    pub(super) fn adjust_for_new_event(&self, turn: Turn, old_results: &[Self]) -> Turn {
+    /// A base without a memory bound is never full, and evicts nothing. If a volume keeps the data
+    /// in either version, eviction is a new harm in place of unbounded growth.
+    pub(super) fn adjust_for_new_event(
+        &self,
+        turn: Turn,
+        old_results: &[Self],
+        without_volume: &[String],
+    ) -> Turn {
         let of_same_redis = || old_results.iter().filter(|old| old.key.redis == self.key.redis);
-        let was_temporary =
-            of_same_redis().any(|old| old.event == Event::PodDeleted && old.lacks_volume);
+        let stays_temporary = without_volume.contains(&self.key.redis)
+            && of_same_redis().any(|old| old.redis_without_volume().is_some());
         let starts_to_evict = turn == Turn::NewAndBad
             && self.fills_memory()
             && self.result == Found::Fate(survival::Fate::Loses);
-        if starts_to_evict && of_same_redis().next().is_some() && !was_temporary {
+        if starts_to_evict && of_same_redis().next().is_some() && !stays_temporary {
             Turn::Unknown
         } else {
             turn
@@ -201,8 +211,10 @@ impl ComparedEvent {
         }
 
         // Both versions are OOM-killed when they are full, but the base holds more data until then.
+        // A better fate after the kill is luck.
         let limits = self.outgrown_limit.zip(old.outgrown_limit);
-        if turn == Turn::AsBad && limits.is_some_and(|(new, old)| new < old) {
+        if matches!(turn, Turn::AsBad | Turn::Better) && limits.is_some_and(|(new, old)| new < old)
+        {
             turn = Turn::Worse;
         }
 
@@ -394,7 +406,7 @@ fn summarize(
     let cannot_run =
         result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven;
 
-    let runs_out_of_memory = findings.iter().any(|finding| finding.id == rule_ids::OUT_OF_MEMORY);
+    let runs_out_of_memory = error_ids.iter().any(|id| id == rule_ids::OUT_OF_MEMORY);
     let capacity = result.details.capacity.as_ref();
     let memory_limit = capacity.and_then(|capacity| capacity.memory_limit_bytes);
 

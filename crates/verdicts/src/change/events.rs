@@ -91,11 +91,13 @@ impl Changes {
             .filter(|old| !old.is_inapplicable)
             .map(|old| (&old.key, old))
             .collect();
+        let without_volume: Vec<_> =
+            new_results.iter().filter_map(ComparedEvent::redis_without_volume).collect();
         for new in new_results {
             if !new.is_inapplicable {
                 let old = unmatched_old.remove(&new.key);
                 let turn = new.compare_with(old, names.has_new_error(&new, &old_results));
-                let turn = new.adjust_for_new_event(turn, &old_results);
+                let turn = new.adjust_for_new_event(turn, &old_results, &without_volume);
                 self.add_compared_event(system, old, new, turn, &finding_indices);
                 continue;
             }

@@ -397,19 +397,38 @@ fn eviction_is_not_ranked_against_another_harm(
     assert_eq!(entries.contains(&("eviction-drops-data", Some("k8s"))), exit == Exit::Undecided);
 }
 
+#[test]
+fn a_first_claim_does_not_excuse_eviction() {
+    let temporary = Survival::sample(Event::PodDeleted, Fate::Loses, None);
+    let mut old = temporary.with("data-on-temporary-volume", Severity::Warning, "It is lost.");
+    old.details.findings[0].basis = Basis::Observed;
+    let evicts = Survival { lost: 256, ..Survival::sample(Event::MemoryFull, Fate::Loses, None) };
+    let after = [
+        Survival::sample(Event::PodDeleted, Fate::Keeps, None),
+        evicts.with("eviction-drops-data", Severity::Warning, "It evicts."),
+    ];
+
+    let changes = compared(&Verdict::of_events([old]), &Verdict::of_events(after));
+    assert_eq!(changes.exit(false).exit, Exit::Undecided);
+}
+
 #[rstest]
 #[case::lower(128, Exit::Violated)]
 #[case::the_same(256, Exit::Conformant)]
 #[case::higher(512, Exit::Conformant)]
-fn a_base_that_runs_out_of_memory_excuses_no_lower_limit(#[case] mib: u64, #[case] exit: Exit) {
-    let killed_at = |mib: u64| {
-        let mut result = Survival::sample(Event::MemoryFull, Fate::Keeps, None);
+fn a_base_that_runs_out_of_memory_excuses_no_lower_limit(
+    #[case] mib: u64,
+    #[case] exit: Exit,
+    #[values(Fate::Keeps, Fate::Loses)] old_fate: Fate,
+) {
+    let killed_at = |mib: u64, fate| {
+        let mut result = Survival::sample(Event::MemoryFull, fate, None);
         let memory_limit_bytes = Some(mib << 20);
         result.details.capacity = Some(Capacity { memory_limit_bytes, ..Capacity::default() });
         Verdict::of_events([result.with("out-of-memory", Severity::Error, "It is killed.")])
     };
 
-    let changes = compared(&killed_at(256), &killed_at(mib));
+    let changes = compared(&killed_at(256, old_fate), &killed_at(mib, Fate::Keeps));
     assert_eq!(changes.exit(false).exit, exit);
     let entries = changes.suggested_accept_entries(false);
     assert_eq!(entries.contains(&("out-of-memory", Some("k8s"))), exit == Exit::Violated);
