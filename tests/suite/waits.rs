@@ -90,6 +90,7 @@ fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {
 #[rstest::rstest]
 #[case::a_command_on_another_port("exec: {command: [redis-cli, -p, '6380', ping]}", true)]
 #[case::http_to_redis("httpGet: {port: 6379}", true)]
+#[case::a_command_that_hangs("exec: {command: [sleep, '600']}", true)]
 #[case::a_command_that_passes("exec: {command: [redis-cli, ping]}", false)]
 #[case::a_program_that_the_stand_in_lacks("exec: {command: [/health/ping]}", false)]
 fn a_liveness_probe_that_fails_is_awaited(#[case] handler: &str, #[case] kills: bool) {
@@ -105,6 +106,22 @@ fn a_liveness_probe_that_fails_is_awaited(#[case] handler: &str, #[case] kills: 
         if kills { json!(["probe-kills-redis", 1]) } else { json!([null, 0]) },
         "{report:#}"
     );
+}
+
+#[rstest::rstest]
+#[case::its_port(9121, 600, 0)]
+#[case::another_port(6380, 8, 1)]
+fn a_sidecar_without_an_image_excuses_only_a_probe_of_its_port(
+    #[case] port: u16,
+    #[case] delay: u64,
+    #[case] code: u8,
+) {
+    let fields = format!(
+        "livenessProbe: {{tcpSocket: {{port: {port}}}, initialDelaySeconds: {delay}, failureThreshold: 1}}
+      - {{name: agent, image: registry.example/agent, ports: [{{containerPort: 9121}}]}}"
+    );
+    let report = report(verify(0, &fields, "--event pod-deleted"));
+    assert_eq!(report["exit"]["code"], code, "{report:#}");
 }
 
 #[rstest::rstest]

@@ -5,20 +5,25 @@
 
 use super::{
     SurvivalRun,
-    probes::{self, exec_command},
+    probes::{self, COMMAND_NOT_FOUND, exec_command},
 };
 use crate::Result;
 use futures::future::try_join_all;
 use k8s_openapi::{
-    api::core::v1::{Container, TCPSocketAction},
+    api::core::v1::{Container, Probe},
     apimachinery::pkg::util::intstr::IntOrString,
 };
 use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::roles::Server;
+use redis_conformance_manifest::{Workload, json};
 use redis_conformance_observation::{
     observation::SettledState,
     view::{HealthProblem, Member, ProblemKind},
 };
+use serde_json::Value;
+use std::time::Duration;
+
+/// A probe that takes this much longer than its timeout hangs, however busy the machine is.
+const BUSY_MACHINE_SLACK: Duration = Duration::from_secs(5);
 
 impl SurvivalRun {
     /// Returns the state of the deployment after a liveness probe has restarted one of these
@@ -65,27 +70,55 @@ impl SurvivalRun {
         let Some(probe) = &container.liveness_probe else { return Ok(None) };
 
         let server = self.deployment.server(member)?;
-        let may_fail = if !exec_command(probe).is_empty() {
-            self.exec_probe(member, probe).await? == Some(false)
-        } else if server.containers_without_image.is_empty() {
-            !probe.tcp_socket.as_ref().is_some_and(|tcp| reaches(tcp, container, &server.role))
+        let workload = self.plan.set.get(&server.role.id.workload);
+        let may_fail = if exec_command(probe).is_empty() {
+            let port = probed_port(probe, container);
+            let role = &server.role;
+            let mut own_ports = role.tls.iter().map(|tls| tls.port).chain([role.port]);
+            if own_ports.any(|own| port == Some(own.into())) {
+                probe.tcp_socket.is_none()
+            } else {
+                // The probe may ask a sidecar that does not run here.
+                let mut as_written = workload
+                    .and_then(Workload::of)
+                    .into_iter()
+                    .flat_map(|workload| workload.containers());
+                !as_written.any(|other| {
+                    server.containers_without_image.iter().any(|name| other.json["name"] == **name)
+                        && may_serve(other.json, port)
+                })
+            }
         } else {
-            // The probe may ask a sidecar that does not run here.
-            false
+            match self.exit_code_of_probe(member, probe, BUSY_MACHINE_SLACK).await? {
+                Some(0) => false,
+                // The real image may have a program that its stand-in lacks.
+                Some(COMMAND_NOT_FOUND) => {
+                    let pointer = format!("{}/image", server.role.id.pointer);
+                    let image = workload.and_then(|object| object.str_at(&pointer));
+                    image.is_some_and(|image| !self.plan.applied.stand_ins.contains(image))
+                }
+                _ => true,
+            }
         };
         Ok(may_fail.then(|| probes::tolerated_ms(probe, probes::period_seconds(probe))))
     }
 }
 
-/// Whether the probe connects to a port of the server itself.
-fn reaches(probe: &TCPSocketAction, container: &Container, server: &Server) -> bool {
-    let port = match &probe.port {
+/// Returns the number of the port to which a TCP or HTTP probe connects.
+fn probed_port(probe: &Probe, container: &Container) -> Option<i32> {
+    let tcp_port = probe.tcp_socket.as_ref().map(|tcp| &tcp.port);
+    match tcp_port.or(probe.http_get.as_ref().map(|http| &http.port))? {
         IntOrString::Int(number) => Some(*number),
         IntOrString::String(name) => {
             let mut ports = container.ports.iter().flatten();
             ports.find(|port| port.name.as_ref() == Some(name)).map(|port| port.container_port)
         }
-    };
-    let mut own_ports = server.tls.iter().map(|tls| tls.port).chain([server.port]);
-    own_ports.any(|own| port == Some(own.into()))
+    }
+}
+
+/// Whether the container declares this port, or declares none.
+fn may_serve(container: &Value, port: Option<i32>) -> bool {
+    let ports = json::list(container, "/ports");
+    ports.is_empty()
+        || port.is_some_and(|port| ports.iter().any(|own| own["containerPort"] == port))
 }

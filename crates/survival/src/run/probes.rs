@@ -19,7 +19,7 @@ const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
 const DEFAULT_INITIAL_DELAY_SECONDS: u64 = 0;
 const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
 
-const COMMAND_NOT_FOUND: i32 = 127;
+pub(super) const COMMAND_NOT_FOUND: i32 = 127;
 
 /// Returns a numeric field of a probe. `default` is Kubernetes' value for a field that is not set.
 pub(super) fn field_or(value: Option<i32>, default: u64) -> u64 {
@@ -103,20 +103,27 @@ impl SurvivalRun {
 
     /// Returns whether the probe's command succeeds. `None` if it times out, if its program is
     /// missing, or if the container is gone.
-    pub(super) async fn exec_probe(
+    async fn exec_probe(&self, member: &Member, spec: &ProbeSpec) -> Result<Option<bool>> {
+        // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy. And
+        // the real image may have a program that its stand-in lacks.
+        let code = self.exit_code_of_probe(member, spec, Duration::ZERO).await?;
+        Ok(code.filter(|code| *code != COMMAND_NOT_FOUND).map(|code| code == 0))
+    }
+
+    /// Runs the probe's command. Returns `None` if it exceeds its timeout by more than `slack`, or
+    /// if the container is gone.
+    pub(super) async fn exit_code_of_probe(
         &self,
         member: &Member,
         spec: &ProbeSpec,
-    ) -> Result<Option<bool>> {
+        slack: Duration,
+    ) -> Result<Option<i32>> {
         let command = exec_command(spec);
-        let timeout = Duration::from_secs(timeout_seconds(spec));
+        let timeout = Duration::from_secs(timeout_seconds(spec)) + slack;
         let container = self.deployment.container(member);
         let execution = self.target().exec(&container, &command, b"");
         match wait::at_most(timeout, "a probe", execution).await {
-            // The real image may have a program that its stand-in lacks.
-            Some(Ok(output)) if output.code == COMMAND_NOT_FOUND => Ok(None),
-            Some(Ok(output)) => Ok(Some(output.code == 0)),
-            // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy.
+            Some(Ok(output)) => Ok(Some(output.code)),
             Some(Err(TargetError::Missing(_))) | None => Ok(None),
             Some(Err(error)) => Err(error.into()),
         }
