@@ -13,9 +13,13 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// `verify` on a Redis behind a Service, which is ready after `delay` seconds and has these further
-/// fields.
+/// `verify` on the manifests of [`write_manifests`].
 fn verify(delay: u64, fields: &str, arguments: &str) -> (Child, TempDir) {
+    start(write_manifests(delay, fields), arguments)
+}
+
+/// A Redis behind a Service, which is ready after `delay` seconds and has these further fields.
+fn write_manifests(delay: u64, fields: &str) -> TempDir {
     let manifests = format!(
         "apiVersion: apps/v1
 kind: StatefulSet
@@ -36,6 +40,10 @@ spec:
     );
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
+    folder
+}
+
+fn start(folder: TempDir, arguments: &str) -> (Child, TempDir) {
     let mut command = executable::command();
     command
         .args(["verify", "--format", "json"])
@@ -122,6 +130,64 @@ fn a_sidecar_without_an_image_excuses_only_a_probe_of_its_port(
     );
     let report = report(verify(0, &fields, "--event pod-deleted"));
     assert_eq!(report["exit"]["code"], code, "{report:#}");
+}
+
+#[rstest::rstest]
+#[case::by_default("Given Redis runs\nThen clients reach Redis through a Service", 300, "", false)]
+#[case::in_real_time(
+    "Given Redis runs\nThen clients reach Redis through a Service",
+    4,
+    "--real-time",
+    true
+)]
+#[case::a_bounded_start(
+    "When the manifests are applied\nThen Redis is ready within 60 seconds",
+    4,
+    "",
+    true
+)]
+#[case::after_a_fault(
+    "Given Redis runs\nWhen Redis is deleted\nThen Redis is ready within 60 seconds",
+    4,
+    "",
+    true
+)]
+fn a_feature_skips_only_the_delays_of_a_start_that_it_does_not_measure(
+    #[case] steps: &str,
+    #[case] delay: u64,
+    #[case] flags: &str,
+    #[case] waits: bool,
+) {
+    let folder = write_manifests(delay, "");
+    let feature = format!("Feature: F\n@SHOP-1\nRule: R\nScenario: S\n{steps}\n");
+    fs::write(folder.path().join("shop.feature"), feature).expect("written");
+    let config = "systems: {shop: {manifests: redis.yaml, features: shop.feature}}";
+    fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
+
+    let report = report(start(folder, &format!("shop {flags}")));
+    let has_waited = report["run"]["took_ms"].as_u64().map(|ms| ms >= delay * 1000);
+    assert_eq!(json!([report["exit"]["code"], has_waited]), json!([0, waits]), "{report:#}");
+}
+
+/// The replica looks for its master once, before the master's Service has an address.
+#[test]
+fn no_wait_is_skipped_while_a_start_script_runs() {
+    let replica = r#"---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: replica}
+spec:
+  selector: {matchLabels: {app: replica}}
+  template:
+    metadata: {labels: {app: replica}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7
+        command: [sh, -c, 'sleep 2; if timeout 2 redis-cli -h redis ping; then exec redis-server --replicaof redis 6379; fi; exec redis-server']"#;
+    let report = report(verify(300, &format!("\n{replica}"), "--event container-terminated"));
+    assert_eq!(report["exit"]["code"], 1, "{report:#}");
+    assert!(report["run"]["took_ms"].as_u64().is_some_and(|ms| ms < 300_000));
 }
 
 #[rstest::rstest]

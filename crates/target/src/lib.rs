@@ -221,9 +221,9 @@ pub enum Order {
 /// that wait is shortened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skip {
-    /// A container is ready as soon as all its probes pass.
+    /// The kubelets' clock jumps to the next probe that may make a container ready.
     pub probe_delays: bool,
-    /// A container that crashes restarts sooner.
+    /// The same clock jumps to the restart of a container that has crashed.
     pub back_offs: bool,
     /// A readiness probe with a short period runs less often while it passes: only once per
     /// `failureThreshold` periods.

@@ -6,6 +6,7 @@ use super::{
     compose_lifecycle::RemovedPods,
     json,
     json::text,
+    kubelet::KubeletClock,
     machine,
     node::{NodePower, OBSERVER_NODE},
     options::LocalOptions,
@@ -16,7 +17,7 @@ use crate::runtime::{Isolation, Network};
 use futures::future::join_all;
 use redis_conformance_images::{Programs, pull_policy};
 use redis_conformance_manifest::{ObjectKey, defaults};
-use redis_conformance_target::{ContainerRef, Order, Skip, TargetError, links::CutLinks};
+use redis_conformance_target::{ContainerRef, Order, TargetError, links::CutLinks};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -40,8 +41,7 @@ pub(super) struct LocalCluster {
     pub(super) cuts: sync::Mutex<CutLinks>,
     /// Whether new volumes are created in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
-    /// The kinds of waits that kubelets may shorten to make a test faster.
-    pub(super) skippable_waits: Mutex<Skip>,
+    pub(super) clock: KubeletClock,
     /// For each pod that became ready early because waits were shortened, the time at which a real
     /// cluster would have reported it ready. See [`redis_conformance_target::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
@@ -74,7 +74,7 @@ impl LocalCluster {
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
             resizable_volumes: AtomicBool::default(),
-            skippable_waits: Mutex::default(),
+            clock: KubeletClock::default(),
             skipped_until: Mutex::default(),
             orders: sync::watch::Sender::default(),
             removed_pods: RemovedPods::default(),
@@ -115,10 +115,6 @@ impl LocalCluster {
 
     pub(super) fn programs(&self) -> MutexGuard<'_, Programs> {
         self.programs.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn waits_to_skip(&self) -> Skip {
-        *self.skippable_waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Pulls the images of a pod concurrently, each by its pull policy, if this run uses

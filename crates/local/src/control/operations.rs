@@ -425,7 +425,7 @@ impl Target for LocalTarget {
 
     /// Chooses the waits that the kubelets shorten from now on, such as probe delays.
     fn skip_waits(&self, skip: Skip) {
-        *self.cluster.skippable_waits.lock().unwrap_or_else(PoisonError::into_inner) = skip;
+        self.cluster.clock.set_skip(skip);
         self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 

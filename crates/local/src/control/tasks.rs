@@ -1,11 +1,15 @@
 //! The background tasks that keep a cluster in step with its objects: one for the controllers, one
-//! for the network and disks, and one for the kubelets.
+//! for the network and disks, one for the kubelets and one for their clock.
 //!
 //! The cluster is the one that this tool imitates on this machine. A disk is the directory that
 //! holds the data of a PersistentVolume.
 
 use super::{
-    cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, service_network,
+    cluster::LocalCluster,
+    controllers, json,
+    json::text,
+    kubelet::{Kubelets, run_clock},
+    service_network,
 };
 use crate::runtime::{Names, ServiceRule, storage};
 use redis_conformance_base::wait::pause;
@@ -18,6 +22,7 @@ pub(super) fn start(cluster: &Arc<LocalCluster>, kubelets: &Arc<Kubelets>) -> Jo
     tasks.spawn(run_controllers(cluster.clone()));
     tasks.spawn(sync_network_and_disks(cluster.clone()));
     tasks.spawn(run_kubelets(cluster.clone(), kubelets.clone()));
+    tasks.spawn(run_clock(cluster.clone()));
     tasks
 }
 

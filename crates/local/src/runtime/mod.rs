@@ -4,6 +4,7 @@
 //! module `control`, which does the work of Kubernetes, uses it through three types:
 //! one [`Network`] per cluster, one [`Sandbox`] per pod and one [`Running`] per container.
 
+mod activity;
 pub(super) mod blackhole;
 pub(super) mod cgroup;
 pub(super) mod container;

@@ -39,12 +39,12 @@ impl Backoff {
     }
 
     /// Records the restart of a container that exited at `exited_at`.
-    pub(super) fn record_restart(&mut self, exited_at: Instant) {
+    pub(super) fn record_restart(&mut self, exited_at: Instant, now: Instant) {
         let next_wait = match self.wait_after(exited_at) {
             Some(wait) => (wait * 2).min(MAX_WAIT),
             None => INITIAL_WAIT,
         };
-        self.last_restart = Some(LastRestart { time: Instant::now(), next_wait });
+        self.last_restart = Some(LastRestart { time: now, next_wait });
     }
 
     /// Returns the wait that follows an exit, or `None` if there was no recent restart.
@@ -68,7 +68,7 @@ mod tests {
             let wait = backoff.ready_at(ended).saturating_duration_since(ended);
             waits.push(wait.as_secs());
             tokio::time::advance(wait).await;
-            backoff.record_restart(ended);
+            backoff.record_restart(ended, Instant::now());
         }
         assert_eq!(waits, [0, 10, 20, 40, 80, 160, 300, 300]);
     }
@@ -76,7 +76,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn ten_quiet_minutes_are_forgiven() {
         let mut backoff = Backoff::default();
-        backoff.record_restart(Instant::now());
+        backoff.record_restart(Instant::now(), Instant::now());
         tokio::time::advance(Duration::from_secs(601)).await;
         let ended = Instant::now();
         assert_eq!(backoff.ready_at(ended), ended);

@@ -8,13 +8,14 @@
 
 mod alpine;
 mod backoff;
+mod clock;
 mod container;
-mod early_readiness;
 mod environment;
 mod fields;
 mod pod;
 mod probe;
 mod probe_loops;
+mod rest;
 mod security;
 mod start;
 mod status;
@@ -29,6 +30,7 @@ use super::{
     json::text,
     pods,
 };
+pub(super) use clock::{KubeletClock, run_clock};
 pub(super) use pod::{ContainerInstance, PodRuntime};
 use std::{
     collections::BTreeMap,
@@ -91,7 +93,9 @@ impl Kubelets {
             }
 
             let runtime = Arc::new(PodRuntime::new(node, previous_runtime.as_deref()));
-            let worker = tokio::spawn(pod::run(cluster.clone(), pod.clone(), runtime.clone()));
+            let hold = cluster.clock.hold();
+            let worker =
+                tokio::spawn(pod::run(cluster.clone(), pod.clone(), runtime.clone(), hold));
             tracked.insert(uid.to_owned(), TrackedPod { runtime, worker });
         }
     }

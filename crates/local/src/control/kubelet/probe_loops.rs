@@ -1,31 +1,36 @@
 //! Runs the startup, liveness and readiness probes of a running container periodically, for the
 //! kubelet of the local target. `Running` is the handle of the container's main process.
 //!
-//! To save time, the module `early_readiness` may mark a container as ready before the initial
-//! delays of its probes have passed. The token `ready_early` is then cancelled, and the delays
-//! count as passed.
+//! The times are those of the kubelets' clock, which may jump to the next run of a probe that can
+//! make a container ready.
 
 use super::{
-    super::{
-        super::runtime::{Exit, Running},
-        events::EventType,
-        json::text,
-    },
+    super::{super::runtime::Running, events::EventType, json::text},
+    clock::Wait,
     pod::PodWorker,
     probe::{self, ProbeOutcome, ProbeStreak, ProbeTiming},
 };
 use redis_conformance_base::wait::pause;
 use serde_json::Value;
-use std::{future::pending, time::Duration};
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use std::{convert::Infallible, future::pending, sync::PoisonError, time::Duration};
+use tokio::{sync::Notify, time::Instant};
 
 /// A kubelet reports a container as running within this time of its start.
-pub(super) const FIRST_STATUS_DELAY: Duration = Duration::from_secs(1);
+const FIRST_STATUS_DELAY: Duration = Duration::from_secs(1);
 /// The interval between the first two attempts of a probe without a delay. It doubles each time.
 const FIRST_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest time for which a success of the readiness probe may replace its next runs.
 const MAX_SUCCESS_REUSE: Duration = Duration::from_secs(3);
+
+/// A running container whose probes are run.
+pub(super) struct Probed<'a> {
+    /// Its entry in the pod's manifest.
+    pub(super) container: &'a Value,
+    pub(super) process: &'a Running,
+    pub(super) started_at: Instant,
+    /// Is notified when a counted run of a probe does not succeed.
+    pub(super) failure: Notify,
+}
 
 /// A probe that has reached its failure threshold, so that its container must be restarted.
 pub(super) struct FailedProbe<'a> {
@@ -38,28 +43,16 @@ pub(super) struct FailedProbe<'a> {
 impl PodWorker {
     /// Runs the startup probe and then the liveness probe. Resolves only when one of them reaches
     /// its failure threshold.
-    pub(super) async fn until_unhealthy<'a>(
-        &self,
-        container: &'a Value,
-        process: &Running,
-        started_at: Instant,
-        ready_early: &CancellationToken,
-    ) -> FailedProbe<'a> {
-        if let Some(startup) = configured_probe(container, "startupProbe") {
-            let probing = self.passes_startup_probe(container, startup, process, started_at);
-            // The probing is abandoned, without a result, if the container becomes ready early.
-            if let Some(has_passed) = ready_early.run_until_cancelled(probing).await
-                && !has_passed
-            {
-                return FailedProbe { kind: "startup", spec: startup };
-            }
+    pub(super) async fn until_unhealthy<'a>(&self, probed: &Probed<'a>) -> FailedProbe<'a> {
+        let Probed { container, started_at, .. } = *probed;
+        if let Some(startup) = configured_probe(container, "startupProbe")
+            && !self.passes_startup_probe(probed, startup).await
+        {
+            return FailedProbe { kind: "startup", spec: startup };
         }
 
         let has_readiness_probe = configured_probe(container, "readinessProbe").is_some();
-        self.update_status(text(container, "/name"), |status| {
-            status.started = true;
-            status.ready = !has_readiness_probe || ready_early.is_cancelled();
-        });
+        self.report_readiness(text(container, "/name"), !has_readiness_probe);
 
         let Some(liveness) = configured_probe(container, "livenessProbe") else {
             return pending().await;
@@ -68,11 +61,10 @@ impl PodWorker {
         let mut streak = ProbeStreak::default();
         let mut next_run = started_at + age_at_first_run(timing);
         loop {
-            wait_for_next_run(next_run, timing, ready_early).await;
-            next_run = Instant::now() + timing.period;
+            self.cluster.clock.sleep_until(next_run).await;
+            next_run = self.cluster.clock.now() + timing.period;
 
-            let result =
-                self.probe_and_record("Liveness", container, liveness, timing, process).await;
+            let result = self.probe_and_record("Liveness", probed, liveness, timing).await;
             // The streak gives a verdict only once the success or failure threshold is reached.
             let verdict = result.and_then(|success| streak.record_and_judge(success, timing));
             if let Some(is_alive) = verdict
@@ -91,10 +83,9 @@ impl PodWorker {
     /// later.
     async fn succeeds_early(
         &self,
-        container: &Value,
+        probed: &Probed<'_>,
         probe: &Value,
         timing: ProbeTiming,
-        process: &Running,
     ) -> bool {
         if !timing.initial_delay.is_zero() {
             return false;
@@ -103,7 +94,7 @@ impl PodWorker {
         let began = Instant::now();
         let mut interval = FIRST_RETRY_INTERVAL;
         while began.elapsed() < FIRST_STATUS_DELAY.min(timing.period) {
-            if self.probe_once(container, probe, timing, process).await == ProbeOutcome::Success {
+            if self.probe_once(probed, probe, timing).await == ProbeOutcome::Success {
                 return true;
             }
             pause(interval).await;
@@ -113,26 +104,19 @@ impl PodWorker {
     }
 
     /// Whether the startup probe succeeds before it reaches its failure threshold.
-    async fn passes_startup_probe(
-        &self,
-        container: &Value,
-        startup: &Value,
-        process: &Running,
-        started_at: Instant,
-    ) -> bool {
+    async fn passes_startup_probe(&self, probed: &Probed<'_>, startup: &Value) -> bool {
         let timing = ProbeTiming::from_probe(startup);
-        if self.succeeds_early(container, startup, timing, process).await {
+        if self.succeeds_early(probed, startup, timing).await {
             return true;
         }
 
         let mut streak = ProbeStreak::default();
-        let mut next_run = started_at + age_at_first_run(timing);
+        let mut next_run = probed.started_at + age_at_first_run(timing);
         loop {
-            pause(next_run.saturating_duration_since(Instant::now())).await;
-            next_run = Instant::now() + timing.period;
+            self.cluster.clock.skip_until(next_run, Wait::Probe).await;
+            next_run = self.cluster.clock.now() + timing.period;
 
-            let result =
-                self.probe_and_record("Startup", container, startup, timing, process).await;
+            let result = self.probe_and_record("Startup", probed, startup, timing).await;
             if let Some(success) = result
                 && let Some(has_passed) = streak.record_and_judge(success, timing)
             {
@@ -141,15 +125,10 @@ impl PodWorker {
         }
     }
 
-    /// Keeps the container's readiness in step with its readiness probe. It never resolves; the
-    /// return type only lets it share a `select!` with the wait for the container's exit.
-    pub(super) async fn track_readiness(
-        &self,
-        container: &Value,
-        process: &Running,
-        started_at: Instant,
-        ready_early: &CancellationToken,
-    ) -> Exit {
+    /// Keeps the container's readiness in step with its readiness probe.
+    pub(super) async fn track_readiness(&self, probed: &Probed<'_>) -> Infallible {
+        let Probed { container, process, started_at, .. } = *probed;
+        let clock = &self.cluster.clock;
         let name = text(container, "/name");
         let Some(readiness) = configured_probe(container, "readinessProbe") else {
             return pending().await;
@@ -166,9 +145,9 @@ impl PodWorker {
 
         // One early success makes the container ready if the success threshold is 1.
         let mut streak = ProbeStreak::default();
-        let has_succeeded = self.succeeds_early(container, readiness, timing, process).await;
+        let has_succeeded = self.succeeds_early(probed, readiness, timing).await;
         if has_succeeded && let Some(is_ready) = streak.record_and_judge(has_succeeded, timing) {
-            self.update_status(name, |status| status.ready = is_ready);
+            self.report_readiness(name, is_ready);
         }
 
         let first_wait =
@@ -177,23 +156,25 @@ impl PodWorker {
         // Until this time the last success may replace a run. `None` if there is none to reuse.
         let mut success_valid_until: Option<Instant> = None;
         loop {
-            wait_for_next_run(next_run, timing, ready_early).await;
-            let began = Instant::now();
+            if self.is_ready(name) {
+                clock.sleep_until(next_run).await;
+            } else {
+                clock.skip_until(next_run, Wait::Probe).await;
+            }
+            let began = clock.now();
             next_run = began + timing.period;
 
             // To save work, a recent success may replace this run, unless the process is frozen.
             let has_recent_success = success_valid_until.is_some_and(|until| began < until);
-            let may_reuse_success =
-                has_recent_success && self.cluster.waits_to_skip().repeated_probes;
+            let may_reuse_success = has_recent_success && clock.skip().repeated_probes;
             if may_reuse_success && !process.frozen() {
                 continue;
             }
 
-            let result =
-                self.probe_and_record("Readiness", container, readiness, timing, process).await;
+            let result = self.probe_and_record("Readiness", probed, readiness, timing).await;
             let verdict = result.and_then(|success| streak.record_and_judge(success, timing));
             if let Some(is_ready) = verdict {
-                self.update_status(name, |status| status.ready = is_ready);
+                self.report_readiness(name, is_ready);
             }
             // A success is reused for no longer than the probe would need to reach its failure
             // threshold.
@@ -206,18 +187,38 @@ impl PodWorker {
         }
     }
 
+    fn is_ready(&self, name: &str) -> bool {
+        self.read_status(name, |status| status.ready).unwrap_or(false)
+    }
+
+    /// Reports the container as started, and as ready or not. If it becomes ready after a jump of
+    /// the clock, records for its pod when that would really have been.
+    fn report_readiness(&self, name: &str, is_ready: bool) {
+        let skipped = self.cluster.clock.skipped();
+        if is_ready && !skipped.is_zero() && !self.is_ready(name) {
+            let mut skipped_until =
+                self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner);
+            skipped_until.insert(self.key.clone(), std::time::Instant::now() + skipped);
+        }
+        self.update_status(name, |status| {
+            status.started = true;
+            status.ready = is_ready;
+        });
+    }
+
     /// Runs a probe once, without recording an event.
     pub(super) async fn probe_once(
         &self,
-        container: &Value,
+        probed: &Probed<'_>,
         probe: &Value,
         timing: ProbeTiming,
-        process: &Running,
     ) -> ProbeOutcome {
         let Some(sandbox) = self.sandbox.get() else {
             return ProbeOutcome::Unknown("the pod has no sandbox".into());
         };
+        let Probed { container, process, .. } = *probed;
         let network = &self.cluster.network;
+        let _hold = self.cluster.clock.hold();
         probe::run_probe(probe, container, network, sandbox.address(), process, timing.timeout)
             .await
     }
@@ -227,15 +228,22 @@ impl PodWorker {
     async fn probe_and_record(
         &self,
         kind: &str,
-        container: &Value,
+        probed: &Probed<'_>,
         probe: &Value,
         timing: ProbeTiming,
-        process: &Running,
     ) -> Option<bool> {
-        match self.probe_once(container, probe, timing, process).await {
+        let outcome = self.probe_once(probed, probe, timing).await;
+        if outcome != ProbeOutcome::Success {
+            probed.failure.notify_one();
+        }
+        match outcome {
             ProbeOutcome::Success => Some(true),
             // A probe of a container that has exited does not count.
-            ProbeOutcome::Failure(_) | ProbeOutcome::Unknown(_) if process.exit().is_some() => None,
+            ProbeOutcome::Failure(_) | ProbeOutcome::Unknown(_)
+                if probed.process.exit().is_some() =>
+            {
+                None
+            }
             ProbeOutcome::Failure(output) => {
                 let message = format!("{kind} probe failed: {output}");
                 self.record_event(EventType::Warning, "Unhealthy", &message);
@@ -251,19 +259,6 @@ impl PodWorker {
     }
 }
 
-/// Waits until `next_run`. Once the container has become ready early, waits at most one period.
-async fn wait_for_next_run(
-    next_run: Instant,
-    timing: ProbeTiming,
-    ready_early: &CancellationToken,
-) {
-    let remaining = || next_run.saturating_duration_since(Instant::now());
-    // Normally the first pause lasts until `next_run`, and the second takes no time. If
-    // `ready_early` cuts the first one short, the second waits for the rest, up to one period.
-    ready_early.run_until_cancelled(pause(remaining())).await;
-    pause(remaining().min(timing.period)).await;
-}
-
 /// Returns the probe in a field such as `livenessProbe`, or `None` if the container has none.
 pub(super) fn configured_probe<'a>(container: &'a Value, field: &str) -> Option<&'a Value> {
     container.get(field).filter(|probe| !probe.is_null())
@@ -272,7 +267,7 @@ pub(super) fn configured_probe<'a>(container: &'a Value, field: &str) -> Option<
 /// Returns the container's age at the first counted run of a probe. The kubelet probes at whole
 /// periods, and not before the initial delay. For example, a delay of 15 s with a period of 10 s
 /// gives 20 s.
-pub(super) fn age_at_first_run(timing: ProbeTiming) -> Duration {
+fn age_at_first_run(timing: ProbeTiming) -> Duration {
     let period_seconds = timing.period.as_secs().max(1);
     let periods = timing.initial_delay.as_secs().div_ceil(period_seconds).max(1);
     timing.period * u32::try_from(periods).unwrap_or(1)

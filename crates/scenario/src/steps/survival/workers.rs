@@ -362,8 +362,8 @@ async fn its_applications_run(world: &mut World) -> StepResult {
         fault::cordon_node(run.target(), node).await?;
     }
 
-    // To save time in an event on a single Redis, a container counts as ready as soon as its probes
-    // pass, without their delays. `--real-time` turns that off.
+    // To save time in an event on a single Redis, the kubelets' clock may jump over the delays
+    // of probes. `--real-time` turns that off.
     let skips_probes = !run.plan.config.real_time
         && world.stage.case.tagged_event().is_some()
         && run.view().members.len() == 1;

@@ -17,8 +17,9 @@ use redis_conformance_observation::{
     observation::SettledState,
     view::{Member, RedisTopology},
 };
+use redis_conformance_plan::spec::{Property, has_step_function};
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, WaitGoal, peers};
-use redis_conformance_target::ContainerRef;
+use redis_conformance_target::{ContainerRef, Skip};
 use redis_conformance_traffic::{Endpoint, Limits};
 use std::{
     rc::Rc,
@@ -117,12 +118,35 @@ impl World {
             return await_ready(self, timeout).await;
         }
 
+        let target = self.stage.existing_target().cloned();
+        let skipping_target = target.filter(|_| timeout.is_none() && self.may_skip_start_waits());
+        if let Some(target) = &skipping_target {
+            target.skip_waits(Skip::ALL);
+        }
+
         // This is the scenario's first start of Redis. It ends early if another scenario has shown
         // that the same start must fail.
-        Box::pin(
-            self.run_first_start(async move |world: &mut Self| await_ready(world, timeout).await),
-        )
-        .await
+        let start = async move |world: &mut Self| await_ready(world, timeout).await;
+        let result = Box::pin(self.run_first_start(start)).await;
+
+        // Any later step may measure time.
+        if let Some(target) = &skipping_target {
+            target.skip_waits(Skip::default());
+        }
+        result
+    }
+
+    /// Whether no step can notice that the first start skips waits. A team's step in Rust could
+    /// measure anything.
+    fn may_skip_start_waits(&self) -> bool {
+        let case = &self.stage.case;
+        let steps = &case.scenario.steps;
+        !case.subject.config.real_time
+            && steps.iter().all(has_step_function)
+            && !steps
+                .iter()
+                .take(self.step_index)
+                .any(|step| Property::InjectsFault.applies_to(step))
     }
 
     /// Waits until Redis answers through its Service, which learns of ready pods only after a

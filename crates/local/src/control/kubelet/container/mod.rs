@@ -20,8 +20,9 @@ use super::{
         random,
     },
     backoff::Backoff,
+    clock::{Entry, Wait},
     pod::{PodWorker, RoleInPod, StopReceiver},
-    probe_loops::FailedProbe,
+    probe_loops::{FailedProbe, Probed},
     start,
     status::{ReportedContainer, ReportedState, ReportedTermination},
 };
@@ -38,8 +39,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
     time::{Duration, SystemTime},
 };
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio::{sync::Notify, time::Instant};
 
 /// The shortest time that a container gets to exit after SIGTERM. This is the kubelet's
 /// `minimumGracePeriodInSeconds`.
@@ -105,7 +105,7 @@ impl PodWorker {
             let Some(termination) = self.run_once(spec, role, restarts, &mut stop).await else {
                 return;
             };
-            last_exit_time = Some(Instant::now());
+            last_exit_time = Some(self.cluster.clock.now());
             let exit_code = termination.code;
             is_left_stopped = self.report_exit(spec, role, termination, &stop);
             if !self.should_restart(role, exit_code) {
@@ -206,7 +206,7 @@ impl PodWorker {
             biased;
             _ = orders.wait_for(|orders| orders.contains_key(&container)) => {}
             may_restart = self.wait_out_back_off(name, backoff, exited_at, stop) => {
-                backoff.record_restart(exited_at);
+                backoff.record_restart(exited_at, self.cluster.clock.now());
                 return may_restart;
             }
         }
@@ -275,19 +275,20 @@ impl PodWorker {
         stop: &mut StopReceiver,
     ) -> bool {
         let restart_at = backoff.ready_at(exited_at);
-        let now = Instant::now();
+        let clock = &self.cluster.clock;
+        let now = clock.now();
         if restart_at <= now {
             return true;
         }
         self.report_crash_loop(name, backoff.current_wait());
 
         let wait = async {
-            // A test may skip back-offs to save time. The first quarter of the wait is never
-            // skipped, because the container may crash only until another pod is up.
+            // The first quarter of the wait is never skipped, because the container may crash only
+            // until Redis has done something in its own time.
+            let hold = clock.hold();
             pause((restart_at - now) / 4).await;
-            if !self.cluster.waits_to_skip().back_offs {
-                pause(restart_at.saturating_duration_since(Instant::now())).await;
-            }
+            drop(hold);
+            clock.skip_until(restart_at, Wait::BackOff).await;
         };
         tokio::select! {
             () = wait => true,
@@ -322,6 +323,7 @@ impl PodWorker {
         restarts: u32,
         stop: &mut StopReceiver,
     ) -> Option<ReportedTermination> {
+        let hold = self.cluster.clock.hold();
         let name = text(spec, "/name");
         let id = format!("local://{}", random::uid().replace('-', ""));
         let running = match self.start_when_configured(spec, role, restarts, stop).await? {
@@ -338,7 +340,7 @@ impl PodWorker {
             status.started = false;
         };
         let exit = tokio::select! {
-            exit = self.supervise(spec, role, &running, stop, mark_running) => exit,
+            exit = self.supervise(spec, role, &running, stop, hold, mark_running) => exit,
             () = self.until_above_memory_limit(&running) => {
                 self.signal(&running, Signal::SIGKILL);
                 Exit { out_of_memory: true, ..running.wait().await }
@@ -513,17 +515,19 @@ impl PodWorker {
     }
 
     /// Runs the `postStart` hook and the probes of a started container, until it exits.
-    /// `mark_running` is applied to the container's status once the hook has finished.
+    /// `mark_running` is applied to the container's status once the hook has finished. `hold` lasts
+    /// until the container is at rest.
     async fn supervise(
         &self,
         spec: &Value,
         role: RoleInPod,
         running: &Running,
         stop: &mut StopReceiver,
+        hold: Entry,
         mark_running: impl FnOnce(&mut ReportedContainer),
     ) -> Exit {
         let name = text(spec, "/name");
-        let started_at = Instant::now();
+        let started_at = self.cluster.clock.now();
         if let Some(error) = self.post_start(spec, running).await {
             self.record_container_event(spec, EventType::Warning, "FailedPostStartHook", &error);
             self.update_status(name, mark_running);
@@ -543,37 +547,23 @@ impl PodWorker {
             };
         }
 
-        // To save time, a container may count as ready before the initial delays of its probes have
-        // passed. Cancelling this token announces that to the probe loops.
-        let ready_early = CancellationToken::new();
-        let skip_probe_delays = async {
-            if self.becomes_ready_early(spec, running, started_at).await {
-                ready_early.cancel();
-            }
-            pending().await
-        };
-        // Only the first branch ever resolves. The other two are here to run until it does.
+        let probed =
+            Probed { container: spec, process: running, started_at, failure: Notify::new() };
         tokio::select! {
-            exit = self.await_exit(spec, running, started_at, &ready_early, stop) => exit,
-            exit = skip_probe_delays => exit,
-            exit = self.track_readiness(spec, running, started_at, &ready_early) => exit,
+            exit = self.await_exit(&probed, stop) => exit,
+            never = self.hold_clock_unless_at_rest(&probed, hold) => match never {},
+            never = self.track_readiness(&probed) => match never {},
         }
     }
 
     /// Waits for the container to exit. Terminates it if its startup or liveness probe fails, or if
     /// its pod is stopped.
-    async fn await_exit(
-        &self,
-        spec: &Value,
-        running: &Running,
-        started_at: Instant,
-        ready_early: &CancellationToken,
-        stop: &mut StopReceiver,
-    ) -> Exit {
+    async fn await_exit(&self, probed: &Probed<'_>, stop: &mut StopReceiver) -> Exit {
+        let (spec, running) = (probed.container, probed.process);
         let name = text(spec, "/name");
         let deadline = tokio::select! {
             exit = running.wait() => return exit,
-            probe = self.until_unhealthy(spec, running, started_at, ready_early) => {
+            probe = self.until_unhealthy(probed) => {
                 let kind = probe.kind;
                 let message = format!("Container {name} failed {kind} probe, will be restarted");
                 self.record_event(EventType::Normal, "Killing", &message);
@@ -584,6 +574,7 @@ impl PodWorker {
                 deadline
             }
         };
+        let _hold = self.cluster.clock.hold();
         self.terminate(spec, running, deadline, Some(stop)).await
     }
 

@@ -18,6 +18,7 @@ use super::{
         json::{list, number, text},
         kernel_tuning, pods,
     },
+    clock::Entry,
     security, status,
     status::{PodFailure, PodStatusReport},
     volumes,
@@ -74,14 +75,19 @@ enum WorkerEnd {
     PowerLost,
 }
 
-/// Runs a pod until it is gone from its node.
-pub(super) async fn run(cluster: Arc<LocalCluster>, pod: Arc<Value>, runtime: Arc<PodRuntime>) {
+/// Runs a pod until it is gone from its node. `hold` lasts until its containers can start.
+pub(super) async fn run(
+    cluster: Arc<LocalCluster>,
+    pod: Arc<Value>,
+    runtime: Arc<PodRuntime>,
+    hold: Entry,
+) {
     cluster.fetch_images(&pod["spec"]).await;
     let worker = PodWorker::new(cluster, &pod, runtime.clone());
     let end = tokio::select! {
         biased;
         () = runtime.until_power_loss() => WorkerEnd::PowerLost,
-        () = worker.run_pod() => WorkerEnd::PodEnded,
+        () = worker.run_pod(hold) => WorkerEnd::PodEnded,
     };
 
     runtime.remove_all().await;
@@ -110,6 +116,8 @@ pub(super) struct PodWorker {
     pub(super) sandbox: OnceLock<Arc<Sandbox>>,
     /// The volumes by name. Set once they are created.
     pub(super) volumes: OnceLock<BTreeMap<String, PreparedVolume>>,
+    /// The names of the containers that start Redis or a Sentinel. Set when first needed.
+    pub(super) server_names: OnceLock<Vec<String>>,
 }
 
 impl PodWorker {
@@ -131,6 +139,7 @@ impl PodWorker {
             compose_lifecycle: compose_lifecycle::read_from_pod(pod),
             sandbox: OnceLock::new(),
             volumes: OnceLock::new(),
+            server_names: OnceLock::new(),
             cluster,
             runtime,
             images,
@@ -138,7 +147,7 @@ impl PodWorker {
     }
 
     /// Runs the pod to its end, while watching for reasons to stop it.
-    async fn run_pod(&self) {
+    async fn run_pod(&self, hold: Entry) {
         let (stop_sender, stop) = watch::channel(None);
         // The first three branches only set a deadline through `stop_sender`, and keep running. The
         // pod ends when `run_stages` does.
@@ -146,7 +155,7 @@ impl PodWorker {
             () = self.watch_for_deletion(&stop_sender) => {}
             () = self.watch_for_deadline(&stop_sender) => {}
             () = self.maintain_volumes(&stop_sender) => {}
-            () = self.run_stages(stop) => {}
+            () = self.run_stages(stop, hold) => {}
         }
     }
 
@@ -203,12 +212,13 @@ impl PodWorker {
     }
 
     /// Prepares the pod, runs its init and main containers, and then stops its sidecars.
-    async fn run_stages(&self, mut stop: StopReceiver) {
+    async fn run_stages(&self, mut stop: StopReceiver, hold: Entry) {
         self.publish_status();
         self.let_predecessor_save().await;
         if !self.mount_volumes(&mut stop).await || !self.make_sandbox(&mut stop).await {
             return;
         }
+        drop(hold);
 
         let (sidecar_stop_sender, sidecar_stop) = watch::channel(None);
         let mut sidecars: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
