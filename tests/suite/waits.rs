@@ -172,22 +172,37 @@ fn a_feature_skips_only_the_delays_of_a_start_that_it_does_not_measure(
 /// The replica looks for its master once, before the master's Service has an address.
 #[test]
 fn no_wait_is_skipped_while_a_start_script_runs() {
-    let replica = r#"---
+    let script = "sleep 2; if timeout 2 redis-cli -h redis ping; then exec redis-server --replicaof redis 6379; fi; exec redis-server";
+    let replica = format!(
+        "
+---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: replica}
+metadata: {{name: replica}}
 spec:
-  selector: {matchLabels: {app: replica}}
+  selector: {{matchLabels: {{app: replica}}}}
   template:
-    metadata: {labels: {app: replica}}
+    metadata: {{labels: {{app: replica}}}}
     spec:
       containers:
       - name: redis
         image: redis:7
-        command: [sh, -c, 'sleep 2; if timeout 2 redis-cli -h redis ping; then exec redis-server --replicaof redis 6379; fi; exec redis-server']"#;
-    let report = report(verify(300, &format!("\n{replica}"), "--event container-terminated"));
+        command: [sh, -c, '{script}']"
+    );
+    let report = report(verify(300, &replica, "--event container-terminated"));
     assert_eq!(report["exit"]["code"], 1, "{report:#}");
     assert!(report["run"]["took_ms"].as_u64().is_some_and(|ms| ms < 300_000));
+}
+
+/// The script crashes if Redis is behind its Service before the delay of the probe.
+#[test]
+fn no_wait_is_skipped_while_a_script_goes_on_beside_redis() {
+    let command = "command: [sh, -c, 'redis-server & sleep 2; timeout 2 redis-cli -h redis ping && exit 1; wait']
+      terminationGracePeriodSeconds: 1";
+    let report = report(verify(300, command, "--event container-killed"));
+    let result = &report["survival"][0]["results"]["container-killed"];
+    assert_eq!(json!([report["exit"]["code"], result["fate"]]), json!([0, "loses"]), "{report:#}");
+    assert!(report["run"]["took_ms"].as_u64().is_some_and(|ms| (4000..300_000).contains(&ms)));
 }
 
 #[rstest::rstest]

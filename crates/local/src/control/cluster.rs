@@ -6,7 +6,7 @@ use super::{
     compose_lifecycle::RemovedPods,
     json,
     json::text,
-    kubelet::KubeletClock,
+    kubelet_clock::KubeletClock,
     machine,
     node::{NodePower, OBSERVER_NODE},
     options::LocalOptions,

@@ -23,6 +23,7 @@ mod json;
 mod kernel_tuning;
 mod kinds;
 mod kubelet;
+mod kubelet_clock;
 mod machine;
 mod merge;
 mod node;

@@ -5,11 +5,7 @@
 //! holds the data of a PersistentVolume.
 
 use super::{
-    cluster::LocalCluster,
-    controllers, json,
-    json::text,
-    kubelet::{Kubelets, run_clock},
-    service_network,
+    cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, service_network,
 };
 use crate::runtime::{Names, ServiceRule, storage};
 use redis_conformance_base::wait::pause;
@@ -24,6 +20,10 @@ pub(super) fn start(cluster: &Arc<LocalCluster>, kubelets: &Arc<Kubelets>) -> Jo
     tasks.spawn(run_kubelets(cluster.clone(), kubelets.clone()));
     tasks.spawn(run_clock(cluster.clone()));
     tasks
+}
+
+async fn run_clock(cluster: Arc<LocalCluster>) {
+    cluster.clock.run(cluster.store.state_changes(), &cluster.apply_lock).await;
 }
 
 /// Runs the controllers after each change, and after the delay that one of them asks for.

@@ -8,32 +8,49 @@ const SHELLS: [&str; 5] = ["sh", "dash", "bash", "ash", "busybox"];
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
+/// What the processes of a container are doing.
+pub(crate) struct Activity {
+    /// Whether one of them listens on a TCP port.
+    pub(crate) listens: bool,
+    pub(crate) runs_shell: bool,
+    /// Whether a shell runs a command that does not listen, such as `sleep`.
+    pub(crate) runs_script_command: bool,
+}
+
 impl Running {
-    /// Whether a process of the container listens on a TCP port.
-    pub(crate) fn listens(&self) -> bool {
+    pub(crate) fn activity(&self) -> Activity {
         // The tables list the sockets of the whole pod.
         let tables = ["tcp", "tcp6"]
             .map(|table| fs::read_to_string(format!("/proc/{}/net/{table}", self.pid())));
         let sockets: BTreeSet<String> =
             tables.iter().flatten().flat_map(|table| listening_sockets(table)).collect();
 
-        !sockets.is_empty()
-            && self
-                .processes()
-                .iter()
-                .flat_map(|process| fs::read_dir(format!("/proc/{}/fd", process.pid)))
-                .flatten()
-                .filter_map(|descriptor| fs::read_link(descriptor.ok()?.path()).ok())
-                .any(|file| sockets.contains(&*file.to_string_lossy()))
+        let processes = self.processes();
+        let pids = || processes.iter().map(|process| process.pid);
+        let listeners: Vec<i32> = pids().filter(|pid| has_socket(*pid, &sockets)).collect();
+        let shells: Vec<i32> = pids().filter(|pid| is_shell(*pid)).collect();
+        Activity {
+            listens: !listeners.is_empty(),
+            runs_shell: !shells.is_empty(),
+            runs_script_command: processes.iter().any(|process| {
+                shells.contains(&process.parent)
+                    && !shells.contains(&process.pid)
+                    && !listeners.contains(&process.pid)
+            }),
+        }
     }
+}
 
-    /// Whether a process of the container is a shell.
-    pub(crate) fn runs_shell(&self) -> bool {
-        self.processes()
-            .iter()
-            .filter_map(|process| fs::read_link(format!("/proc/{}/exe", process.pid)).ok())
-            .any(|program| SHELLS.iter().any(|shell| program.ends_with(shell)))
-    }
+fn has_socket(pid: i32, sockets: &BTreeSet<String>) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
+    descriptors
+        .filter_map(|descriptor| fs::read_link(descriptor.ok()?.path()).ok())
+        .any(|file| sockets.contains(&*file.to_string_lossy()))
+}
+
+fn is_shell(pid: i32) -> bool {
+    fs::read_link(format!("/proc/{pid}/exe"))
+        .is_ok_and(|program| SHELLS.iter().any(|shell| program.ends_with(shell)))
 }
 
 /// Returns the listening sockets of a table, named as the links in `/proc/PID/fd` name them.

@@ -8,7 +8,6 @@
 
 mod alpine;
 mod backoff;
-mod clock;
 mod container;
 mod environment;
 mod fields;
@@ -30,7 +29,6 @@ use super::{
     json::text,
     pods,
 };
-pub(super) use clock::{KubeletClock, run_clock};
 pub(super) use pod::{ContainerInstance, PodRuntime};
 use std::{
     collections::BTreeMap,

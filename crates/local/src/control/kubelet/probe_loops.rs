@@ -5,8 +5,7 @@
 //! make a container ready.
 
 use super::{
-    super::{super::runtime::Running, events::EventType, json::text},
-    clock::Wait,
+    super::{super::runtime::Running, events::EventType, json::text, kubelet_clock::Wait},
     pod::PodWorker,
     probe::{self, ProbeOutcome, ProbeStreak, ProbeTiming},
 };
@@ -28,6 +27,8 @@ pub(super) struct Probed<'a> {
     pub(super) container: &'a Value,
     pub(super) process: &'a Running,
     pub(super) started_at: Instant,
+    /// How far the clock was ahead of the real time then.
+    pub(super) ahead_at_start: Duration,
     /// Is notified when a counted run of a probe does not succeed.
     pub(super) failure: Notify,
 }
@@ -52,7 +53,7 @@ impl PodWorker {
         }
 
         let has_readiness_probe = configured_probe(container, "readinessProbe").is_some();
-        self.report_readiness(text(container, "/name"), !has_readiness_probe);
+        self.report_readiness(probed, !has_readiness_probe);
 
         let Some(liveness) = configured_probe(container, "livenessProbe") else {
             return pending().await;
@@ -61,7 +62,7 @@ impl PodWorker {
         let mut streak = ProbeStreak::default();
         let mut next_run = started_at + age_at_first_run(timing);
         loop {
-            self.cluster.clock.sleep_until(next_run).await;
+            self.cluster.clock.wait_until(next_run).await;
             next_run = self.cluster.clock.now() + timing.period;
 
             let result = self.probe_and_record("Liveness", probed, liveness, timing).await;
@@ -147,7 +148,7 @@ impl PodWorker {
         let mut streak = ProbeStreak::default();
         let has_succeeded = self.succeeds_early(probed, readiness, timing).await;
         if has_succeeded && let Some(is_ready) = streak.record_and_judge(has_succeeded, timing) {
-            self.report_readiness(name, is_ready);
+            self.report_readiness(probed, is_ready);
         }
 
         let first_wait =
@@ -157,7 +158,7 @@ impl PodWorker {
         let mut success_valid_until: Option<Instant> = None;
         loop {
             if self.is_ready(name) {
-                clock.sleep_until(next_run).await;
+                clock.wait_until(next_run).await;
             } else {
                 clock.skip_until(next_run, Wait::Probe).await;
             }
@@ -174,7 +175,7 @@ impl PodWorker {
             let result = self.probe_and_record("Readiness", probed, readiness, timing).await;
             let verdict = result.and_then(|success| streak.record_and_judge(success, timing));
             if let Some(is_ready) = verdict {
-                self.report_readiness(name, is_ready);
+                self.report_readiness(probed, is_ready);
             }
             // A success is reused for no longer than the probe would need to reach its failure
             // threshold.
@@ -191,10 +192,11 @@ impl PodWorker {
         self.read_status(name, |status| status.ready).unwrap_or(false)
     }
 
-    /// Reports the container as started, and as ready or not. If it becomes ready after a jump of
-    /// the clock, records for its pod when that would really have been.
-    fn report_readiness(&self, name: &str, is_ready: bool) {
-        let skipped = self.cluster.clock.skipped();
+    /// Reports the container as started, and as ready or not. If the clock has jumped since its
+    /// start, records for its pod when it would really have become ready.
+    fn report_readiness(&self, probed: &Probed<'_>, is_ready: bool) {
+        let name = text(probed.container, "/name");
+        let skipped = self.cluster.clock.ahead().saturating_sub(probed.ahead_at_start);
         if is_ready && !skipped.is_zero() && !self.is_ready(name) {
             let mut skipped_until =
                 self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner);

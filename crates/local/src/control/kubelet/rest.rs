@@ -4,8 +4,7 @@
 //! container of a Job are never at rest.
 
 use super::{
-    super::{super::runtime::Running, json::text, node::OBSERVER_NODE},
-    clock::Entry,
+    super::{super::runtime::Running, json::text, kubelet_clock::Entry, node::OBSERVER_NODE},
     pod::PodWorker,
     probe::{ProbeOutcome, ProbeTiming},
     probe_loops::{Probed, configured_probe},
@@ -52,17 +51,19 @@ impl PodWorker {
         }
     }
 
-    /// A Redis or Sentinel must listen. A script in another container of its pod is taken for a
-    /// sidecar that loops for good. Elsewhere, a container must listen or run no shell.
+    /// A Redis or Sentinel must listen, with no script going on beside it. A script in another
+    /// container of its pod is taken for a sidecar that loops for good. Elsewhere, a container may
+    /// also run no shell at all.
     fn is_past_start_script(&self, name: &str, process: &Running) -> bool {
         if text(&self.pod, "/spec/restartPolicy") != "Always" {
             return false;
         }
-        if process.listens() {
+        let activity = process.activity();
+        if activity.listens && !activity.runs_script_command {
             return true;
         }
         match self.server_names.get_or_init(|| self.find_server_names()).as_slice() {
-            [] => !process.runs_shell(),
+            [] => !activity.runs_shell,
             servers => !servers.iter().any(|server| server == name),
         }
     }

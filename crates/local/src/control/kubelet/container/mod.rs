@@ -17,10 +17,10 @@ use super::{
         clock,
         events::EventType,
         json::{number, text},
+        kubelet_clock::{Entry, Wait},
         random,
     },
     backoff::Backoff,
-    clock::{Entry, Wait},
     pod::{PodWorker, RoleInPod, StopReceiver},
     probe_loops::{FailedProbe, Probed},
     start,
@@ -347,6 +347,8 @@ impl PodWorker {
             }
         };
 
+        // The next container of the pod may start at once, or this one again.
+        let _hold = self.cluster.clock.hold();
         self.runtime.forget_process(name);
         if let Err(error) = running.remove().await {
             tracing::warn!(%error, container = name, "a container was not removed");
@@ -527,7 +529,7 @@ impl PodWorker {
         mark_running: impl FnOnce(&mut ReportedContainer),
     ) -> Exit {
         let name = text(spec, "/name");
-        let started_at = self.cluster.clock.now();
+        let (started_at, ahead_at_start) = (self.cluster.clock.now(), self.cluster.clock.ahead());
         if let Some(error) = self.post_start(spec, running).await {
             self.record_container_event(spec, EventType::Warning, "FailedPostStartHook", &error);
             self.update_status(name, mark_running);
@@ -547,8 +549,13 @@ impl PodWorker {
             };
         }
 
-        let probed =
-            Probed { container: spec, process: running, started_at, failure: Notify::new() };
+        let probed = Probed {
+            container: spec,
+            process: running,
+            started_at,
+            ahead_at_start,
+            failure: Notify::new(),
+        };
         tokio::select! {
             exit = self.await_exit(&probed, stop) => exit,
             never = self.hold_clock_unless_at_rest(&probed, hold) => match never {},

@@ -1,14 +1,16 @@
 //! The clock by which all kubelets of a cluster time their probes and back-offs.
 //!
-//! To save time it may jump to the end of the next wait. It does that for all pods at once, so the
+//! To save time it may jump to the end of the next wait. It does that for all pods at once, so its
 //! waits end in their real order. Whatever could notice a jump holds the clock meanwhile: a pod
 //! that is being prepared, a start script, a hook, or a probe that runs or has failed.
 
-use super::super::cluster::LocalCluster;
 use redis_conformance_base::wait::pause;
 use redis_conformance_target::Skip;
-use std::{sync::Arc, time::Duration};
-use tokio::{sync::watch, time::Instant};
+use std::time::Duration;
+use tokio::{
+    sync::{RwLock, watch},
+    time::Instant,
+};
 
 /// Nothing may have changed for this long before a jump, so that the controllers have reacted to
 /// the last one.
@@ -28,8 +30,6 @@ struct State {
     skip: Skip,
     /// How far the clock is ahead of the real time.
     ahead: Duration,
-    /// The part of `ahead` since `skip` was set.
-    skipped: Duration,
     holds: usize,
     /// The waits that are under way, each with its end.
     waits: Vec<(Instant, Wait)>,
@@ -52,7 +52,7 @@ impl State {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(in super::super) struct KubeletClock(watch::Sender<State>);
+pub(super) struct KubeletClock(watch::Sender<State>);
 
 /// Undoes an entry in the clock's state when it is dropped.
 #[must_use]
@@ -76,24 +76,21 @@ impl Drop for Entry {
 
 impl KubeletClock {
     /// Chooses the waits that are skipped from now on.
-    pub(in super::super) fn set_skip(&self, skip: Skip) {
-        self.0.send_modify(|state| {
-            state.skip = skip;
-            state.skipped = Duration::ZERO;
-        });
+    pub(super) fn set_skip(&self, skip: Skip) {
+        self.0.send_modify(|state| state.skip = skip);
     }
 
     pub(super) fn skip(&self) -> Skip {
         self.0.borrow().skip
     }
 
-    /// Returns the time that has been skipped since [`Self::set_skip`].
-    pub(super) fn skipped(&self) -> Duration {
-        self.0.borrow().skipped
+    /// Returns the length of all jumps so far.
+    pub(super) fn ahead(&self) -> Duration {
+        self.0.borrow().ahead
     }
 
     pub(super) fn now(&self) -> Instant {
-        Instant::now() + self.0.borrow().ahead
+        Instant::now() + self.ahead()
     }
 
     /// Keeps the clock from jumping while the result lives.
@@ -103,7 +100,7 @@ impl KubeletClock {
     }
 
     /// Waits until the clock shows `end`, without asking for a jump.
-    pub(super) async fn sleep_until(&self, end: Instant) {
+    pub(super) async fn wait_until(&self, end: Instant) {
         let mut changes = self.0.subscribe();
         loop {
             let ahead = changes.borrow().ahead;
@@ -118,13 +115,28 @@ impl KubeletClock {
     pub(super) async fn skip_until(&self, end: Instant, wait: Wait) {
         self.update(|state| state.waits.push((end, wait)));
         let _entry = Entry { clock: self.clone(), wait: Some((end, wait)) };
-        self.sleep_until(end).await;
+        self.wait_until(end).await;
     }
 
     /// Resolves when a wait could be skipped if nothing held the clock.
     pub(super) async fn until_jump_is_wanted(&self) {
         // The wait cannot fail, because `self` is a sender.
         drop(self.0.subscribe().wait_for(|state| state.wanted_time().is_some()).await);
+    }
+
+    /// Jumps whenever the clock may. `changes` announces those of the cluster's objects, and a
+    /// controller that is still at work has `apply_lock`.
+    pub(super) async fn run(&self, mut changes: watch::Receiver<u64>, apply_lock: &RwLock<()>) {
+        let mut states = self.0.subscribe();
+        while states.wait_for(|state| state.next_jump().is_some()).await.is_ok() {
+            changes.mark_unchanged();
+            pause(QUIET_TIME).await;
+
+            let _apply_guard = apply_lock.write().await;
+            if let (Ok(false), Ok(false)) = (states.has_changed(), changes.has_changed()) {
+                self.jump();
+            }
+        }
     }
 
     /// Changes the holds or the waits. That concerns nobody unless a jump is wanted.
@@ -139,27 +151,9 @@ impl KubeletClock {
     fn jump(&self) {
         self.0.send_if_modified(|state| {
             let Some(end) = state.next_jump() else { return false };
-            let distance = end.saturating_duration_since(Instant::now() + state.ahead);
-            state.ahead += distance;
-            state.skipped += distance;
+            state.ahead += end.saturating_duration_since(Instant::now() + state.ahead);
             true
         });
-    }
-}
-
-/// Makes the cluster's clock jump whenever it may.
-pub(in super::super) async fn run_clock(cluster: Arc<LocalCluster>) {
-    let mut states = cluster.clock.0.subscribe();
-    let mut changes = cluster.store.state_changes();
-    while states.wait_for(|state| state.next_jump().is_some()).await.is_ok() {
-        changes.mark_unchanged();
-        pause(QUIET_TIME).await;
-
-        // A controller that is still at work has this lock.
-        let _apply_guard = cluster.apply_lock.write().await;
-        if let (Ok(false), Ok(false)) = (states.has_changed(), changes.has_changed()) {
-            cluster.clock.jump();
-        }
     }
 }
 
@@ -210,7 +204,7 @@ mod tests {
             let ended = runtime.block_on(ended_by_jumps(&clock, &waits));
 
             lengths.sort_unstable();
-            assert_eq!(Some(&clock.skipped().as_secs()), lengths.last());
+            assert_eq!(Some(&clock.ahead().as_secs()), lengths.last());
             assert_eq!(ended, lengths);
         }
     }
