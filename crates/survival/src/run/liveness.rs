@@ -100,7 +100,9 @@ impl SurvivalRun {
                 _ => true,
             }
         };
-        Ok(may_fail.then(|| probes::tolerated_ms(probe, probes::period_seconds(probe))))
+        // A probe that hangs uses up its timeout in every round.
+        let round_s = probes::period_seconds(probe).max(probes::timeout_seconds(probe));
+        Ok(may_fail.then(|| probes::tolerated_ms(probe, round_s)))
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn period_seconds(spec: &ProbeSpec) -> u64 {
     field_or(spec.period_seconds, DEFAULT_PERIOD_SECONDS)
 }
 
-fn timeout_seconds(spec: &ProbeSpec) -> u64 {
+pub(super) fn timeout_seconds(spec: &ProbeSpec) -> u64 {
     field_or(spec.timeout_seconds, DEFAULT_TIMEOUT_SECONDS)
 }
 
