@@ -18,7 +18,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_target::{Applied, Target as _, TargetError};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 impl ClusterScenario {
     /// Returns the copies of the objects that may go to this cluster, and records how they differ.
@@ -137,7 +137,7 @@ impl ClusterScenario {
         let unclaimed = if objects.iter().any(may_claim_volume) {
             self.cluster.unclaimed_volumes().await?
         } else {
-            BTreeMap::new()
+            Vec::new()
         };
 
         // A later apply may have a claim without the class that an earlier one has left out.
@@ -151,14 +151,14 @@ impl ClusterScenario {
 }
 
 impl Cluster {
-    /// Returns a volume for each class that a new claim could bind. A user who may not list volumes
+    /// Returns the volumes that a new claim could bind. A user who may not list volumes
     /// gets a remark instead.
-    async fn unclaimed_volumes(&self) -> Result<BTreeMap<String, String>, TargetError> {
+    async fn unclaimed_volumes(&self) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind("PersistentVolume")?;
         match kind.api("").list(&ListParams::default()).await {
             Ok(listed) => {
                 let volumes: Vec<Value> = listed.iter().map(|one| kind.object_json(one)).collect();
-                Ok(unclaimed_volumes(&volumes, self.info.lent.as_deref()))
+                Ok(unclaimed_volumes(volumes, self.info.lent.as_deref()))
             }
             Err(kube::Error::Api(status)) if status.is_forbidden() => {
                 self.remark(
@@ -166,7 +166,7 @@ impl Cluster {
                      unclaimed one; apply the current role"
                         .into(),
                 );
-                Ok(BTreeMap::new())
+                Ok(Vec::new())
             }
             Err(error) => Err(cluster_failure("listing the volumes", error)),
         }

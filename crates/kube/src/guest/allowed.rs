@@ -15,7 +15,7 @@ const MAY_STOP_START: Effects = &[(Hinders, Start)];
 pub(super) const MAY_STOP_CLIENTS: Effects = &[(Hinders, Start), (Hinders, Applications)];
 pub(super) const MAY_STOP_APPLICATIONS: Effects = &[(Hinders, Applications)];
 pub(super) const IS_MILDER: Effects = &[(Helps, Any)];
-const CUTS_BOTH_WAYS: Effects = &[(Helps, Any), (Hinders, Any)];
+pub(super) const CUTS_BOTH_WAYS: Effects = &[(Helps, Any), (Hinders, Any)];
 
 /// A kind of difference between the manifests and the copy that is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,8 +161,13 @@ pub(super) const VALUES_REFUSED_FOR_OPERATORS: &str =
     "LoadBalancer NodePort system-cluster-critical system-node-critical";
 /// The domains of the controllers whose resources stand for a Redis in a cloud account. Applying
 /// one can create or adopt the real instance, and the cleanup can delete it.
-pub(super) const CLOUD_DOMAINS: &str =
-    "aiven.io azure.com cnrm.cloud.google.com crossplane.io services.k8s.aws upbound.io";
+pub(super) const CLOUD_DOMAINS: &str = "\
+    aiven.io azure.com cloud-resources.kyma-project.io cnrm.cloud.google.com crossplane.io \
+    services.k8s.aws upbound.io";
+/// The fields of `spec` that show a resource of Crossplane, which may be in a company's own group.
+pub(super) const CLOUD_FIELDS: &str = "\
+    compositionRef compositionSelector crossplane forProvider parameters \
+    writeConnectionSecretToRef";
 
 const HEAD: Field = ("apiVersion kind status", Allowed);
 const OTHERS: Field = ("*", Allowed);

@@ -1,10 +1,10 @@
 //! Chooses among the storage classes and priority classes of an existing cluster, because a run
 //! creates none there.
 
-use redis_conformance_manifest::{Object, Workload, json, pointer};
+use redis_conformance_manifest::{Object, Quantity, Workload, json, pointer};
 use redis_conformance_target::{Capability, DEFAULT_CLASS, Unsupported};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The provisioner of a class that creates no volumes. Its claims take volumes that exist.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -14,9 +14,9 @@ const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 pub(crate) struct Classes {
     /// The cluster's StorageClass objects.
     pub(crate) storage: Vec<Value>,
-    /// A volume that no claim has, by the name of its class. A new claim of that class may bind it,
-    /// write to it, and delete it at the end.
-    pub(crate) unclaimed: BTreeMap<String, String>,
+    /// The PersistentVolumes that no claim has. A new claim may bind one, write to it, and delete
+    /// it at the end.
+    pub(crate) unclaimed: Vec<Value>,
     /// The priority classes that the manifests name and the cluster has.
     pub(crate) priority: BTreeSet<String>,
     /// The storage that the manifests would bring.
@@ -49,11 +49,13 @@ impl DeclaredStorage {
 pub(super) enum ClassChoice {
     AsWritten,
     /// The claim gets a class of the cluster. With `had_volume`, it was meant for a volume that
-    /// exists. With `was_shared`, it asked for a volume on several nodes.
+    /// exists. With `was_shared`, it asked for a volume on several nodes. With `changes_driver`,
+    /// the cluster has its own class too, with another provisioner.
     Replaced {
         class: String,
         had_volume: bool,
         was_shared: bool,
+        changes_driver: bool,
     },
     /// Neither the cluster nor the manifests have the class of this name, so the claim must stay
     /// pending.
@@ -66,33 +68,44 @@ impl Classes {
     /// # Errors
     /// The cluster has no such class for the claim.
     pub(super) fn fit_claim(&self, claim: &mut Value) -> Result<ClassChoice, String> {
+        self.reserved_volume().map_or(Ok(()), Err)?;
+        let size = size_at(claim, "/resources/requests/storage");
+        let risk_of = |class: &Value| self.risk_of(name_of(class), size);
+        let gives_new_volumes = |class: &Value| creates_volumes(class) && risk_of(class).is_none();
+
         let written = claim["storageClassName"].as_str();
         let name = written.unwrap_or_default();
-        let default = self.storage.iter().find(|class| is_default(class));
+        let default = self.default_class();
         let live = match written {
             Some(name) => self.storage.iter().find(|class| name_of(class) == name),
             None => default,
         };
-        if live.is_some_and(|class| self.gives_new_volumes(class)) {
+        if live.is_some_and(gives_new_volumes) {
             return Ok(ClassChoice::AsWritten);
         }
 
         let had_volume = self.declared.of_volumes.contains(name)
             || written == Some("")
-            || live.is_some_and(|class| self.risk_of(class).is_some());
+            || live.and_then(risk_of).is_some();
         let is_provided = had_volume || live.is_some() || self.declared.of_classes.contains(name);
         if !is_provided && written.is_some() {
             return Ok(ClassChoice::Missing(name.to_owned()));
         }
 
-        let mut candidates = default.into_iter().chain(&self.storage);
-        let Some(class) = candidates.find(|class| self.gives_new_volumes(class)).map(name_of)
-        else {
+        let changes_driver = |class: &Value| {
+            live.is_some_and(|live| {
+                creates_volumes(live) && live["provisioner"] != class["provisioner"]
+            })
+        };
+        let candidates = default.into_iter().chain(&self.storage);
+        let candidates = candidates.filter(|class| gives_new_volumes(class));
+        let Some(chosen) = candidates.min_by_key(|class| changes_driver(class)) else {
             let mut creating = self.storage.iter().filter(|class| creates_volumes(class));
-            return Err(creating.find_map(|class| self.risk_of(class)).unwrap_or_else(|| {
+            return Err(creating.find_map(risk_of).unwrap_or_else(|| {
                 "none of the cluster's storage classes creates volumes; add one".into()
             }));
         };
+        let (class, changes_driver) = (name_of(chosen), changes_driver(chosen));
         if !is_provided {
             return Err(format!(
                 "the cluster has no default storage class; mark one as the default, or add \
@@ -107,7 +120,12 @@ impl Classes {
         if was_shared {
             claim["accessModes"] = json!(["ReadWriteOnce"]);
         }
-        Ok(ClassChoice::Replaced { class: class.to_owned(), had_volume, was_shared })
+        Ok(ClassChoice::Replaced {
+            class: class.to_owned(),
+            had_volume,
+            was_shared,
+            changes_driver,
+        })
     }
 
     /// Says why the claims that an operator creates for a resource could bind a volume of others.
@@ -115,18 +133,38 @@ impl Classes {
     pub(super) fn risk_for_operator(&self, resource: &Value) -> Option<String> {
         let mut texts = Vec::new();
         json::every_text(&resource["spec"], &mut texts);
-        self.storage
-            .iter()
-            .filter(|class| is_default(class) || texts.contains(&name_of(class)))
-            .find_map(|class| self.risk_of(class))
+        // An empty text names the volumes without a class only in this one field.
+        if !resource["spec"].to_string().contains(r#""storageClassName":"""#) {
+            texts.retain(|text| !text.is_empty());
+        }
+        texts.push(self.default_class().map_or("", name_of));
+        self.reserved_volume().or_else(|| texts.iter().find_map(|class| self.risk_of(class, None)))
     }
 
-    fn gives_new_volumes(&self, class: &Value) -> bool {
-        creates_volumes(class) && !self.unclaimed.contains_key(name_of(class))
+    /// Of several default classes, Kubernetes takes the newest.
+    fn default_class(&self) -> Option<&Value> {
+        let defaults = self.storage.iter().filter(|class| is_default(class));
+        defaults.max_by_key(|class| json::text(class, "/metadata/creationTimestamp"))
     }
 
-    fn risk_of(&self, class: &Value) -> Option<String> {
-        let (class, volume) = self.unclaimed.get_key_value(name_of(class))?;
+    /// Describes a volume that is reserved for a claim in the run's namespace. That claim would
+    /// bind it whatever its class.
+    fn reserved_volume(&self) -> Option<String> {
+        let volume = self.unclaimed.iter().find(|volume| !volume["spec"]["claimRef"].is_null())?;
+        Some(format!(
+            "the PersistentVolume {} is reserved for a claim in this namespace; use another \
+             namespace, or --target kind",
+            name_of(volume)
+        ))
+    }
+
+    /// Describes a volume that a claim of this class and size could bind.
+    fn risk_of(&self, class: &str, size: Option<u64>) -> Option<String> {
+        let volume = self.unclaimed.iter().find(|volume| {
+            json::text(volume, "/spec/storageClassName") == class
+                && size_at(volume, "/spec/capacity/storage").is_none_or(|bytes| Some(bytes) >= size)
+        });
+        let volume = name_of(volume?);
         Some(format!(
             "a claim of the class {class} could bind the unclaimed PersistentVolume {volume}; \
              reserve that with a claimRef, or use --target kind"
@@ -155,23 +193,23 @@ impl Classes {
     }
 }
 
-/// Returns a volume for each class that a new claim could bind. `fixed_namespace` is that of
-/// `--namespace`, where the manifests may have the very claim for which a volume is reserved.
+/// Returns the volumes that a new claim could bind. `fixed_namespace` is that of `--namespace`,
+/// where the manifests may have the very claim for which a volume is reserved.
 pub(crate) fn unclaimed_volumes(
-    volumes: &[Value],
+    mut volumes: Vec<Value>,
     fixed_namespace: Option<&str>,
-) -> BTreeMap<String, String> {
-    let mut unclaimed = BTreeMap::new();
-    for volume in volumes {
+) -> Vec<Value> {
+    volumes.retain(|volume| {
         let claim = &volume["spec"]["claimRef"];
         let is_reserved_for_namespace = claim["uid"].is_null()
             && fixed_namespace.is_some_and(|namespace| claim["namespace"] == namespace);
-        if claim.is_null() || is_reserved_for_namespace {
-            let class = json::text(volume, "/spec/storageClassName");
-            unclaimed.insert(class.to_owned(), name_of(volume).to_owned());
-        }
-    }
-    unclaimed
+        claim.is_null() || is_reserved_for_namespace
+    });
+    volumes
+}
+
+fn size_at(object: &Value, pointer: &str) -> Option<u64> {
+    Quantity::of(object.pointer(pointer)?).ok().map(Quantity::units)
 }
 
 /// Returns the error for a claim that the cluster cannot serve.

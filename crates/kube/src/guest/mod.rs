@@ -13,8 +13,9 @@ mod tests;
 
 use crate::host_folders::HostFolders;
 use allowed::{
-    CLOUD_DOMAINS, Change, Effects, FOLDER_FOR_FILE, Field, HARMLESS, IS_MILDER,
-    MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, ON_KIND, ONE_NODE, PLAIN, Treatment, treatment_of,
+    CLOUD_DOMAINS, CLOUD_FIELDS, CUTS_BOTH_WAYS, Change, Effects, FOLDER_FOR_FILE, Field, HARMLESS,
+    IS_MILDER, MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, ON_KIND, ONE_NODE, PLAIN, Treatment,
+    treatment_of,
 };
 use classes::{ClassChoice, no_class_error};
 pub(super) use classes::{Classes, DeclaredStorage, claim_specs, unclaimed_volumes};
@@ -142,9 +143,14 @@ impl<'a> Guest<'a> {
             match choice.map_err(|reason| no_class_error(object, &spec, &reason))? {
                 ClassChoice::AsWritten => {}
                 ClassChoice::Missing(class) => self.missing_classes.extend([class]),
-                ClassChoice::Replaced { class, had_volume, was_shared } => {
+                ClassChoice::Replaced { class, had_volume, was_shared, changes_driver } => {
                     // A new volume may outlast more than the manifests' own, such as a folder.
-                    let effects = if had_volume { IS_MILDER } else { HARMLESS };
+                    // Another driver may also refuse what the first allows, such as `chown`.
+                    let effects = match (changes_driver, had_volume) {
+                        (true, _) => CUTS_BOTH_WAYS,
+                        (false, true) => IS_MILDER,
+                        (false, false) => HARMLESS,
+                    };
                     let instead = format!("the cluster's class {class} stands in for it");
                     self.record(object, &format!("{spec}/storageClassName"), &instead, effects);
                     if was_shared {
@@ -230,7 +236,9 @@ pub(super) fn without_permission(object: &Object) -> Option<Vec<Assumption>> {
 /// Whether the object stands for a Redis that a controller manages outside the cluster.
 fn is_in_cloud_account(object: &Object) -> bool {
     let is_of_cloud = CLOUD_DOMAINS.split(' ').any(|domain| object.group().ends_with(domain));
-    is_of_cloud && is_operator_resource(object)
+    let has_cloud_field =
+        CLOUD_FIELDS.split(' ').any(|field| !object.json["spec"][field].is_null());
+    (is_of_cloud || has_cloud_field) && is_operator_resource(object)
 }
 
 fn left_out(object: &Object, reason: &str, effects: Effects) -> Vec<Assumption> {

@@ -417,7 +417,6 @@ fn a_claim_never_waits_for_a_volume_of_others() {
 
 #[rstest]
 #[case::unclaimed(json!(null), true)]
-#[case::reserved_for_our_namespace(json!({ "namespace": "lent" }), true)]
 #[case::reserved_for_others(json!({ "namespace": "theirs" }), false)]
 #[case::bound(json!({ "namespace": "lent", "uid": "1" }), false)]
 fn a_claim_avoids_a_class_with_a_volume_that_it_could_bind(
@@ -428,7 +427,7 @@ fn a_claim_avoids_a_class_with_a_volume_that_it_could_bind(
     let volume = json!({ "metadata": { "name": "orders" }, "spec": spec });
     let folders = folders();
     let mut guest = guest(&folders, &[]);
-    guest.classes.unclaimed = unclaimed_volumes(&[volume], Some("lent"));
+    guest.classes.unclaimed = unclaimed_volumes(vec![volume], Some("lent"));
 
     let sent = guest.admit(&parse(&claim(ONCE))[0]).unwrap().unwrap();
     assert_eq!(sent.str_at("/spec/storageClassName"), is_avoided.then_some("slow"));
@@ -438,6 +437,45 @@ fn a_claim_avoids_a_class_with_a_volume_that_it_could_bind(
         let error = guest.admit(&parse(&written)[0]).err().map(|error| error.to_string());
         assert_eq!(error.is_some_and(|text| text.contains("PersistentVolume orders")), is_avoided);
     }
+}
+
+#[rstest]
+#[case::reserved_for_our_namespace(json!({ "claimRef": { "namespace": "lent" } }), claim(ONCE), true)]
+#[case::too_small(
+    json!({ "storageClassName": "standard", "capacity": { "storage": "500Mi" } }),
+    claim(ONCE),
+    false
+)]
+#[case::of_a_class_without_an_object(
+    json!({ "storageClassName": "manual" }),
+    operator("", "storage: {class: manual}"),
+    true
+)]
+#[case::without_a_class(json!({}), operator("", "storage: {storageClassName: ''}"), true)]
+#[case::not_asked_for(json!({}), operator("", "password: ''"), false)]
+fn only_a_volume_that_a_claim_could_bind_refuses_it(
+    #[case] spec: Value,
+    #[case] written: String,
+    #[case] is_refused: bool,
+) {
+    let folders = folders();
+    let mut guest = guest(&folders, &[]);
+    guest.classes.storage.remove(1);
+    let volume = json!({ "metadata": { "name": "orders" }, "spec": spec });
+    guest.classes.unclaimed = unclaimed_volumes(vec![volume], Some("lent"));
+
+    let error = guest.admit(&parse(&written)[0]).err().map(|error| error.to_string());
+    assert_eq!(
+        error.map(|text| text.contains("PersistentVolume orders")),
+        is_refused.then_some(true)
+    );
+}
+
+#[test]
+fn a_claim_of_crossplane_in_any_group_is_left_out() {
+    let folders = folders();
+    let written = operator("", "compositionRef: {name: memorystore}");
+    assert!(guest(&folders, &[]).admit(&parse(&written)[0]).unwrap().is_none());
 }
 
 #[rstest]
