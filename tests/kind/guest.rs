@@ -308,7 +308,8 @@ const SCALED_APPLICATION: &str = "---
 pub(crate) fn leaves_out_an_autoscaler(cluster: &Cluster) {
     let folder = system(cluster, "scaled", KILL, |redis| redis + SCALED_APPLICATION);
     let mut command = as_tester(cluster, &["shop", "--strict"]);
-    assert_ends(command.current_dir(folder).output(), 0, &["1 guarantee holds"]);
+    let texts = ["the one guarantee holds", "this user may not create it"];
+    assert_ends(command.current_dir(folder).output(), 0, &texts);
 }
 
 /// With a proxy for other hosts, two kubeconfigs, and a second kind `NetworkPolicy` as of Calico.
