@@ -143,6 +143,7 @@ pub fn walk(machine: &dyn Machine, command: Vec<Word>, files: Files) -> Walk {
         uncalled_functions: Vec::new(),
         tested_files: BTreeSet::new(),
         calls: Vec::new(),
+        files_at_reentry: BTreeMap::new(),
         branch_count: 0,
         depth: 0,
         spent: Cell::new(0),
@@ -170,6 +171,8 @@ struct Walker<'m> {
     tested_files: BTreeSet<String>,
     /// The functions and scripts that are being followed, the innermost last.
     calls: Vec<Call>,
+    /// The files with which a script has called itself, by the script's index in `calls`.
+    files_at_reentry: BTreeMap<usize, Files>,
     branch_count: usize,
     depth: usize,
     spent: Cell<usize>,

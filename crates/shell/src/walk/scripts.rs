@@ -83,7 +83,8 @@ impl Walker<'_> {
     }
 
     /// Walks a script in the current process. One that calls itself with the same arguments, as in
-    /// `exec gosu redis "$0" "$@"`, adds nothing.
+    /// `exec gosu redis "$0" "$@"`, is walked once more, with the files that it may have written
+    /// by then.
     pub(super) fn walk_script(&mut self, text: &Text) {
         let source = Source::new(text, self.calls.is_empty());
         let arguments = self.value(ARGUMENTS).into_iter().map(|word| word.text).collect();
@@ -91,17 +92,38 @@ impl Walker<'_> {
         if !self.spend(source.text.len()) {
             return;
         }
-        if self.calls.contains(&call) {
+        if let Some(depth) = self.calls.iter().position(|open| *open == call) {
+            if self.state.is_reachable {
+                let earlier = self.files_at_reentry.remove(&depth);
+                let files = &self.state.files;
+                let files =
+                    earlier.map_or_else(|| files.clone(), |it| self.joined_files(&it, files));
+                self.files_at_reentry.insert(depth, files);
+            }
             self.state.status = Some(false);
             return;
         }
 
         let script = parse(&source.text);
-        self.calls.push(call);
-        self.scoped(|walker| {
-            walker.scope.source = Rc::new(source);
+        let source = Rc::new(source);
+        let walk = |walker: &mut Self| {
+            walker.scope.source = Rc::clone(&source);
             walker.walk_node(&script.root);
-        });
+        };
+
+        let depth = self.calls.len();
+        self.calls.push(call);
+        let (state, jumps) = (self.copy_of_state(), self.jumps.clone());
+        let (command_count, function_count) = (self.commands.len(), self.uncalled_functions.len());
+        self.scoped(walk);
+        if let Some(files) = self.files_at_reentry.remove(&depth) {
+            self.commands.truncate(command_count);
+            self.uncalled_functions.truncate(function_count);
+            (self.state, self.jumps) = (state, jumps);
+            self.state.files = self.joined_files(&self.state.files, &files);
+            self.scoped(walk);
+            self.files_at_reentry.remove(&depth);
+        }
         self.calls.pop();
         if script.is_too_deep {
             self.exceed(Limit::Depth);

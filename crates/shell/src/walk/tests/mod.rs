@@ -127,6 +127,10 @@ fn possible_values(walk: &Walk, path: &str, name: &str) -> BTreeSet<String> {
 #[case::an_edited_folder("cp f /data; find /data -exec sed -i s/a/b/ {} +; cp /data/f f", "?")]
 #[case::an_edited_pattern("cp f /data; perl -pi -e s/a/b/ /data/*; cp /data/f f", "?")]
 #[case::new_owners("cp f /data; find /data -exec chown redis {} +; cp /data/f f", "a")]
+#[case::a_script_that_calls_itself(
+    "echo 'if x; then echo k b >> /f; exec gosu redis $0; fi; cp /f /g' > /s; echo k z > g; /s; cp g f",
+    "a b z"
+)]
 #[case::a_later_round("V=b; while x; do echo k $V >> f; V=c; done", "? a b")]
 #[case::options_of_a_loop("V=b; while x; do V=--c; done; echo k $V >> f", "--c b")]
 #[case::options_that_grow("V=b; while x; do V=$V--c; done; echo k $V >> f", "?")]
