@@ -6,6 +6,8 @@ use serde_json::json;
 
 /// Every word of a generated password begins and ends with this, so that a leak is easy to find.
 const MARK: &str = "zq";
+/// The length of `sha256-` and a digest in Base64.
+const DIGEST_LENGTH: usize = 51;
 
 /// Templates for the arguments of Redis. In all templates, `§` stands for the password without
 /// quotes, `¶` in quotes, `±` partly in quotes, and `¤` percent-encoded.
@@ -87,5 +89,9 @@ fn percent_encode(byte: u8) -> String {
 
 /// The lines of an output that show a part of a password.
 pub fn leaks(output: &str) -> Vec<&str> {
-    output.lines().filter(|line| line.contains(MARK)).collect()
+    // The HTML page has the digests of its own style and script, which may hold the mark by chance.
+    let is_digest = |part: &str| part.starts_with("sha256-") && part.len() == DIGEST_LENGTH;
+    let shows_mark =
+        |line: &&str| line.split('\'').any(|part| part.contains(MARK) && !is_digest(part));
+    output.lines().filter(shows_mark).collect()
 }
