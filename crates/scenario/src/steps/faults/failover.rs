@@ -402,8 +402,8 @@ fn last_fault_missed_new_master(run: &SurvivalRun) -> bool {
 }
 
 declare!(another_is_master: IgnoresData);
-/// The Sentinels must reach their quorum and name a new master in time, by their settings. A master
-/// that is back before they miss it tests nothing: use `stopped`.
+/// The Sentinels must agree on a new master in time. A master that is back
+/// before they miss it tests nothing: use `stopped`.
 /// Fix with `replica-priority 0`: Give a replica a
 /// `replica-priority` above 0.
 #[given("another Redis is master within the time that the Sentinel settings allow")]

@@ -261,8 +261,8 @@ async fn a_victim_is_hit(
 }
 
 declare!(all_pods_are_deleted: InjectsFault);
-/// Deletes the pods of this Redis, its replicas and its Sentinels at once. No replica is left to
-/// bring the data back, so only a volume can keep it.
+/// Deletes the pods of this Redis, its replicas and its Sentinels at once. No replica is left, so
+/// only a volume can keep the data.
 #[when("all Redis pods are deleted")]
 async fn all_pods_are_deleted(world: &mut World) -> StepResult {
     let delete_all = injector_for(Event::AllPodsDeleted);

@@ -174,9 +174,8 @@ fn time_to_replace_master(topology: RedisTopology, detection_time: Duration) -> 
 }
 
 declare!(the_master_stays: Lasts, IgnoresData);
-/// Checks that there is no failover, as without a quorum. Fails if the master has changed since the
-/// last fault, or since an earlier step saw the new one. A master that is down must be watched for
-/// 2 seconds more than `down-after-milliseconds`, or twice `cluster-node-timeout`.
+/// No failover since the last fault, as without a quorum. A master that is down must be watched
+/// until a failover could have begun.
 /// Fix with a running master, without a majority quorum: Set the quorum to a
 /// majority of the Sentinels. Fix with an interrupted master, with Sentinels: Raise
 /// `down-after-milliseconds` above the length of the fault. Fix with an interrupted master, with a

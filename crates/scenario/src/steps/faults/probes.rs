@@ -278,8 +278,8 @@ async fn redis_was_not_restarted(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// The time counts as for `Redis is ready within`. The limit follows from the probes and
-/// `terminationGracePeriodSeconds` of each Redis that the last fault hit.
+/// The time counts as for `Redis is ready within`. The limit follows from the probes and grace
+/// period of each Redis that the last fault hit.
 #[then("Redis is ready within the time that its probes and grace period allow")]
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
     world.require_earlier_change();

@@ -216,8 +216,8 @@ fn qualify_covered_outage(world: &mut World, ready: Recovery, fault_at: Instant,
 }
 
 declare!(redis_is_ready: IgnoresData);
-/// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last
-/// fault or its healing, if there is one, without the time that an earlier check has bounded.
+/// Each Redis pod is ready and the Service answers. Time counts from the last fault or its
+/// healing, less what an earlier check has bounded.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult {
     check_ready_within(world, limit.0).await
