@@ -406,7 +406,7 @@ impl Checker<'_> {
                 finding.severity = Severity::Warning;
                 finding.accepted = Some(waiver.reason.clone());
             }
-            finding.text = redactor.text(&finding.text);
+            finding.edit_text(|text| redactor.text(text));
             finding.basis = Basis::Predicted;
 
             let needs_excerpt = self.quotes_hints || !finding.is_hint;
@@ -449,9 +449,7 @@ fn is_reported_as_finding(error: &ManifestError) -> bool {
     if error.is_a_finding() {
         return true;
     }
-    // Invalid YAML is a fault of the manifests, unless the file is a template that was not
-    // rendered.
-    matches!(error, ManifestError::NotYaml { .. }) && !error.is_template()
+    matches!(error, ManifestError::NotYaml { .. })
 }
 
 /// Returns how the applications use a Redis, and marks the use as development where that applies.

@@ -6,9 +6,7 @@
 //! that a step left out when it queried the servers.
 
 use redis_conformance_manifest::Remark;
-use redis_conformance_verdicts::{
-    DEPARTURE_PREFIX, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Verdict,
-};
+use redis_conformance_verdicts::{Guarantee, NoteKind, Outcome, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sentences with the guarantees that they are about.
@@ -41,9 +39,9 @@ fn retry_reasons(scenario: &ScenarioResult) -> Vec<&str> {
 fn refuted_claims<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Lines<'g, 'v> {
     let mut lines = Lines::new();
     for guarantee in guarantees {
-        let notes = guarantee.scenarios.iter().copied().flat_map(|scenario| &scenario.notes);
+        let scenarios = guarantee.scenarios.iter().copied();
         let claims: BTreeSet<&str> =
-            notes.filter_map(|note| note.strip_prefix(REFUTED_PREFIX)).collect();
+            scenarios.flat_map(|scenario| scenario.notes_of(NoteKind::Refutation)).collect();
         for claim in claims {
             lines.push((vec![guarantee], claim));
         }
@@ -63,7 +61,7 @@ fn example_servers(scenario: &ScenarioResult) -> Vec<&str> {
 
 /// Returns the notes on where our example departs from its document.
 pub(super) fn departures(scenario: &ScenarioResult) -> Vec<&str> {
-    scenario.notes.iter().filter_map(|note| note.strip_prefix(DEPARTURE_PREFIX)).collect()
+    scenario.notes_of(NoteKind::Departure).collect()
 }
 
 /// Returns an extra section for a verbose report, with the assumptions that are shown nowhere else.
@@ -119,6 +117,6 @@ pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
         lines.extend(super::survival::detail_lines(survival));
     }
     lines.extend(verdict.revised_findings_of(scenario).iter().map(ToString::to_string));
-    lines.extend(scenario.notes.iter().cloned());
+    lines.extend(scenario.notes.iter().map(ToString::to_string));
     lines
 }

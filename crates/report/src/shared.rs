@@ -4,7 +4,7 @@
 //! system). Variants of the manifests and sibling services often repeat a fault.
 
 use redis_conformance_manifest::Place;
-use redis_conformance_verdicts::{Reported, finding::ASSUMPTION_PREFIX};
+use redis_conformance_verdicts::Reported;
 use serde::Serialize;
 use std::collections::HashMap;
 
@@ -58,7 +58,9 @@ pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
         let unique_index = if finding.place.is_none() { Some(index) } else { None };
         // The closing sentence "This assumes that ..." is ignored, because one variant may set a
         // value that can only be assumed for another.
-        let description = finding.text.split(ASSUMPTION_PREFIX).next().unwrap_or_default();
+        let assumes = finding.assumes.as_ref();
+        let parts = assumes.and_then(|assumes| finding.text.split_once(assumes.as_str()));
+        let description = parts.map_or(finding.text.as_str(), |(before, _)| before.trim_end());
         let key = (
             finding.label(),
             without_subject(reported, description),

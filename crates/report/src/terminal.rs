@@ -22,8 +22,7 @@ use super::{
 use redis_conformance_manifest::{Remark, compose::Wording};
 use redis_conformance_plan::spec::Coverage;
 use redis_conformance_verdicts::{
-    DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
-    sorted_ids,
+    Exit, Guarantee, NoteKind, Outcome, ScenarioResult, Standing, sorted_ids,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -425,7 +424,7 @@ pub(super) fn common_notes(guarantees: &[Guarantee<'_>]) -> BTreeSet<String> {
             .scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
-            .map(|note| one_line(note))
+            .map(|note| one_line(&note.to_string()))
             .collect();
         for note in distinct_notes {
             *occurrences.entry((guarantee.system, note)).or_default() += 1;
@@ -556,13 +555,10 @@ pub(super) fn notes<'s>(
     max_notes: usize,
 ) -> Vec<String> {
     let mut notes: Vec<String> = Vec::new();
-    for note in scenarios.flat_map(|scenario| &scenario.notes) {
+    // Notes of the other kinds are caveats.
+    for note in scenarios.flat_map(|scenario| scenario.notes_of(NoteKind::Observation)) {
         let note = one_line(note);
-        // Notes that contradict the document, or say that our example departs from it, are caveats.
-        let is_shown_elsewhere = common_notes.contains(&note)
-            || note.starts_with(REFUTED_PREFIX)
-            || note.starts_with(DEPARTURE_PREFIX);
-        if !is_shown_elsewhere && !notes.contains(&note) {
+        if !common_notes.contains(&note) && !notes.contains(&note) {
             notes.push(note);
         }
     }

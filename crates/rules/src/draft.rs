@@ -12,7 +12,7 @@ use crate::{
     severity::{FindingImpact, severity},
 };
 use redis_conformance_manifest::FactSource;
-use redis_conformance_verdicts::finding::{ASSUMPTION_PREFIX, Basis, Finding, Fix};
+use redis_conformance_verdicts::finding::{Basis, Finding, Fix};
 
 /// The first words that get a capital letter. Any other may be the name of a pod or a setting,
 /// which keeps its case.
@@ -43,6 +43,7 @@ impl FindingDraft {
             basis: if explanation.predicted { Basis::Predicted } else { Basis::Observed },
             events: explanation.event.into_iter().collect(),
             evidence: explanation.evidence,
+            reason: explanation.reason,
             fix: if fix.text.is_empty() { None } else { Some(fix) },
             ..Finding::warning(rule.id, explanation.subject, text, explanation.place)
         };
@@ -132,7 +133,9 @@ impl FindingDraft {
         }
 
         if !guesses.is_empty() {
-            finding.text += &format!("{ASSUMPTION_PREFIX}{}.", guesses.join(", and that "));
+            let assumes = format!("This assumes that {}.", guesses.join(", and that "));
+            finding.text.extend([" ", &assumes]);
+            finding.assumes = Some(assumes);
         }
         finding
     }

@@ -16,6 +16,8 @@ pub(super) struct Explanation {
     pub(super) subject: String,
     /// The cause, without a full stop.
     pub(super) why: String,
+    /// The part of `why` that says why something was not tested.
+    pub(super) reason: Option<String>,
     /// The decisive log line or reply.
     pub(super) quote: Option<String>,
     /// The line of the manifests to edit.
@@ -86,6 +88,11 @@ impl Explanation {
     /// Marks the fix as unsafe for existing data.
     pub(super) fn fix_endangers_data(self) -> Self {
         Self { fix_endangers_data: true, ..self }
+    }
+
+    /// Marks the fix as one that moves the data directory, and that says to copy the data first.
+    pub(super) fn fix_moves_data(self) -> Self {
+        self.fixed_by(FixKind::MoveAfterCopy).fix_endangers_data()
     }
 
     /// Marks the cause as predicted from the manifests, and not observed in a run.

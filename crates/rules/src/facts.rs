@@ -95,7 +95,7 @@ impl<'a> ManifestFacts<'a> {
         }
 
         let wording = Wording::of(&self.objects.manifests.objects);
-        finding.text = wording.translate(&finding.text);
+        finding.edit_text(|text| wording.translate(text));
         if let Some(title) = &mut finding.title {
             *title = wording.translate(title);
         }

@@ -61,8 +61,12 @@ pub fn worker_finding(
         ListeningResult::Again { .. } => return None,
         ListeningResult::NoWorker { reason } | ListeningResult::NotTested { reason } => {
             let why = format!("{key} was not tested: {reason}");
-            let explanation =
-                Explanation { why, impact: FindingImpact::Unknown, ..Explanation::default() };
+            let explanation = Explanation {
+                why,
+                reason: Some(reason.to_string()),
+                impact: FindingImpact::Unknown,
+                ..Explanation::default()
+            };
             (&UNTESTED, explanation)
         }
         ListeningResult::Exits { exit_code } => {

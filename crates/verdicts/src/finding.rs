@@ -11,9 +11,6 @@ use redis_conformance_observation::events::Event;
 pub use redis_conformance_observation::result::Severity;
 use serde::{Deserialize, Serialize};
 
-/// Begins the last sentence of a finding that rests on a guess.
-pub const ASSUMPTION_PREFIX: &str = " This assumes that ";
-
 /// One cause, reported once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
@@ -29,6 +26,12 @@ pub struct Finding {
     pub title: Option<String>,
     /// A description of the problem and its cause.
     pub text: String,
+    /// The part of the text that says why the subject was not tested, if the text says more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The sentence of the text that names the guesses on which the finding rests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assumes: Option<String>,
     /// The line to edit; `None` if no line is responsible.
     #[serde(flatten)]
     pub place: Option<Place>,
@@ -156,4 +159,6 @@ pub enum FixKind {
     NewStartupProbe,
     /// Give the existing startup probe more time.
     LongerStartupProbe,
+    /// Move the data directory, after copying the data.
+    MoveAfterCopy,
 }

@@ -7,7 +7,7 @@
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
-    finding::{Basis, Finding, Fix, Severity},
+    finding::{Basis, Finding, Fix, FixKind, Severity},
     rule_ids::CAUSE_UNKNOWN,
     step_and_message,
     survival::{Fate, Survival},
@@ -67,6 +67,8 @@ impl Finding {
             basis: Basis::Observed,
             title: None,
             text,
+            reason: None,
+            assumes: None,
             place,
             subject,
             events: Vec::new(),
@@ -88,6 +90,14 @@ impl Finding {
     /// Returns the finding for a Redis, or a possible Redis, that has no result.
     pub fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
+    }
+
+    /// Edits the text, and in the same way the fields that repeat a part of it.
+    pub fn edit_text(&mut self, edit: impl Fn(&str) -> String) {
+        let parts = self.reason.iter_mut().chain(&mut self.assumes);
+        for text in parts.chain([&mut self.text]) {
+            *text = edit(text);
+        }
     }
 
     /// Whether the same rule found both findings in the same object. Their lines are not compared,
@@ -185,7 +195,7 @@ impl Fix {
     /// Returns a warning if the fix can lose data, unless its text or its steps already deal with
     /// that.
     pub fn general_caution(&self) -> Option<&'static str> {
-        let has_own_caution = !self.steps.is_empty() || self.text.contains("Copy the data first");
+        let has_own_caution = !self.steps.is_empty() || self.kind == Some(FixKind::MoveAfterCopy);
         if self.safe_for_existing_data || has_own_caution {
             return None;
         }
@@ -479,12 +489,13 @@ fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding
     let text = format!("{} was not tested{scope}: {reason}", survival.redis_name());
     let mut finding = survival.finding("not-tested", Severity::Untested, text);
     finding.place = scenario.manifests.first().cloned();
+    finding.reason = Some(reason.to_owned());
 
     let wording = &survival.details.wording;
     if wording.of_compose {
         let title = format!("{} was not tested", survival.redis_name());
         finding.title = Some(wording.translate(&title));
-        finding.text = wording.translate(&finding.text);
+        finding.edit_text(|text| wording.translate(text));
     }
     finding
 }

@@ -29,6 +29,7 @@ pub mod history;
 mod limits;
 pub mod mistakes;
 mod mutation;
+mod note;
 pub mod outlook;
 mod qualifier;
 pub mod redaction;
@@ -52,6 +53,7 @@ pub use history::History;
 use history::Span;
 pub use limits::SurvivalLimits;
 pub use mutation::{Fate, MutantResult, Mutation};
+pub use note::{Note, NoteKind};
 pub use qualifier::Qualifier;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::{Place, Remark};
@@ -60,11 +62,6 @@ use redis_conformance_target::Capability;
 use serde::{Deserialize, Serialize};
 pub use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};
-
-/// The prefix of a note that contradicts a claim of the system's design document.
-pub const REFUTED_PREFIX: &str = "refuted as written: ";
-/// The prefix of a note on how the example of a built-in system departs from its document.
-pub const DEPARTURE_PREFIX: &str = "our example departs from the document: ";
 
 /// The result of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,7 +152,7 @@ pub struct ScenarioResult {
     pub step_lines: Vec<StepLine>,
     /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     #[serde(default)]
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
     /// The causes of a violation, as errors, and the recommendations that the manifests do not
     /// follow, as warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -26,7 +26,7 @@ pub fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         cause.text = redacted(&cause.text);
         redact_each(redactor, &mut cause.last_words);
     }
-    redact_each(redactor, &mut result.notes);
+    redact_each(redactor, result.notes.iter_mut().map(|note| &mut note.text));
     redact_each(redactor, &mut result.retried);
     redact_each(redactor, &mut result.stated_title);
 
@@ -92,7 +92,7 @@ fn redact_survival(redactor: &Redactor, excerpts: &mut Excerpts, result: &mut Sc
 pub fn redact_texts(redactor: &Redactor, finding: &mut Finding) {
     let is_from_built_in_check = finding.is_from_rule();
     redact_each(redactor, finding.evidence.iter_mut());
-    finding.text = redactor.text(&finding.text);
+    finding.edit_text(|text| redactor.text(text));
     if !is_from_built_in_check {
         redact_each(redactor, finding.title.as_mut());
     }

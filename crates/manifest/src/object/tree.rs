@@ -23,6 +23,28 @@ const POINTER_CAPACITY: usize = 128;
 pub(crate) struct YamlError {
     pub(crate) place: Place,
     pub(crate) message: String,
+    pub(crate) kind: YamlErrorKind,
+    /// Whether the text seems to be a template that was not rendered.
+    pub(crate) is_in_template: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum YamlErrorKind {
+    Syntax,
+    /// A line is indented by a tab.
+    Tab,
+    /// The document is too large or too deep.
+    Limit,
+}
+
+impl From<YamlError> for crate::ManifestError {
+    fn from(YamlError { place, message: words, is_in_template, .. }: YamlError) -> Self {
+        if is_in_template {
+            Self::Template { place, words }
+        } else {
+            Self::NotYaml { place, words }
+        }
+    }
 }
 
 /// A position in a text. Lines and columns count from 1.
@@ -171,5 +193,7 @@ pub(crate) fn limit_error(
     YamlError {
         place: mark.place(file),
         message: format!("this {guard_error}, aliases followed: is it meant to be a manifest?"),
+        kind: YamlErrorKind::Limit,
+        is_in_template: false,
     }
 }

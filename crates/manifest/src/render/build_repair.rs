@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Edit, ManifestError, ManifestSet, Object, Place,
-    object::{files, yaml},
+    object::{files, tree::YamlErrorKind, yaml},
 };
 use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
@@ -109,9 +109,13 @@ impl BuildRepair {
 
     /// Replaces the tab before a line with the spaces that the line above it calls for.
     fn for_tab_indent(error: &ManifestError, root: &BaseFolder) -> Option<Self> {
-        let ManifestError::NotYaml { place, words: message } = error else { return None };
+        let (ManifestError::NotYaml { place, .. } | ManifestError::Template { place, .. }) = error
+        else {
+            return None;
+        };
         let text = files::read_text(&place.file, root).ok()?;
-        if !message.contains("indented by a tab") {
+        let parser_error = yaml::read(&text, &place.file).err()?;
+        if parser_error.kind != YamlErrorKind::Tab || parser_error.place != *place {
             return None;
         }
 

@@ -8,6 +8,7 @@ use crate::{
         files,
         guard::traverse,
         json::{every_text, list, text},
+        tree::YamlErrorKind,
         yaml,
     },
 };
@@ -339,10 +340,7 @@ fn check_size(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
         return Ok(());
     }
     match yaml::read(&text, &Arc::new(files::normalize_path(file))) {
-        // Only the reader's messages about an exceeded limit contain "more than".
-        Err(error) if error.message.contains("more than ") => {
-            Err(ManifestError::NotYaml { place: error.place, words: error.message })
-        }
+        Err(error) if error.kind == YamlErrorKind::Limit => Err(error.into()),
         _ => Ok(()),
     }
 }

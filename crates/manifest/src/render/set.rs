@@ -12,7 +12,8 @@ impl ManifestSet {
     /// Parses YAML text. `file` is only used for the locations of the objects.
     ///
     /// # Errors
-    /// [`ManifestError::NotYaml`] or [`ManifestError::NotAnObject`], with the location.
+    /// [`ManifestError::NotYaml`], [`ManifestError::Template`] or [`ManifestError::NotAnObject`],
+    /// with the location.
     pub fn parse(text: &str, file: impl AsRef<Path>) -> Result<Self, ManifestError> {
         let mut set = Self::default();
         set.add_file_text(text, file.as_ref())?;
@@ -23,8 +24,7 @@ impl ManifestSet {
     /// Parses the text of a file, and adds its objects and remarks to the set.
     pub(crate) fn add_file_text(&mut self, text: &str, file: &Path) -> Result<(), ManifestError> {
         let manifests = helm::without_report(text);
-        let (documents, remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))
-            .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.message })?;
+        let (documents, remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))?;
 
         let mut of_file = Self::default();
         for document in documents {

@@ -11,7 +11,7 @@ use super::{
 use crate::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes};
 use maud::{Markup, html};
 use redis_conformance_verdicts::{
-    Guarantee, REFUTED_PREFIX, Reported, ScenarioResult, is_generic, survival::Survivals,
+    Guarantee, NoteKind, Reported, ScenarioResult, is_generic, survival::Survivals,
 };
 use std::collections::BTreeSet;
 
@@ -159,7 +159,7 @@ impl<'a> PageRow<'a> {
         let is_refuted = scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
-            .any(|note| note.starts_with(REFUTED_PREFIX));
+            .any(|note| note.kind == NoteKind::Refutation);
         if is_refuted {
             qualifiers.push("not quite as the document says".into());
         }

@@ -21,7 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory \
           starts empty.",
     confirm: |context| Some(with_rollout_advice(context.facts, confirm(context)?, &RULE)),
-    check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_endangers_data()),
+    check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_moves_data()),
     bad_and_good_example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
     repair: Some(repair),
     ..CauseRule::FALLBACK
@@ -59,12 +59,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         {
             let why = format!("{why}; claim {claim} is mounted at {path}");
             let place = container.workload.object.place_of(&format!("{pointer}/mountPath"));
-            return Some(context.explain(why).at(place).fix_endangers_data());
+            return Some(context.explain(why).at(place).fix_moves_data());
         }
     }
 
     let unused_claim_note = context.facts.unused_claim_note(context.server());
-    Some(context.explain(why + &unused_claim_note).fix_endangers_data())
+    Some(context.explain(why + &unused_claim_note).fix_moves_data())
 }
 
 /// Returns the name of the claim or claim template behind a volume, or `None` for any other volume.

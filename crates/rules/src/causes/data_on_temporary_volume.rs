@@ -29,7 +29,7 @@ pub(crate) const RULE: CauseRule = CauseRule {
           empty.",
     predict: |facts| Vec::from_iter(predict_loss_at_boot(facts)),
     confirm: |context| Some(with_rollout_advice(context.facts, confirm(context)?, &RULE)),
-    check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_endangers_data()),
+    check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_moves_data()),
     bad_and_good_example: Some([
         "volume: {emptyDir: {}, persistentVolumeClaim: null}",
         "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: |\n  appendonly no\n  \
@@ -81,12 +81,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // `/data`.
     if let Some((path, place)) = workload.object.misplaced_volume() {
         let why = format!("{why}; the volume for the data is mounted at {path}");
-        return Some(
-            context.explain(why).at(place).fix(mount_advice(directory)).fix_endangers_data(),
-        );
+        return Some(context.explain(why).at(place).fix(mount_advice(directory)).fix_moves_data());
     }
     let place = volume.map(|(pointer, _)| workload.object.place_of(&pointer));
-    Some(context.explain(why).at(place).fix_endangers_data())
+    Some(context.explain(why).at(place).fix_moves_data())
 }
 
 /// Whether the old master's pod, and with it the pod's volumes, no longer serves the data.
@@ -149,7 +147,7 @@ fn predict_loss_at_boot(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let why = format!("{} is in /tmp of the host, which many hosts empty at boot", data.dir);
     let fix = "Use a folder outside /tmp, such as one in /var/lib. Copy the data first: the new \
                folder starts empty.";
-    Some(facts.blame_redis(why).at(place).fix(fix).fix_endangers_data())
+    Some(facts.blame_redis(why).at(place).fix(fix).fix_moves_data())
 }
 
 /// Predicts the loss from the manifests alone, for a Redis that does not replicate.

@@ -22,5 +22,6 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
     let why = format!("the new image was not tested: {}", context.symptom.text);
-    Some(context.explain(why).at(context.place_of_field("image")))
+    let reason = Some(context.symptom.text.clone());
+    Some(Explanation { reason, ..context.explain(why).at(context.place_of_field("image")) })
 }

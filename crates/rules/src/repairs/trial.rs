@@ -470,7 +470,7 @@ impl<'t> AdviceTrials<'t> {
             for shift in &shifts {
                 finding.place = finding.place.take().map(|place| shift.undo(place));
             }
-            finding.text = site.deployment.redactor.text(&finding.text);
+            finding.edit_text(|text| site.deployment.redactor.text(text));
         }
         caused
     }

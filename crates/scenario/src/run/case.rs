@@ -29,7 +29,7 @@ use redis_conformance_report::{
     Event,
     evidence::{Evidence, EvidenceError},
 };
-use redis_conformance_verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult, redaction::redact};
+use redis_conformance_verdicts::{Note, NoteKind, Outcome, ScenarioResult, redaction::redact};
 use std::{
     cell::RefCell,
     slice,
@@ -385,11 +385,11 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
 
 /// Returns a note for each point in which the case's guarantee differs from the specification
 /// document that it is based on.
-fn departure_notes(case: &Case) -> Vec<String> {
+fn departure_notes(case: &Case) -> Vec<Note> {
     let guarantees = case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
     guarantees
         .filter(|guarantee| guarantee.id == case.guarantee)
         .flat_map(Guarantee::departures)
-        .map(|text| format!("{DEPARTURE_PREFIX}{text}"))
+        .map(|text| NoteKind::Departure.note(text))
         .collect()
 }

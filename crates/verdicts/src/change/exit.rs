@@ -51,7 +51,7 @@ impl Changes {
         let mut findings = change.findings.iter().map(|index| &self.findings[*index].finding);
         let untested_text = findings
             .find(|finding| finding.severity == Severity::Untested)
-            .map(|finding| finding.text.as_str());
+            .map(|finding| finding.reason.as_ref().unwrap_or(&finding.text).as_str());
         let reason = match (change.turn, change.before, change.after) {
             _ if change.replaces_a_harm() => {
                 "it starts to lose keys when it is full; accept that, or state that it is a cache"
@@ -67,9 +67,7 @@ impl Changes {
             _ => return None,
         };
 
-        // The caller already writes "not tested" and the subject, so only the cause is needed.
-        let line = reason.lines().next()?.trim_end_matches('.');
-        Some(line.split_once(" was not tested: ").map_or(line, |(_, cause)| cause))
+        Some(reason.lines().next()?.trim_end_matches('.'))
     }
 
     /// Returns the exit code and its reason. With `strict`, every bad result fails, even one that

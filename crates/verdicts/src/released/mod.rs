@@ -28,6 +28,7 @@ macro_rules! scenario_result {
         #[expect(missing_docs, reason = "the engine's type describes the fields")]
         pub struct ScenarioResult {
             $(pub $field: $type,)+
+            pub notes: Vec<String>,
         }
 
         impl From<engine::ScenarioResult> for ScenarioResult {
@@ -35,7 +36,8 @@ macro_rules! scenario_result {
                 // The released type has no field `gap` (why the guarantee was not fully tested).
                 // `into_stored` turns the gap into a finding, and `from_stored` turns it back.
                 let stored = result.into_stored();
-                Self { $($field: stored.$field,)+ }
+                let notes = stored.notes.into_iter().map(String::from).collect();
+                Self { $($field: stored.$field,)+ notes }
             }
         }
 
@@ -43,6 +45,7 @@ macro_rules! scenario_result {
             fn from(result: ScenarioResult) -> Self {
                 Self::from_stored(Self {
                     $($field: result.$field,)+
+                    notes: result.notes.into_iter().map(Into::into).collect(),
                     // The released type lacks these fields.
                     gap: None,
                     qualifiers: Vec::new(),
@@ -68,7 +71,6 @@ scenario_result! {
     outcome: Outcome,
     cause: Option<Cause>,
     steps: Vec<StepResult>,
-    notes: Vec<String>,
     findings: Vec<finding::Finding>,
     manifests: Vec<Place>,
     fixtures: Vec<String>,

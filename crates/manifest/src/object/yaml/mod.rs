@@ -8,14 +8,14 @@
 pub(super) mod quotes;
 
 use super::{
-    error::TEMPLATE_HINT,
     guard::{Cost, Guard},
     json::bytes,
     pointer::MAX_KEYS_FOR_LINEAR_SEARCH,
     remark::{InputRemark, RemarkKind},
     scalar,
     tree::{
-        MAX_DEPTH, YamlContent, YamlEntry, YamlError, YamlKey, YamlMark, YamlNode, limit_error,
+        MAX_DEPTH, YamlContent, YamlEntry, YamlError, YamlErrorKind, YamlKey, YamlMark, YamlNode,
+        limit_error,
     },
 };
 use crate::{Object, Place};
@@ -34,6 +34,9 @@ const NO_BREAK_SPACE: char = '\u{a0}';
 
 /// The anchor ID that the parser gives to a value without an anchor.
 const NO_ANCHOR: usize = 0;
+
+const TEMPLATE_HINT: &str =
+    "; this is a template: render it first (`helm template … > rendered.yaml`)";
 
 const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none \
                               of that name: quote it if it is meant as text";
@@ -105,7 +108,12 @@ pub(crate) fn read_as(
     }
 
     let message = "this is a no-break space (U+00A0), which YAML takes for a letter: use a space";
-    Err(YamlError { place: locate_no_break_space(text).place(file), message: message.into() })
+    Err(YamlError {
+        place: locate_no_break_space(text).place(file),
+        message: message.into(),
+        kind: YamlErrorKind::Syntax,
+        is_in_template: false,
+    })
 }
 
 fn json_with_plain_spaces(documents: &[Object]) -> Vec<String> {
@@ -297,7 +305,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 let tab = find_indenting_tab(self.text, mark.line).unwrap_or(mark);
                 let message =
                     "this line is indented by a tab, which YAML does not allow: use spaces";
-                self.error_at(tab, message)
+                YamlError { kind: YamlErrorKind::Tab, ..self.error_at(tab, message) }
             }
             // In `password: *secret`, YAML takes the password for the name of an anchor. The
             // message must not print it, so it leaves the name out.
@@ -309,10 +317,20 @@ impl<'t> YamlTreeBuilder<'t> {
     /// Creates an error, with an added hint if the text seems to be a template.
     fn error_at(&self, mark: YamlMark, message: impl Into<String>) -> YamlError {
         let mut message = message.into();
-        if looks_like_template(self.text, mark.line) {
+        let is_in_template = looks_like_template(self.text, mark.line);
+        if is_in_template {
             message.push_str(TEMPLATE_HINT);
         }
-        YamlError { place: mark.place(self.file), message }
+        YamlError {
+            place: mark.place(self.file),
+            message,
+            kind: YamlErrorKind::Syntax,
+            is_in_template,
+        }
+    }
+
+    fn too_deep_at(&self, mark: YamlMark, message: String) -> YamlError {
+        YamlError { kind: YamlErrorKind::Limit, ..self.error_at(mark, message) }
     }
 
     /// Handles the start or end of a collection, or an alias.
@@ -432,7 +450,7 @@ impl<'t> YamlTreeBuilder<'t> {
             return Err(self.error_at(mark, "a key must be a string, not a map or a list"));
         }
         if self.stack.len() >= MAX_DEPTH {
-            return Err(self.error_at(mark, format!("nested more than {MAX_DEPTH} levels deep")));
+            return Err(self.too_deep_at(mark, format!("nested more than {MAX_DEPTH} levels deep")));
         }
 
         let compose_tag = self.compose_tag(tag);
@@ -454,7 +472,7 @@ impl<'t> YamlTreeBuilder<'t> {
         let child_depth = kind.children().map(|child| child.depth).max().unwrap_or(0);
         if child_depth >= MAX_DEPTH {
             let message = format!("nested more than {MAX_DEPTH} levels deep, aliases followed");
-            return Err(self.error_at(mark, message));
+            return Err(self.too_deep_at(mark, message));
         }
 
         let value_count =

@@ -26,9 +26,7 @@ impl ComposeFile {
     pub(super) fn read(path: &Path, root: &BaseFolder) -> Result<Self, ManifestError> {
         let text = files::read_text(path, root)?;
         let (documents, remarks) =
-            yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned())).map_err(
-                |error| ManifestError::NotYaml { place: error.place, words: error.message },
-            )?;
+            yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned()))?;
 
         // For Compose files, the YAML reader remarks only on duplicate keys.
         let repeated_key = remarks.into_iter().next().map(|(_, place, _)| place);

@@ -455,12 +455,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
     let has_streams = pressure.streams_written > 0;
     world.require_premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
-    // A feature may test the claims of a design document. The prefix marks this note as a
-    // contradiction of such a claim.
-    world.stage.note(format!(
-        "{}Redis evicts whole streams, never their old entries",
-        redis_conformance_verdicts::REFUTED_PREFIX
-    ));
+    world.stage.refute("Redis evicts whole streams, never their old entries");
     Ok(())
 }
 

@@ -29,7 +29,6 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::replies;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Client, Endpoint};
-use redis_conformance_verdicts::REFUTED_PREFIX;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -697,10 +696,7 @@ async fn redis_may_not_write(world: &mut World) -> StepResult {
     let expected_text = if has_log_file { "" } else { "Permission denied" };
     settings::await_exit_with_log(world, expected_text).await?;
 
-    world.stage.note(format!(
-        "{REFUTED_PREFIX}persistence takes more than one change; without fsGroup Redis cannot write to a \
-         new volume"
-    ));
+    world.stage.refute("persistence takes more than one change; without fsGroup Redis cannot write to a new volume");
     Ok(())
 }
 
@@ -708,7 +704,7 @@ async fn redis_may_not_write(world: &mut World) -> StepResult {
 /// section of its own.
 #[then(expr = "this refutes the document: {string}")]
 async fn this_refutes_the_document(world: &mut World, refutation: String) -> StepResult {
-    world.stage.note(format!("{REFUTED_PREFIX}{refutation}"));
+    world.stage.refute(refutation);
     Ok(())
 }
 

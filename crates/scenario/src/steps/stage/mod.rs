@@ -51,6 +51,7 @@ use redis_conformance_plan::built_in::BuiltIns;
 use redis_conformance_report::evidence::{Evidence, Recorded, diagnose};
 use redis_conformance_runbook::ToolScope;
 use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
+use redis_conformance_verdicts::{Note, NoteKind};
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
@@ -61,7 +62,7 @@ pub struct ScenarioStage {
     pub case: Case,
     pub evidence: Evidence,
     /// Sentences that the report shows beside the outcome.
-    pub(in crate::steps) notes: Vec<String>,
+    pub(in crate::steps) notes: Vec<Note>,
     /// The example programs that ran in place of images.
     pub(crate) example_programs: Vec<String>,
     /// The ways in which this run differs from production.
@@ -159,7 +160,15 @@ impl ScenarioStage {
 
     /// Adds a sentence to the report, such as a measured figure or a stated loss.
     pub fn note(&mut self, note: impl Into<String>) {
-        let note = note.into();
+        self.add_note(NoteKind::Observation.note(note));
+    }
+
+    /// Reports that a claim of the system's design document is wrong.
+    pub(in crate::steps) fn refute(&mut self, refutation: impl Into<String>) {
+        self.add_note(NoteKind::Refutation.note(refutation));
+    }
+
+    fn add_note(&mut self, note: Note) {
         self.evidence.timeline("note", serde_json::json!({ "note": note }));
         if !self.notes.contains(&note) {
             self.notes.push(note);

@@ -139,7 +139,7 @@ impl World {
 
     /// Returns the notes that the report shows beside the outcome.
     #[must_use]
-    pub fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<redis_conformance_verdicts::Note> {
         self.stage.notes.clone()
     }
 
