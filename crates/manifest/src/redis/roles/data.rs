@@ -236,7 +236,7 @@ impl Data {
     /// Returns the `PersistentVolume`s of the manifests that the directory's claim may bind.
     fn bindable_volumes<'s>(
         &self,
-        index: &ObjectIndex<'s>,
+        index: &'s ObjectIndex<'_>,
         workload: &Workload<'_>,
     ) -> Vec<&'s Object> {
         let claim = match &self.volume {
@@ -249,11 +249,8 @@ impl Data {
             _ => None,
         };
         let Some((claim, name)) = claim else { return Vec::new() };
-        index
-            .manifests
-            .of_kind("PersistentVolume")
-            .filter(|it| may_bind(claim, &name, it))
-            .collect()
+        let volumes = index.of_kind("PersistentVolume", "").iter().copied();
+        volumes.filter(|it| may_bind(claim, &name, it)).collect()
     }
 }
 
@@ -293,7 +290,7 @@ fn describe_existing_volume(
     }
 
     let class = claim["spec"]["storageClassName"].as_str();
-    for volume in index.manifests.of_kind("PersistentVolume") {
+    for volume in index.of_kind("PersistentVolume", "") {
         let is_match = match volume.str_at("/spec/claimRef/name") {
             Some(reserved_for) => reserved_for == claim_name,
             None => json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default(),
