@@ -4,7 +4,6 @@
 use super::Running;
 use std::{collections::BTreeSet, fs};
 
-const SHELLS: [&str; 5] = ["sh", "dash", "bash", "ash", "busybox"];
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
@@ -50,7 +49,7 @@ fn has_socket(pid: i32, sockets: &BTreeSet<String>) -> bool {
 
 fn is_shell(pid: i32) -> bool {
     fs::read_link(format!("/proc/{pid}/exe"))
-        .is_ok_and(|program| SHELLS.iter().any(|shell| program.ends_with(shell)))
+        .is_ok_and(|program| redis_conformance_shell::is_shell(&program.to_string_lossy()))
 }
 
 /// Returns the listening sockets of a table, named as the links in `/proc/PID/fd` name them.

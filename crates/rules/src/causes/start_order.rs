@@ -164,7 +164,7 @@ fn writes_monitor_line(command: &ScriptCommand) -> bool {
 fn may_wait_or_fail(command: &ScriptCommand) -> bool {
     match command.program() {
         "exit" | "sleep" => true,
-        "set" | "sh" | "bash" | "ash" => {
+        program if program == "set" || redis_conformance_shell::is_shell(program) => {
             command.arguments().iter().any(|word| is_strict_shell_option(word))
         }
         _ => false,

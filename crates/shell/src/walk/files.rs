@@ -67,6 +67,11 @@ impl Files {
         contents.any(|change| change.entry == Entry::Unknown)
     }
 
+    /// Whether a program that is not modelled has run on the last machine.
+    pub fn may_have_others(&self) -> bool {
+        self.may_have_others
+    }
+
     /// Returns the files for the next container, which shares only volumes with this one.
     #[must_use]
     pub fn for_next_machine(self) -> Self {
@@ -110,7 +115,7 @@ impl Walker<'_> {
         self.state.files.changes.insert(self.machine.shared_path(absolute), Arc::new(change));
     }
 
-    pub(super) fn is_written(&self, absolute: &str) -> bool {
+    fn is_written(&self, absolute: &str) -> bool {
         self.state.files.changes.contains_key(&self.machine.shared_path(absolute))
     }
 
@@ -194,21 +199,35 @@ impl Walker<'_> {
         }
     }
 
-    /// A path in an unresolved folder may lead to any written file of the same name.
+    /// A path in an unresolved folder may lead to any file of the same name.
     pub(super) fn doubt_namesakes(&mut self, absolute: &str, location: &Location) {
         if !has_unresolved_part(absolute) {
             return;
         }
 
         self.allow_other_files();
-        self.spend(self.state.files.len());
-        for change in self.state.files.changes.values_mut() {
-            if change.path != absolute
-                && file_name(&change.path) == file_name(absolute)
+        self.append_to_files(&unknown_last_line("pwd", location), |_, path| {
+            path != absolute && file_name(path) == file_name(absolute)
+        });
+    }
+
+    /// Appends a line to each writable file that is chosen by its shared and its absolute path.
+    fn append_to_files(&mut self, line: &Text, is_chosen: impl Fn(&str, &str) -> bool) {
+        let machine = self.machine;
+        let known_files = machine.known_files();
+        self.spend(self.state.files.len() + known_files.len());
+        for path in known_files.into_iter().filter(|path| !machine.is_read_only(path)) {
+            if is_chosen(&machine.shared_path(path), path) && !self.is_written(path) {
+                self.set_entry(path, machine.entry(path));
+            }
+        }
+
+        for (key, change) in &mut self.state.files.changes {
+            if is_chosen(key, &change.path)
                 && let Entry::File(text) | Entry::OptionalFile(text) =
                     &mut Arc::make_mut(change).entry
             {
-                text.append(&unknown_last_line("pwd", location));
+                text.append(line);
             }
         }
     }
@@ -218,7 +237,11 @@ impl Walker<'_> {
         let line = unknown_last_line(command, &path.location);
         for absolute in self.paths_of(&path.text).0 {
             match self.entry(&absolute) {
-                Entry::File(_) | Entry::OptionalFile(_) => self.append_to_file(&absolute, &line),
+                _ if self.machine.is_read_only(&absolute) => {}
+                Entry::File(_) | Entry::OptionalFile(_) => {
+                    let key = self.machine.shared_path(&absolute);
+                    self.append_to_files(&line, |other, _| other == key);
+                }
                 Entry::Folder if !path.text.is_empty() => self.doubt_folder(&absolute, &line),
                 Entry::Missing | Entry::Leftover if path.text.contains(['/', '.']) => {
                     self.set_entry(&absolute, Entry::Unknown);
@@ -229,19 +252,17 @@ impl Walker<'_> {
         }
     }
 
-    /// Records that a folder may hold any file, and appends a line to the written files in it.
+    /// Records that a folder may hold any file, and appends a line to the files in it.
     pub(super) fn doubt_folder(&mut self, absolute: &str, line: &Text) {
-        self.spend(self.state.files.len());
-        let folder = format!("{}/", self.machine.shared_path(absolute).trim_end_matches('/'));
-        for (path, change) in &mut self.state.files.changes {
-            if path.starts_with(&folder)
-                && let Entry::File(text) | Entry::OptionalFile(text) =
-                    &mut Arc::make_mut(change).entry
-            {
-                text.append(line);
-            }
-        }
-        self.set_entry(&format!("{}/*", absolute.trim_end_matches('/')), Entry::Unknown);
+        let machine = self.machine;
+        let folder = format!("{}/", machine.shared_path(absolute).trim_end_matches('/'));
+        let own_folder = format!("{}/", absolute.trim_end_matches('/'));
+        self.append_to_files(line, |key, path| {
+            // A file with a mount of its own is below the folder on this machine only.
+            key.starts_with(&folder)
+                || (path.starts_with(&own_folder) && machine.shared_path(path) == key)
+        });
+        self.set_entry(&format!("{own_folder}*"), Entry::Unknown);
     }
 
     /// Removes a file, or a folder with the written files in it.

@@ -23,6 +23,7 @@ use crate::{
 pub use files::{Entry, Files, file_name, normalize_path, resolve_path};
 pub use parent::ParentProcess;
 use parent::ShellBehavior;
+pub use scripts::is_shell;
 use state::{Jumps, State, Variable};
 use std::{
     cell::Cell,
@@ -50,6 +51,9 @@ pub trait Machine {
 
     /// Returns the absolute paths of all files for which [`Self::entry`] has the content.
     fn known_files(&self) -> Vec<&str>;
+
+    /// Whether an absolute path is on a mount that no program can write to.
+    fn is_read_only(&self, path: &str) -> bool;
 
     /// Returns a path that identifies a file among the machines that share [`Files`].
     fn shared_path(&self, path: &str) -> String;
@@ -131,26 +135,16 @@ pub struct Command {
 
 /// Follows the command that a container runs. `files` are those that earlier containers wrote.
 pub fn walk(machine: &dyn Machine, command: Vec<Word>, files: Files) -> Walk {
-    let mut walker = Walker {
-        machine,
-        state: State::new(files),
-        jumps: Jumps::default(),
-        scope: Scope { is_failure_fatal: true, ..Scope::default() },
-        commands: Vec::new(),
-        input: None,
-        variables_read: Vec::new(),
-        locals: BTreeMap::new(),
-        uncalled_functions: Vec::new(),
-        tested_files: BTreeSet::new(),
-        calls: Vec::new(),
-        files_at_reentry: BTreeMap::new(),
-        branch_count: 0,
-        depth: 0,
-        spent: Cell::new(0),
-        exceeded: Cell::new(None),
-    };
-    walker.run(command, parent::Launch::REPLACES_SHELL);
+    let mut walker = Walker::new(machine, files.clone());
+    walker.run(command.clone(), parent::Launch::REPLACES_SHELL);
 
+    // A script that calls itself, as in `exec gosu redis "$0" "$@"`, may begin with the files that
+    // it has written by then. The first walk has found these.
+    if !walker.files_at_reentry.is_empty() {
+        let files_at_reentry = walker.files_at_reentry;
+        walker = Walker { files_at_reentry, ..Walker::new(machine, files) };
+        walker.run(command, parent::Launch::REPLACES_SHELL);
+    }
     Walk { commands: walker.commands, files: walker.state.files, exceeded: walker.exceeded.get() }
 }
 
@@ -171,8 +165,8 @@ struct Walker<'m> {
     tested_files: BTreeSet<String>,
     /// The functions and scripts that are being followed, the innermost last.
     calls: Vec<Call>,
-    /// The files with which a script has called itself, by the script's index in `calls`.
-    files_at_reentry: BTreeMap<usize, Files>,
+    /// The files with which each script has called itself.
+    files_at_reentry: BTreeMap<Call, Files>,
     branch_count: usize,
     depth: usize,
     spent: Cell<usize>,
@@ -247,14 +241,35 @@ struct Function {
     source: Rc<Source>,
 }
 
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Call {
     Function(String),
     /// The text of a script, and its arguments.
     Script(String, Vec<String>),
 }
 
-impl Walker<'_> {
+impl<'m> Walker<'m> {
+    fn new(machine: &'m dyn Machine, files: Files) -> Self {
+        Self {
+            machine,
+            state: State::new(files),
+            jumps: Jumps::default(),
+            scope: Scope { is_failure_fatal: true, ..Scope::default() },
+            commands: Vec::new(),
+            input: None,
+            variables_read: Vec::new(),
+            locals: BTreeMap::new(),
+            uncalled_functions: Vec::new(),
+            tested_files: BTreeSet::new(),
+            calls: Vec::new(),
+            files_at_reentry: BTreeMap::new(),
+            branch_count: 0,
+            depth: 0,
+            spent: Cell::new(0),
+            exceeded: Cell::new(None),
+        }
+    }
+
     /// Takes bytes from the budget, and returns whether the walk may go on.
     fn spend(&self, bytes: usize) -> bool {
         self.spent.set(self.spent.get().saturating_add(bytes));

@@ -13,9 +13,13 @@ use crate::{
 };
 use std::rc::Rc;
 
-const SHELLS: [&str; 6] = ["ash", "bash", "busybox", "dash", "sh", "su"];
 /// The `PATH` of the usual images.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Whether a program, given by its name or its path, is a shell.
+pub fn is_shell(program: &str) -> bool {
+    matches!(file_name(program), "ash" | "bash" | "busybox" | "dash" | "sh")
+}
 
 impl Walker<'_> {
     /// Returns a function that is defined, unless the walk is within it.
@@ -82,9 +86,8 @@ impl Walker<'_> {
         self.state = before;
     }
 
-    /// Walks a script in the current process. One that calls itself with the same arguments, as in
-    /// `exec gosu redis "$0" "$@"`, is walked once more, with the files that it may have written
-    /// by then.
+    /// Walks a script in the current process. A call of itself with the same arguments is not
+    /// followed. It counts as failed, and only its files are kept.
     pub(super) fn walk_script(&mut self, text: &Text) {
         let source = Source::new(text, self.calls.is_empty());
         let arguments = self.value(ARGUMENTS).into_iter().map(|word| word.text).collect();
@@ -92,38 +95,24 @@ impl Walker<'_> {
         if !self.spend(source.text.len()) {
             return;
         }
-        if let Some(depth) = self.calls.iter().position(|open| *open == call) {
+
+        if let Some(files) = self.files_at_reentry.get(&call) {
+            self.state.files = self.joined_files(&self.state.files, files);
+        }
+        if self.calls.contains(&call) {
             if self.state.is_reachable {
-                let earlier = self.files_at_reentry.remove(&depth);
-                let files = &self.state.files;
-                let files =
-                    earlier.map_or_else(|| files.clone(), |it| self.joined_files(&it, files));
-                self.files_at_reentry.insert(depth, files);
+                self.files_at_reentry.insert(call, self.state.files.clone());
             }
             self.state.status = Some(false);
             return;
         }
 
         let script = parse(&source.text);
-        let source = Rc::new(source);
-        let walk = |walker: &mut Self| {
-            walker.scope.source = Rc::clone(&source);
-            walker.walk_node(&script.root);
-        };
-
-        let depth = self.calls.len();
         self.calls.push(call);
-        let (state, jumps) = (self.copy_of_state(), self.jumps.clone());
-        let (command_count, function_count) = (self.commands.len(), self.uncalled_functions.len());
-        self.scoped(walk);
-        if let Some(files) = self.files_at_reentry.remove(&depth) {
-            self.commands.truncate(command_count);
-            self.uncalled_functions.truncate(function_count);
-            (self.state, self.jumps) = (state, jumps);
-            self.state.files = self.joined_files(&self.state.files, &files);
-            self.scoped(walk);
-            self.files_at_reentry.remove(&depth);
-        }
+        self.scoped(|walker| {
+            walker.scope.source = Rc::new(source);
+            walker.walk_node(&script.root);
+        });
         self.calls.pop();
         if script.is_too_deep {
             self.exceed(Limit::Depth);
@@ -178,7 +167,7 @@ impl Walker<'_> {
     pub(super) fn follow_script(&mut self, words: &[Word], index: usize) -> bool {
         let program = &words[0];
         let name = file_name(&program.text);
-        if SHELLS.contains(&name) {
+        if is_shell(name) || name == "su" {
             return self.follow_shell(name, &words[1..], index);
         }
 

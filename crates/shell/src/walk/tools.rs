@@ -28,8 +28,8 @@ fn is_among(names: &str, name: &str) -> bool {
 fn may_change_files(words: &[Word]) -> bool {
     let name = file_name(&words[0].text);
     // As in `find /data ! -user redis -exec chown redis {} +`.
-    let sets_owners =
-        name == "find" && words.iter().any(|word| is_among(SILENT_PROGRAMS, &word.text));
+    let sets_owners = matches!(name, "find" | "xargs")
+        && words.iter().any(|word| is_among(SILENT_PROGRAMS, &word.text));
     !is_among(READERS, name) && !products::is_redis_with_suffix(name, "-cli") && !sets_owners
 }
 
@@ -181,7 +181,11 @@ impl Walker<'_> {
 
         for source in sources {
             let pattern = source.text.strip_suffix("/.").map(|folder| format!("{folder}/*"));
-            let (paths, may_have_more) = self.paths_of(pattern.as_ref().unwrap_or(&source.text));
+            let pattern = pattern.as_ref().unwrap_or(&source.text);
+            let (paths, may_have_more) = self.paths_of(pattern);
+            if may_have_more && self.entry(&self.absolute_path(pattern)) == Entry::Unknown {
+                self.doubt_folder(&target_path, &unknown_last_line(tool, &target.location));
+            }
             for path in &paths {
                 // If only the source has an extension, an unknown target is taken for a folder.
                 let drops_extension =

@@ -71,6 +71,7 @@ struct Mount {
     shared_path: String,
     /// What is at a path of the volume that the manifests give no file.
     other_entry: Entry,
+    is_read_only: bool,
 }
 
 impl<'m> ContainerMachine<'m> {
@@ -83,10 +84,13 @@ impl<'m> ContainerMachine<'m> {
         let mut mounts = Vec::new();
         for (_, mount) in container.items("volumeMounts") {
             let name = json::text(mount, "/name");
+            let other_entry = mounted::other_entry(index, &container.workload, name);
             mounts.push(Mount {
                 path: normalize_path(json::text(mount, "/mountPath")),
                 shared_path: format!("/volumes/{name}/{}", json::text(mount, "/subPath")),
-                other_entry: mounted::other_entry(index, &container.workload, name),
+                // Only a volume that the kubelet fills can keep nothing of an earlier start.
+                is_read_only: mount["readOnly"] == true || other_entry != Entry::Leftover,
+                other_entry,
             });
         }
         mounts.sort_by_key(|mount| mount.path.len());
@@ -102,6 +106,11 @@ impl<'m> ContainerMachine<'m> {
             has_plain_image,
             has_other_entrypoint: false,
         }
+    }
+
+    /// Returns the paths of the mounts that the container can write to.
+    pub(super) fn writable_mounts(&self) -> impl Iterator<Item = &str> {
+        self.mounts.iter().filter(|mount| !mount.is_read_only).map(|mount| mount.path.as_str())
     }
 
     /// Returns the mount that holds a path, and the rest of the path.
@@ -190,6 +199,10 @@ impl Machine for ContainerMachine<'_> {
 
     fn known_files(&self) -> Vec<&str> {
         self.mounted.iter().map(|file| file.path.as_str()).collect()
+    }
+
+    fn is_read_only(&self, path: &str) -> bool {
+        self.mount_of(path).is_some_and(|(mount, _)| mount.is_read_only)
     }
 
     fn shared_path(&self, path: &str) -> String {

@@ -6,7 +6,7 @@
 
 use super::{
     REDIS_PORT, SENTINEL_PORT, Unknown,
-    disk::ContainerMachine,
+    disk::{ContainerMachine, has_plain_image},
     entrypoint::{self, StartCommand},
     environment::{self, Variable},
     launch::{ScriptWord, ServerLaunch, StartedProgram},
@@ -206,7 +206,7 @@ pub(super) fn read_start(
     let walk = ScriptWalk::new(&machine, start_command.words, std::mem::take(written));
     let incomplete_reason = why_incomplete(container, &walk, guard);
     let mut launches = walk.launches();
-    *written = walk.0.files.for_next_machine();
+    *written = files_after(container, &machine, walk, start_command.is_configured_by_image);
 
     let may_be_replica = launches.iter().any(starts_replica);
     let masters = launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch));
@@ -249,6 +249,31 @@ pub(super) fn read_start(
         may_be_replica,
         is_configured_by_image,
     }
+}
+
+/// Returns the files that the next container of the pod finds.
+///
+/// An init container that runs a program of its own image may render any file. It counts as an
+/// unknown command that is given each of its writable mounts.
+fn files_after(
+    container: &Container<'_>,
+    machine: &ContainerMachine<'_>,
+    walk: ScriptWalk,
+    is_configured_by_image: bool,
+) -> Files {
+    let runs_entry_point = is_configured_by_image || walk.0.commands.is_empty();
+    let runs_unknown_program = runs_entry_point || walk.0.files.may_have_others();
+    let runs_own_program =
+        walk.missing_script().is_some() || (runs_unknown_program && !has_plain_image(container));
+    if !runs_own_program || !container.pointer.contains("/initContainers/") {
+        return walk.0.files.for_next_machine();
+    }
+
+    let program = format!("init container {}", container.name());
+    let place = container.workload.object.place_of(&container.pointer);
+    let words = [program.as_str()].into_iter().chain(machine.writable_mounts());
+    let words = words.map(|word| (word.to_owned(), place.clone())).collect();
+    ScriptWalk::new(machine, words, walk.0.files).0.files.for_next_machine()
 }
 
 /// Returns why the start could not be read to its end, or `None` if it was.

@@ -558,4 +558,66 @@ mod tests {
         let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
         assert_eq!(roles.redis[0].replicates, is_read);
     }
+
+    #[rstest::rstest]
+    #[case::an_entry_point("image: shop/render", "", false)]
+    #[case::a_program("image: shop/render, command: [confd, -onetime]", "", false)]
+    #[case::a_script("image: busybox, command: [sh, /opt/render.sh]", "", false)]
+    #[case::read_only("image: shop/render", "readOnly: true", true)]
+    #[case::another_folder("image: shop/render", "subPath: data", true)]
+    #[case::owners("image: shop/os, command: [sh, -c, 'ls /v | xargs chown 1']", "", true)]
+    #[case::a_plain_image("image: busybox, command: [wget, -q, shop]", "", true)]
+    fn an_init_container_with_a_program_of_its_own_may_render_the_config(
+        #[case] init: &str,
+        #[case] mount: &str,
+        #[case] is_known: bool,
+        #[values("true", "echo appendonly yes > /c/r.conf")] earlier: &str,
+    ) {
+        let mounts = "volumeMounts: [{name: v, mountPath: /c, subPath: conf}]";
+        let yaml = format!(
+            "{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{
+  volumes: [{{name: v, emptyDir: {{}}}}],
+  initContainers: [
+    {{name: first, image: busybox, command: [sh, -c, '{earlier}'], {mounts}}},
+    {{name: second, {init}, volumeMounts: [{{name: v, mountPath: /v, {mount}}}]}}],
+  containers: [{{name: a, image: 'redis:7', {mounts},
+    command: [sh, -c, 'echo port 1 >> /c/r.conf; exec redis-server /c/r.conf']}}]}}}}"
+        );
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
+        let config = &roles.redis[0].server.config;
+        assert_eq!(config.unknown("appendonly").is_none(), is_known, "{config:?}");
+        assert_eq!(config.unknown("port"), None);
+    }
+
+    #[rstest::rstest]
+    #[case::the_file("perl -pi -e s/yes/no/ /c/r.conf", true)]
+    #[case::a_pattern("perl -pi -e s/yes/no/ /c/*.conf", true)]
+    #[case::the_folder("find /c -type f -exec sed -i s/yes/no/ {} +", true)]
+    #[case::an_unknown_folder("echo appendonly no >> $(dirname /c/x)/r.conf", true)]
+    #[case::a_reader("grep -q yes /c/r.conf", false)]
+    #[case::another_file("perl -pi -e s/yes/no/ /c/users.acl", false)]
+    #[tokio::test]
+    async fn a_script_may_change_a_config_on_a_writable_bind(
+        #[case] script: &str,
+        #[case] may_change: bool,
+        #[values("./c:/c", "./c/r.conf:/c/r.conf")] bind: &str,
+        #[values("rw", "ro")] mode: &str,
+    ) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let command = format!("[sh, -c, '{script}; exec redis-server /c/r.conf']");
+        let service = format!("image: 'redis:7', command: {command}, volumes: ['{bind}:{mode}']");
+        let file = folder.path().join("compose.yaml");
+        let text = format!("services: {{store: {{{service}}}}}").replace('$', "$$");
+        std::fs::write(&file, text).expect("a file");
+        std::fs::create_dir(folder.path().join("c")).expect("a folder");
+        std::fs::write(folder.path().join("c/r.conf"), "appendonly yes\n").expect("a file");
+
+        let roles = Roles::of(&ManifestSet::load(&file).await.expect("a set"));
+        let config = &roles.redis[0].server.config;
+        assert_eq!(
+            config.unknown("appendonly").is_some(),
+            may_change && mode == "rw",
+            "{config:?}"
+        );
+    }
 }

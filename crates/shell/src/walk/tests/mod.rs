@@ -35,6 +35,10 @@ impl Machine for Plain {
         vec!["/conf/a"]
     }
 
+    fn is_read_only(&self, path: &str) -> bool {
+        path.starts_with("/conf")
+    }
+
     fn shared_path(&self, path: &str) -> String {
         path.to_owned()
     }
@@ -123,6 +127,8 @@ fn possible_values(walk: &Walk, path: &str, name: &str) -> BTreeSet<String> {
 #[case::a_source_that_dash_refuses("V=b; echo V=c > e; source /e; echo k $V >> f", "b c")]
 #[case::an_addition_that_dash_refuses("V=b; V+=c; echo k $V >> f", "b bc")]
 #[case::a_copied_folder("cp -r /conf /c; echo j b >> /c/a; cp /c/a f", "?")]
+#[case::copies_from_the_image("cp /etc/* /data; echo j b >> /data/a; cp /data/a f", "?")]
+#[case::a_read_only_file("render /conf/a /conf; cp /conf/a f", "a")]
 #[case::an_unpacked_folder("tar xf c.tar -C /data; echo j b >> /data/a; cp /data/a f", "?")]
 #[case::an_edited_folder("cp f /data; find /data -exec sed -i s/a/b/ {} +; cp /data/f f", "?")]
 #[case::an_edited_pattern("cp f /data; perl -pi -e s/a/b/ /data/*; cp /data/f f", "?")]
