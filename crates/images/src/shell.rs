@@ -14,8 +14,9 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_shell::possible_commands;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, Permissions},
+    hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
@@ -74,8 +75,33 @@ pub(super) fn build_stand_in(image: &ImageRef) -> Image {
 
 /// Returns the BusyBox tools that would not work for the container's commands. This machine's
 /// versions run instead.
+///
+/// Each start of each container asks, so the scripts are read only once.
 pub fn replaced_tools(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<&'static str> {
-    incomplete_tools(&Script::possible_commands(set, container))
+    static ANSWERS: Mutex<BTreeMap<u64, Vec<&'static str>>> = Mutex::new(BTreeMap::new());
+
+    // The lock stays held, because the pods of a workload start together and ask the same.
+    let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let answer = answers.entry(hash_of_scripts(set, container));
+    answer.or_insert_with(|| incomplete_tools(&Script::possible_commands(set, container))).clone()
+}
+
+/// Returns a hash of all that decides the commands of a container and of its init containers. It
+/// is the same for each pod of a workload.
+fn hash_of_scripts(set: &ObjectIndex<'_>, container: &Container<'_>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let workload = container.workload;
+    for reader in workload.containers().filter(|it| it.init || it.pointer == container.pointer) {
+        reader.json.hash(&mut hasher);
+        Script::mounted_texts(set, &reader).hash(&mut hasher);
+    }
+    // Variables come from these.
+    for kind in ["ConfigMap", "Secret"] {
+        for source in set.of_kind(kind, &workload.object.key().namespace) {
+            (source.name(), &source.json["data"], &source.json["stringData"]).hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
 
 /// Returns the tools that the commands use in a way that this machine's BusyBox does not support.
@@ -93,8 +119,10 @@ fn incomplete_tools(commands: &[ScriptCommand]) -> Vec<&'static str> {
         tools.extend(["egrep", "grep"]);
     }
 
-    let calls: Vec<_> = script.lines().flat_map(possible_commands).collect();
+    let lines: BTreeSet<&str> = script.lines().collect();
     for (tool, _) in MISSING_OPTIONS {
+        let with_tool = lines.iter().copied().filter(|line| line.contains(tool));
+        let calls: Vec<_> = with_tool.flat_map(possible_commands).collect();
         // In `check='nc -z'`, the tool follows the name of a variable.
         let names_tool = |word: &String| word.rsplit(['=', '/']).next() == Some(tool);
         let mut rests =
@@ -266,6 +294,23 @@ mod tests {
             .and_then(|pod| pod.containers().last())
             .expect("a container");
         assert_eq!(replaced_tools(&ObjectIndex::new(&set), &redis) == ["find"], expected);
+    }
+
+    #[test]
+    fn the_same_pod_is_read_again_with_other_variables() {
+        let tools_with = |options: &str| {
+            let variables = json!({"kind": "ConfigMap", "metadata": {"name": "options"}, "data": {"OPTIONS": options}});
+            let pod = json!({"kind": "Pod", "metadata": {"name": "wait"}, "spec": {"containers": [{
+                "name": "wait",
+                "command": ["sh", "-c", "nc $OPTIONS redis 6379"],
+                "envFrom": [{"configMapRef": {"name": "options"}}],
+            }]}});
+            let objects = [variables, pod].map(|json| Object::made(json, Place::default())).into();
+            let set = ManifestSet { objects, remarks: Vec::new() };
+            let container = Workload::of(&set.objects[1]).and_then(|pod| pod.containers().next());
+            replaced_tools(&ObjectIndex::new(&set), &container.expect("a container"))
+        };
+        assert_eq!([tools_with("-z"), tools_with("-w1")], [vec!["nc"], vec![]]);
     }
 
     #[rstest::rstest]
