@@ -100,7 +100,7 @@ fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {
 #[case::http_to_redis("httpGet: {port: 6379}", true)]
 #[case::a_command_that_hangs("exec: {command: [sleep, '600']}", true)]
 #[case::a_command_that_passes("exec: {command: [redis-cli, ping]}", false)]
-#[case::a_program_that_the_stand_in_lacks("exec: {command: [/health/ping]}", false)]
+#[case::a_script_that_is_not_mounted("exec: {command: [sh, -c, /health/ping]}", true)]
 fn a_liveness_probe_that_fails_is_awaited(#[case] handler: &str, #[case] kills: bool) {
     let delay = if kills { 8 } else { 600 };
     let liveness =
@@ -114,6 +114,31 @@ fn a_liveness_probe_that_fails_is_awaited(#[case] handler: &str, #[case] kills: 
         if kills { json!(["probe-kills-redis", 1]) } else { json!([null, 0]) },
         "{report:#}"
     );
+}
+
+#[rstest::rstest]
+#[case::a_vendor_may_ship_it("vendor/redis:7", "[sh, -c, /health/ping]", 600)]
+#[case::a_kubelet_counts_no_command_that_cannot_start("redis:7", "[/health/ping]", 8)]
+fn a_missing_program_of_a_liveness_probe_need_not_kill(
+    #[case] image: &str,
+    #[case] command: &str,
+    #[case] delay: u64,
+) {
+    let fields = format!(
+        "command: [redis-server, --protected-mode, 'no', --dir, /tmp]
+        livenessProbe: {{exec: {{command: {command}}}, initialDelaySeconds: {delay}, failureThreshold: 1}}
+      terminationGracePeriodSeconds: 1"
+    );
+    let folder = write_manifests(0, &fields);
+    let file = folder.path().join("redis.yaml");
+    let manifests = fs::read_to_string(&file).expect("read").replace("redis:7", image);
+    fs::write(file, manifests).expect("written");
+    let server = which::which("redis-server").expect("Redis");
+    let config = json!({ "images": { "vendor/redis:7": server } }).to_string();
+    fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
+
+    let report = report(start(folder, "redis.yaml --event pod-deleted"));
+    assert_eq!(report["exit"]["code"], 0, "{report:#}");
 }
 
 #[rstest::rstest]

@@ -14,7 +14,7 @@ use k8s_openapi::{
     apimachinery::pkg::util::intstr::IntOrString,
 };
 use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::{Workload, json};
+use redis_conformance_manifest::{ImageRef, Workload, json};
 use redis_conformance_observation::{
     observation::SettledState,
     view::{HealthProblem, Member, ProblemKind},
@@ -91,11 +91,15 @@ impl SurvivalRun {
         } else {
             match self.exit_code_of_probe(member, probe, BUSY_MACHINE_SLACK).await? {
                 Some(0) => false,
-                // The real image may have a program that its stand-in lacks.
+                // A vendor's image may have a script that its stand-in lacks. The official image
+                // has none.
                 Some(COMMAND_NOT_FOUND) => {
                     let pointer = format!("{}/image", server.role.id.pointer);
                     let image = workload.and_then(|object| object.str_at(&pointer));
-                    image.is_some_and(|image| !self.plan.applied.stand_ins.contains(image))
+                    image.is_some_and(|image| {
+                        ImageRef::parse(image).is_official()
+                            || !self.plan.applied.stand_ins.contains(image)
+                    })
                 }
                 _ => true,
             }
