@@ -69,17 +69,20 @@ impl ClusterScenario {
             return;
         }
 
-        let text = format!(
-            "{key} runs with shareProcessNamespace, so that it can be killed or frozen without \
-             rights on its node; that changes process 1, so test a graceful stop in another \
-             scenario, or with --target kind"
-        );
-        let record =
-            |effect| Assumption::new(AssumptionKind::Added, effect, "shareProcessNamespace", &text);
-        applied.add_reported_assumption(record(VerdictEffect::Decides).about(VerdictTopic::Stop));
-        // An init system may insist on being process 1.
+        let record = |effect, remedy: &str| {
+            let text = format!(
+                "{key} runs with shareProcessNamespace, so that it can be killed or frozen without \
+                 rights on its node; that changes process 1, {remedy}"
+            );
+            Assumption::new(AssumptionKind::Added, effect, "shareProcessNamespace", text)
+        };
+        let for_stop = "so test a graceful stop in another scenario, or with --target kind";
+        let on_stop = record(VerdictEffect::Decides, for_stop).about(VerdictTopic::Stop);
+        applied.add_reported_assumption(on_stop);
+
+        let for_start = "which an init system may insist on being; try --target kind";
         let topic = if is_server { VerdictTopic::Start } else { VerdictTopic::Applications };
-        applied.assumed.push(record(VerdictEffect::Hinders).about(topic));
+        applied.assumed.push(record(VerdictEffect::Hinders, for_start).about(topic));
     }
 
     /// Sends a signal to the main process of a container.
