@@ -33,6 +33,9 @@ const OTHER_POPS: [&str; 10] = [
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListeningRecord {
+    /// Whether the results are described in the words of Docker Compose.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub of_compose: bool,
     pub workloads: Vec<ListeningWorkload>,
     /// The address of a client that listened before the fault, but belongs to no watched pod. It
     /// may be that of a proxy, which hides the addresses of the pods.

@@ -16,7 +16,7 @@ use crate::{
     capacity::Capacity,
     events::{Event, FilledResource},
 };
-use redis_conformance_manifest::Place;
+use redis_conformance_manifest::{ManifestSet, Place, Vocabulary};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -66,6 +66,9 @@ pub struct EventObservation {
     pub schema: SchemaVersion,
     /// `None` if no event was injected.
     pub event: Option<Event>,
+    /// Whether texts about the run use the words of Docker Compose.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub of_compose: bool,
     /// Why the event could not happen to this deployment.
     pub skipped: Option<String>,
     /// The workload under test: `StatefulSet shop/redis`.
@@ -145,6 +148,10 @@ pub struct EventObservation {
 }
 
 impl EventObservation {
+    pub fn words(&self) -> &'static Vocabulary {
+        Vocabulary::new(self.of_compose)
+    }
+
     /// Whether the event applied new manifests over old ones.
     pub fn is_upgrade(&self) -> bool {
         self.event.is_some_and(Event::changes_manifests)
@@ -221,18 +228,24 @@ impl ClientRoute {
     pub fn service(&self) -> Option<&str> {
         if let Self::Service(name) = self { Some(name) } else { None }
     }
+
+    /// Describes the route in the words and names of these manifests.
+    pub fn describe(&self, set: &ManifestSet) -> String {
+        let Vocabulary { service, pod, .. } = set.words();
+        match self {
+            Self::None => String::new(),
+            Self::Service(name) => format!("{service} {}", set.written_name(name)),
+            Self::Proxy(name) => format!("the proxy behind {service} {}", set.written_name(name)),
+            Self::Sentinels => "the Sentinels".into(),
+            Self::Cluster => "the cluster's redirects".into(),
+            Self::Pods => format!("the {pod}'s address"),
+        }
+    }
 }
 
 impl fmt::Display for ClientRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::None => Ok(()),
-            Self::Service(name) => write!(f, "Service {name}"),
-            Self::Proxy(name) => write!(f, "the proxy behind Service {name}"),
-            Self::Sentinels => f.write_str("the Sentinels"),
-            Self::Cluster => f.write_str("the cluster's redirects"),
-            Self::Pods => f.write_str("the pod's address"),
-        }
+        f.write_str(&self.describe(&ManifestSet::default()))
     }
 }
 

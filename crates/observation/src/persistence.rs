@@ -91,6 +91,14 @@ impl PersistenceSetup {
         self.source.as_deref()?.strip_prefix("claim ")
     }
 
+    /// Names the lasting volume in the words and names of these manifests.
+    pub fn describe_source(&self, set: &redis_conformance_manifest::ManifestSet) -> Option<String> {
+        match self.claim() {
+            Some(name) => Some(format!("{} {}", set.words().claim, set.written_name(name))),
+            None => self.source.clone(),
+        }
+    }
+
     /// Whether a pod on another node would find an empty directory.
     pub fn is_on_host_path(&self) -> bool {
         self.storage == StorageKind::HostPath || self.host_volume.is_some()

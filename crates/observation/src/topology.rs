@@ -8,6 +8,7 @@ use super::view::{
     ClusterNode, HealthProblem, HealthView, Member, MemberState, MonitoredMaster, ProblemKind,
     RedisStatus, RedisTopology,
 };
+use redis_conformance_manifest::Vocabulary;
 use std::collections::BTreeSet;
 
 /// The number of hash slots of a Redis Cluster.
@@ -26,6 +27,8 @@ pub struct HealthExpectations {
     /// The replicas that the manifests make follow another replica. Each pair has the workload of
     /// the follower, and the workload that it follows.
     pub chained_replicas: Vec<(String, String)>,
+    /// Whether problems are described in the words of Docker Compose.
+    pub of_compose: bool,
 }
 
 impl HealthExpectations {
@@ -301,12 +304,13 @@ impl HealthView {
                 .collect();
 
             if uids.len() < *wanted {
+                let pod = Vocabulary::new(expected.of_compose).pod;
                 problems.push(HealthProblem {
                     kind: ProblemKind::MissingPod,
                     workload: workload.clone(),
                     pod: String::new(),
                     container: container.clone(),
-                    text: format!("{workload} has {} of {wanted} pods", uids.len()),
+                    text: format!("{workload} has {} of {wanted} {pod}s", uids.len()),
                 });
             }
         }

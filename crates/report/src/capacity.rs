@@ -4,6 +4,7 @@
 //! The report has a table for each Redis, with a row for each event. These lines appear below the
 //! event's row.
 
+use redis_conformance_manifest::Vocabulary;
 use redis_conformance_observation::{
     capacity::{format_duration, format_size},
     events::FilledResource,
@@ -11,7 +12,7 @@ use redis_conformance_observation::{
 use redis_conformance_verdicts::survival::{Capacity, Event, WhenFull};
 
 /// Returns a line for each thing that was measured.
-pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
+pub(super) fn lines(event: Event, capacity: &Capacity, words: &Vocabulary) -> Vec<String> {
     let data_size = format_size(capacity.full_data_set_bytes());
     let mut lines = Vec::new();
     match event.traits().fills {
@@ -20,7 +21,7 @@ pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
             lines.extend(describe_peak_memory(capacity));
         }
         Some(FilledResource::Volume) => {
-            lines.push(describe_claim_size(capacity, &data_size));
+            lines.push(describe_claim_size(capacity, &data_size, words));
             lines.extend(describe_when_full(capacity, "on a full volume"));
             lines.extend(describe_probes(capacity, "meanwhile"));
         }
@@ -99,7 +100,7 @@ fn describe_peak_memory(capacity: &Capacity) -> Option<String> {
 }
 
 /// Says whether the data fits the PersistentVolumeClaim. `data_size` is already formatted.
-fn describe_claim_size(capacity: &Capacity, data_size: &str) -> String {
+fn describe_claim_size(capacity: &Capacity, data_size: &str, words: &Vocabulary) -> String {
     match (capacity.claim_bytes, capacity.peak_disk_bytes) {
         (Some(describe_claim_size), Some(peak)) => {
             format!(
@@ -109,11 +110,12 @@ fn describe_claim_size(capacity: &Capacity, data_size: &str) -> String {
             )
         }
         (Some(describe_claim_size), None) => {
-            format!("the claim of {} is TOO SMALL", format_size(describe_claim_size))
+            format!("the {} of {} is TOO SMALL", words.claim, format_size(describe_claim_size))
         }
-        (None, _) => "the volume's size was not tested: that needs a claim, and maxmemory or \
-                      --data-size"
-            .into(),
+        (None, _) => words.fill(
+            "the volume's size was not tested: that needs a {claim}, and maxmemory or \
+             --data-size",
+        ),
     }
 }
 

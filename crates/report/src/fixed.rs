@@ -179,7 +179,7 @@ fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, remaining_findings: &
 
     let mut message = format!("No fix for {id} of {subject}: {reason}");
     if let Some(reported) = remaining_findings.iter().find(|it| it.finding.subject == *subject) {
-        message = reported.wording.translate(&message);
+        message = reported.wording.with_written_names(&message);
     }
 
     let _ = writeln!(out, "\n{}.{next_step}", escape_ci_commands(&message));

@@ -36,14 +36,14 @@ pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
 
 /// Returns the name of a Redis as the table shows it.
 pub(super) fn redis_name(redis: &Survivals<'_>) -> String {
-    in_native_terms(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
+    with_written_names(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
 }
 
-/// Returns `text` with the names and terms of this Redis's deployment.
-fn in_native_terms(redis: &Survivals<'_>, text: &str) -> String {
+/// Returns `text` with the names that the user has written for the objects in it.
+fn with_written_names(redis: &Survivals<'_>, text: &str) -> String {
     let mut wordings = redis.results.values().map(|result| &result.details.wording);
     match wordings.find(|wording| wording.of_compose) {
-        Some(wording) => wording.without_pods(&wording.translate(text)),
+        Some(wording) => wording.without_pods(&wording.with_written_names(text)),
         None => text.to_owned(),
     }
 }
@@ -100,7 +100,7 @@ fn event_row(
     result: &Outcome<'_>,
     findings: &[Reported],
 ) -> EventRow {
-    let name = in_native_terms(redis, &event.words());
+    let name = event.words_in(result.details.wording.words());
     // A user of Compose knows the event by another name, such as `down, up`. Show both.
     let label = match result.compose {
         Some(compose_name) if compose_name != name => {
@@ -124,10 +124,10 @@ fn event_row(
     EventRow {
         event: label,
         paint: paint(result.worst, result.standing),
-        words: in_native_terms(redis, &result_text(result.worst, result.standing)),
+        words: result_text(result.worst, result.standing),
         down: result.down_ms.map(downtime_text),
         findings: result.relevant_finding_indices(findings),
-        details: lines.iter().map(|line| in_native_terms(redis, line)).collect(),
+        details: lines.iter().map(|line| with_written_names(redis, line)).collect(),
     }
 }
 
@@ -160,7 +160,9 @@ fn result_text(survival: &Survival, standing: Standing) -> String {
         Fate::Keeps if survival.doubt().is_some() => format!("{keeps} in this run"),
         Fate::Keeps => keeps,
         Fate::Waits if is_failover_test => format!("waits for its master, then {keeps}"),
-        Fate::Waits => format!("waits for its node, then {keeps}"),
+        Fate::Waits => {
+            format!("waits for its {}, then {keeps}", survival.details.wording.words().node)
+        }
         Fate::Loses if lost == acknowledged => format!("LOSES all {acknowledged} writes"),
         Fate::Loses => format!("LOSES {lost} of {acknowledged} writes"),
     };
@@ -206,7 +208,7 @@ pub(super) fn detail_lines(survival: &Survival) -> Vec<String> {
         lines.push(format!("not proven: {doubt}"));
     }
     if let Some(capacity) = &details.capacity {
-        lines.extend(super::capacity::lines(survival.event, capacity));
+        lines.extend(super::capacity::lines(survival.event, capacity, details.wording.words()));
     }
 
     for failover in &details.failovers {
@@ -310,8 +312,8 @@ pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Sty
         .map(|reason| format!(": {}", strip_control_chars(reason)))
         .unwrap_or_default();
     let wording = &survival.details.wording;
-    let event = wording.translate(&survival.event.words());
-    let words = wording.translate(&(result_text(survival, standing) + &reason));
+    let event = survival.event.words_in(wording.words());
+    let words = wording.with_written_names(&(result_text(survival, standing) + &reason));
     format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
@@ -337,7 +339,7 @@ pub(super) fn client_lines(redis: &Survivals<'_>) -> Vec<String> {
         lines.push(format!("Clients connected through {}.", Vec::from_iter(routes).join(" or ")));
     }
     lines.extend(super::applications::lines(redis));
-    lines.iter().map(|line| in_native_terms(redis, &strip_control_chars(line))).collect()
+    lines.iter().map(|line| with_written_names(redis, &strip_control_chars(line))).collect()
 }
 
 /// Names the events that a default run leaves out.
@@ -358,9 +360,10 @@ fn group_by_outcome(redis: &Survivals<'_>) -> Vec<OutcomeGroup> {
     for (event, result) in &redis.results {
         let (_rank, outcome) = ranked_outcome(result);
         let paint = paint(result.worst, result.standing);
+        let event = event.words_in(result.details.wording.words());
         match groups.iter_mut().find(|group| group.outcome == outcome) {
-            Some(group) => group.events.push(event.words()),
-            None => groups.push(OutcomeGroup { outcome, paint, events: vec![event.words()] }),
+            Some(group) => group.events.push(event),
+            None => groups.push(OutcomeGroup { outcome, paint, events: vec![event] }),
         }
     }
     groups
@@ -381,7 +384,7 @@ fn summary(
         let events = if count_is_enough && group.events.len() > 1 {
             plural(group.events.len(), "event")
         } else {
-            in_native_terms(redis, &group.events.join(", "))
+            group.events.join(", ")
         };
         let words = match group.outcome {
             "kept" => "keeps all writes",
@@ -405,7 +408,7 @@ fn summary(
         .max_by_key(|worker| &worker.listens);
     let worker_note = match worst_worker {
         Some(worker) => {
-            format!("; {}", in_native_terms(redis, &strip_control_chars(&worker.to_string())))
+            format!("; {}", with_written_names(redis, &strip_control_chars(&worker.to_string())))
         }
         None => String::new(),
     };
@@ -466,7 +469,7 @@ fn write_summaries(
     let mut told = BTreeSet::new();
     for redis in survivals {
         for cause in super::applications::causes_in_hints(redis) {
-            let line = in_native_terms(redis, &strip_control_chars(&cause));
+            let line = with_written_names(redis, &strip_control_chars(&cause));
             if told.insert(line.clone()) {
                 let _ = writeln!(
                     out,

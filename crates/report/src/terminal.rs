@@ -19,7 +19,7 @@ use super::{
     style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
-use redis_conformance_manifest::{Remark, compose::Wording};
+use redis_conformance_manifest::Remark;
 use redis_conformance_plan::spec::Coverage;
 use redis_conformance_verdicts::{
     Exit, Guarantee, NoteKind, Outcome, ScenarioResult, Standing, sorted_ids,
@@ -318,7 +318,8 @@ fn all_remarks(
     common_notes: BTreeSet<String>,
     coverage: &[Coverage],
 ) -> Vec<Remark> {
-    let reword = |text: &str| in_native_terms(run, &strip_control_chars(text));
+    let wording = run.verdict.wording();
+    let reword = |text: &str| wording.with_written_names(&strip_control_chars(text));
     let of_run = run.verdict.remarks.iter().map(|remark| remark.map_text(reword));
     let notes = common_notes.into_iter().chain(super::coverage::remarks(coverage));
     of_run.chain(notes.map(Remark::from)).collect()
@@ -686,15 +687,7 @@ fn write_verdict(out: &mut String, run: &RunReport, style: &Style) {
     let ending = run.exit();
     let paint = verdict_paint(ending.exit, run.verdict.is_fully_tested());
     let line = ending.summary_line(|words| style.paint(paint, words));
-    let _ = writeln!(out, "{}", style.wrap(&in_native_terms(run, &line), 0, 2));
-}
-
-/// Returns `text` with the names and terms that all scenarios of the run share.
-fn in_native_terms(run: &RunReport, text: &str) -> String {
-    let unchanged = Wording::default();
-    let rows = run.verdict.scenarios.iter().map(|scenario| scenario.survival.as_ref());
-    let wordings = rows.map(|row| row.map_or(&unchanged, |row| &row.details.wording));
-    Wording::shared_by(wordings).translate(text)
+    let _ = writeln!(out, "{}", style.wrap(&run.verdict.wording().with_written_names(&line), 0, 2));
 }
 
 /// Returns the colour of the verdict line.

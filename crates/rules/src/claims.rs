@@ -185,8 +185,9 @@ impl ManifestFacts<'_> {
 
         let Some(claim) = self.intended_claim(server) else { return String::new() };
         format!(
-            "; claim {} is mounted by nothing ({}:{})",
-            claim.name(),
+            "; {} {} is mounted by nothing ({}:{})",
+            self.words().claim,
+            claim.written_name(),
             claim.place.file.display(),
             claim.place.line
         )

@@ -217,8 +217,8 @@ pub(super) fn drafts(
         }
 
         let failure = match observation {
-            Some(observation) => draft_from_run(connection, index, observation),
-            None => predicted_failure(connection),
+            Some(observation) => draft_from_run(facts, connection, index, observation),
+            None => predicted_failure(facts, connection),
         };
         if let Some(mut draft) = failure {
             if let Some(advice) = exact_fix(facts, connection, &draft)
@@ -229,7 +229,7 @@ pub(super) fn drafts(
             failures.push(draft);
         }
 
-        if let Some(draft) = plugin_policy_draft(connection, observation) {
+        if let Some(draft) = plugin_policy_draft(facts, connection, observation) {
             plugin_policy_drafts.push(draft);
         }
     }
@@ -240,6 +240,7 @@ pub(super) fn drafts(
 
 /// Returns the draft for the connection with this index, from the run's attempts to use it.
 fn draft_from_run(
+    facts: &ManifestFacts<'_>,
     connection: &AppConnection,
     index: usize,
     observation: &EventObservation,
@@ -251,11 +252,11 @@ fn draft_from_run(
         // `Faulty` is no real attempt: the run skipped a connection that the manifests show to
         // fail.
         Some(attempt) if attempt.result == ConnectionOutcome::Faulty => {
-            predicted_failure(connection)?
+            predicted_failure(facts, connection)?
         }
-        Some(attempt) => observed_failure(connection, attempt, observation)?,
+        Some(attempt) => observed_failure(facts, connection, attempt, observation)?,
         None if prediction_stands(connection, &attempts, observation) => {
-            predicted_failure(connection)?
+            predicted_failure(facts, connection)?
         }
         None => return None,
     };
@@ -302,6 +303,7 @@ fn has_unreadable_port(facts: &ManifestFacts<'_>, connection: &AppConnection) ->
 /// block the connection. A run says nothing about such a connection, because it does not enforce
 /// that policy.
 fn plugin_policy_draft(
+    facts: &ManifestFacts<'_>,
     connection: &AppConnection,
     observation: Option<&EventObservation>,
 ) -> Option<FindingDraft> {
@@ -320,7 +322,8 @@ fn plugin_policy_draft(
         .predicted()
         .mark_as_failure(source);
 
-    let mut draft = connection_draft(connection, Some(ConnectionFaultKind::Blocked), explanation);
+    let mut draft =
+        connection_draft(facts, connection, Some(ConnectionFaultKind::Blocked), explanation);
     draft.finding.events = Vec::from_iter(observation.and_then(|observation| observation.event));
     Some(draft)
 }
@@ -423,7 +426,10 @@ fn host_of_only_redis(facts: &ManifestFacts<'_>, connection: &AppConnection) -> 
 }
 
 /// Returns the draft for the fault that the manifests show, or `None` if they show none.
-fn predicted_failure(connection: &AppConnection) -> Option<FindingDraft> {
+fn predicted_failure(
+    facts: &ManifestFacts<'_>,
+    connection: &AppConnection,
+) -> Option<FindingDraft> {
     let ConnectionFault { kind, why, place, source } = connection.fault.as_ref()?;
     let (verb, when) = match kind {
         ConnectionFaultKind::SwitchedOff => ("does not use", ""),
@@ -440,11 +446,12 @@ fn predicted_failure(connection: &AppConnection) -> Option<FindingDraft> {
         _ if kind.needs_restart_or_failover() => explanation,
         _ => explanation.mark_as_failure(source.clone()),
     };
-    Some(connection_draft(connection, Some(*kind), explanation))
+    Some(connection_draft(facts, connection, Some(*kind), explanation))
 }
 
 /// Returns the draft for a failed attempt. It names the predicted fault if that fits the failure.
 fn observed_failure(
+    facts: &ManifestFacts<'_>,
     connection: &AppConnection,
     attempt: &ConnectionAttempt,
     observation: &EventObservation,
@@ -467,7 +474,7 @@ fn observed_failure(
         && !attempt.after_event
         && predicted.is_some_and(|fault| connection.sources.prove(fault))
     {
-        return predicted_failure(connection);
+        return predicted_failure(facts, connection);
     }
 
     // A predicted cause is only as certain as its source in the manifests. A refused login after
@@ -493,7 +500,7 @@ fn observed_failure(
         .at(place.clone())
         .quote(attempt.reason.as_deref())
         .mark_as_failure(source);
-    Some(connection_draft(connection, kind, explanation))
+    Some(connection_draft(facts, connection, kind, explanation))
 }
 
 /// Whether the client reached Redis as this user before an upgrade, or in another attempt.
@@ -602,6 +609,7 @@ fn opening_clause(connection: &AppConnection, verb: &str) -> String {
 
 /// Makes a draft that blames the client's workload, under the rule for this kind of fault.
 fn connection_draft(
+    facts: &ManifestFacts<'_>,
     connection: &AppConnection,
     kind: Option<ConnectionFaultKind>,
     mut explanation: Explanation,
@@ -610,5 +618,9 @@ fn connection_draft(
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
     explanation.sources.extend(connection.sources.relevant_to(kind).cloned());
-    FindingDraft::new(rule_for(kind), explanation.only_hint_if(connection.is_assumed))
+    FindingDraft::new(
+        rule_for(kind),
+        explanation.only_hint_if(connection.is_assumed),
+        facts.words(),
+    )
 }

@@ -11,7 +11,7 @@ use crate::{
     push_new,
     severity::{FindingImpact, severity},
 };
-use redis_conformance_manifest::FactSource;
+use redis_conformance_manifest::{FactSource, Vocabulary};
 use redis_conformance_verdicts::finding::{Basis, Finding, Fix};
 
 /// The first words that get a capital letter. Any other may be the name of a pod or a setting,
@@ -30,16 +30,16 @@ pub(super) struct FindingDraft {
 }
 
 impl FindingDraft {
-    pub(super) fn new(rule: &CauseRule, explanation: Explanation) -> Self {
+    pub(super) fn new(rule: &CauseRule, explanation: Explanation, words: &Vocabulary) -> Self {
         let text = sentence(&explanation.why, explanation.quote.as_deref());
-        let advice = explanation.fix.unwrap_or_else(|| rule.fix.to_owned());
+        let advice = explanation.fix.unwrap_or_else(|| words.fill(rule.fix));
         let fix = Fix {
             kind: explanation.fix_kind,
             ..Fix::advice(advice, !explanation.fix_endangers_data)
         };
 
         let finding = Finding {
-            title: Some(rule.title.to_owned()),
+            title: Some(words.fill(rule.title)),
             basis: if explanation.predicted { Basis::Predicted } else { Basis::Observed },
             events: explanation.event.into_iter().collect(),
             evidence: explanation.evidence,

@@ -6,7 +6,7 @@
 
 use crate::logs;
 use redis_conformance_manifest::{
-    Container, Object, ObjectIndex, Place, Platform, Roles, Workload,
+    Container, Object, ObjectIndex, Place, Platform, Roles, Vocabulary, Workload,
     applications::RedisUsage,
     compose::Wording,
     roles,
@@ -88,19 +88,31 @@ impl<'a> ManifestFacts<'a> {
         Platform::of(self.objects.get(&server.id.workload))
     }
 
-    /// Rewrites a finding in the terms of Compose, if the Redis under test is a Compose service.
-    pub(super) fn reword_for_compose(&self, finding: &mut Finding) {
+    /// Returns the words that the user of the Redis under test knows.
+    pub(super) fn words(&self) -> &'static Vocabulary {
+        &self.platform(&self.redis.server).words
+    }
+
+    /// Returns the name that the user has written for an object or a container.
+    pub(super) fn written_name<'n>(&'n self, name: &'n str) -> &'n str {
+        self.objects.manifests.written_name(name)
+    }
+
+    /// Returns `Service redis` for the Service with this name.
+    pub(super) fn service_label(&self, name: &str) -> String {
+        format!("{} {}", self.words().service, self.written_name(name))
+    }
+
+    /// Gives the objects in a finding the names that a Compose file has for them.
+    pub(super) fn restore_names(&self, finding: &mut Finding) {
         if !self.redis_workload().is_some_and(Object::is_of_compose) {
             return;
         }
 
         let wording = Wording::of(&self.objects.manifests.objects);
-        finding.edit_text(|text| wording.translate(text));
-        if let Some(title) = &mut finding.title {
-            *title = wording.translate(title);
-        }
+        finding.edit_text(|text| wording.with_written_names(text));
         if let Some(fix) = &mut finding.fix {
-            fix.text = wording.translate(&fix.text);
+            fix.text = wording.with_written_names(&fix.text);
         }
     }
 

@@ -55,7 +55,7 @@ pub use causes::{Exposure, container_does_not_start::crash_advice, loopback_bind
 pub use checks::{check, check_without_redis, predict};
 pub use facts::ManifestFacts;
 pub use manual::{explain, ids};
-use redis_conformance_manifest::{Edit, FactSource, LooseEnd, Place, roles::Redis};
+use redis_conformance_manifest::{Edit, FactSource, LooseEnd, Place, Vocabulary, roles::Redis};
 use redis_conformance_observation::{
     events::{Event, PodReplacement},
     observation::EventObservation,
@@ -78,6 +78,9 @@ struct CauseRule {
     /// Stable across releases.
     id: &'static str,
     /// The headline of the rule's findings. It must fit both observed and predicted ones.
+    ///
+    /// Here and in `fix`, a field of [`Vocabulary`] in braces, such as `{pod}`, stands for its
+    /// word.
     title: &'static str,
     category: Category,
     /// The description of the cause in the manual.
@@ -326,7 +329,7 @@ fn draft_for_symptom(
     let explanation = Explanation { why, event: context.observation.event, ..explanation }
         .with_fact_source(stand_ins::symptom_source(context));
 
-    let mut draft = FindingDraft::new(rule, explanation);
+    let mut draft = FindingDraft::new(rule, explanation, context.facts.words());
     if let Some(note) = rollback_note(context) {
         draft.finding.text.push_str(&note);
     }
@@ -350,17 +353,17 @@ fn explain_signs(
 fn draft_for_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> FindingDraft {
     for rule in causes::RULES {
         if let Some(explanation) = (rule.explain_sign)(facts, sign) {
-            return FindingDraft::new(rule, explanation);
+            return FindingDraft::new(rule, explanation, facts.words());
         }
     }
-    FindingDraft::new(&CauseRule::FALLBACK, sign.explain(facts, sign.description()))
+    FindingDraft::new(&CauseRule::FALLBACK, sign.explain(facts, sign.description()), facts.words())
 }
 
 /// Returns the findings that the image tags alone show, for a Redis that could not be tested. `old`
 /// is the Redis that an upgrade replaces.
 pub fn findings_from_image_tags(facts: &ManifestFacts<'_>, old: Option<&Redis>) -> Vec<Finding> {
     let drafts = causes::predict_from_image_tags(facts, old)
-        .map(|(rule, explanation)| FindingDraft::new(rule, explanation.predicted()));
+        .map(|(rule, explanation)| FindingDraft::new(rule, explanation.predicted(), facts.words()));
     weigh_and_finish(facts, drafts.collect(), Vec::new())
 }
 
@@ -390,7 +393,7 @@ fn add_risks(
             if rule.category != Category::OpenLogin {
                 risk.impact = risk.impact.min(FindingImpact::Risk);
             }
-            FindingDraft::new(rule, risk).add_to(drafts);
+            FindingDraft::new(rule, risk, facts.words()).add_to(drafts);
         }
     }
 }
@@ -480,7 +483,7 @@ fn weigh_and_finish(
             finding.related.push(server.id.place.clone());
         }
         repairs::add_cautions(facts, finding);
-        facts.reword_for_compose(finding);
+        facts.restore_names(finding);
     }
     findings
 }
@@ -553,7 +556,7 @@ pub fn blame_refusal(finding: &mut Finding) {
 
 /// Returns the title of the rule with this id, or `None` if there is no such rule.
 pub fn title(id: &str) -> Option<String> {
-    CauseRule::with_id(id).map(|rule| rule.title.to_owned())
+    CauseRule::with_id(id).map(|rule| Vocabulary::OF_KUBERNETES.fill(rule.title))
 }
 
 /// Whether the manifests alone can show this rule's cause.
@@ -566,7 +569,10 @@ pub fn needs_no_run(id: &str) -> bool {
 pub fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
     let explanation = Explanation { subject, place, ..Explanation::default() }
         .mark_as_failure(FactSource::Observed);
-    Finding { text, ..FindingDraft::new(&start::RULE, explanation).finish() }
+    Finding {
+        text,
+        ..FindingDraft::new(&start::RULE, explanation, Vocabulary::OF_KUBERNETES).finish()
+    }
 }
 
 /// Whether the finding says that one setting overrides another.
@@ -592,6 +598,7 @@ pub fn crash_loop_finding(
     FindingDraft::new(
         &causes::CONTAINER_DOES_NOT_START,
         explanation.mark_as_failure(FactSource::Observed),
+        Vocabulary::OF_KUBERNETES,
     )
     .finish()
 }

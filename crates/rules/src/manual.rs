@@ -4,6 +4,7 @@
 //! commands of this program.
 
 use crate::CauseRule;
+use redis_conformance_manifest::Vocabulary;
 
 /// Returns the ids of all rules, sorted.
 pub fn ids() -> Vec<&'static str> {
@@ -24,7 +25,7 @@ pub fn explain(id: &str) -> Option<String> {
         );
     }
     if !rule.fix.is_empty() {
-        text += &format!("\n**Fix:** {}\n", rule.fix);
+        text += &format!("\n**Fix:** {}\n", Vocabulary::OF_KUBERNETES.fill(rule.fix));
     }
     if rule.repair.is_some() {
         text += "\n`fix` tries a change for it.\n";

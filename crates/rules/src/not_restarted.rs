@@ -27,7 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   clients can end up with different passwords. A chart makes a new random \
                   password at each upgrade, unless it looks the old one up.",
     fix: "Restart Redis and its clients together: put a checksum of the Secret or ConfigMap into \
-          the annotations of each pod template. If a chart generates the password, set a fixed \
+          the annotations of each {pod} template. If a chart generates the password, set a fixed \
           one or keep it with `lookup`.",
     ..CauseRule::FALLBACK
 };
@@ -47,7 +47,9 @@ pub(super) fn drafts(
     clients
         .into_iter()
         .chain(servers)
-        .map(|explanation| FindingDraft::new(&RULE, explanation.for_event(Event::Upgrade)))
+        .map(|explanation| {
+            FindingDraft::new(&RULE, explanation.for_event(Event::Upgrade), facts.words())
+        })
         .collect()
 }
 
@@ -131,8 +133,9 @@ fn explain_connection(
         Outdated::Redis => {
             let stale = if is_login_failure { "password" } else { "settings" };
             let why = format!(
-                "{redis} is not restarted and keeps the old {stale}, so the new pods of {client} \
-                 cannot use it"
+                "{redis} is not restarted and keeps the old {stale}, so the new {}s of {client} \
+                 cannot use it",
+                facts.words().pod
             );
             Explanation::new(&facts.redis.server, why)
         }

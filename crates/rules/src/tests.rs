@@ -17,7 +17,8 @@ fn each_rule_has_a_title_of_its_own() {
     let mut titles = BTreeSet::new();
     for rule in CauseRule::all() {
         assert!(
-            redis_conformance_verdicts::title::is_title(rule.title) && titles.insert(rule.title),
+            redis_conformance_verdicts::title::is_title(&crate::title(rule.id).expect("a title"))
+                && titles.insert(rule.title),
             "{}: {}",
             rule.id,
             rule.title

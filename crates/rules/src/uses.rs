@@ -265,7 +265,7 @@ fn keep_restore_working(usage: &RedisUsage, finding: &mut Finding) {
 
 /// Adds a request to state the use of the Redis, if the advice differs between a cache and a store.
 fn ask_for_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
-    let name = &facts.redis.server.id.workload.name;
+    let name = facts.redis_workload().map_or("", |workload| workload.written_name());
     let depends_on_use = draft.category.is_loss() || draft.is_from_rule(&memory_unbounded::RULE);
     if depends_on_use && let Some(fix) = &mut draft.finding.fix {
         fix.text.push_str(&format!(

@@ -97,8 +97,8 @@ pub fn worker_finding(
     explanation.evidence.extend(worker.log.iter().map(|line| format!("its log: {line}")));
     explanation.subject = key.to_string();
     explanation.place = place_of_image(facts, &key);
-    let mut finding = FindingDraft::new(rule, explanation).finish();
-    facts.reword_for_compose(&mut finding);
+    let mut finding = FindingDraft::new(rule, explanation, facts.words()).finish();
+    facts.restore_names(&mut finding);
     Some(finding)
 }
 

@@ -15,6 +15,7 @@ use super::{
     id_order, sorted_ids,
     survival::{self, Survival},
 };
+use redis_conformance_manifest::{Vocabulary, compose::Wording};
 use serde::Serialize;
 use std::{collections::BTreeSet, fmt, process::ExitCode};
 
@@ -265,7 +266,11 @@ impl Verdict {
         let mut parts = Vec::new();
 
         if !self.build_errors().is_empty() {
-            parts.push("the manifests do not deploy, so a repaired copy was tested".to_owned());
+            parts.push(
+                self.wording()
+                    .words()
+                    .fill("the {manifests} do not deploy, so a repaired copy was tested"),
+            );
         }
 
         if violated > 0 {
@@ -297,7 +302,8 @@ impl Verdict {
             self.other_errors().map(|reported| reported.finding.id.as_str()).collect();
         if !error_ids.is_empty() {
             parts.push(format!(
-                "the manifests have errors: {}",
+                "the {} have errors: {}",
+                self.wording().words().manifests,
                 Vec::from_iter(error_ids).join(", ")
             ));
         }
@@ -317,6 +323,13 @@ impl Verdict {
         Some(subject.chars().take_while(|letter| !letter.is_control()).collect())
     }
 
+    /// Returns the names and terms that all scenarios share.
+    pub fn wording(&self) -> Wording {
+        let unchanged = Wording::default();
+        let rows = self.scenarios.iter().map(|scenario| scenario.survival.as_ref());
+        Wording::shared_by(rows.map(|row| row.map_or(&unchanged, |row| &row.details.wording)))
+    }
+
     /// Returns `prefix` followed by the names of the events that `is_wanted` accepts. `None` if
     /// there are none.
     fn list_events(
@@ -332,7 +345,8 @@ impl Verdict {
             return None;
         }
 
-        let names: Vec<_> = events.iter().map(|event| event.name()).collect();
+        let words = self.wording().words();
+        let names: Vec<_> = events.iter().map(|event| event.name_in(words)).collect();
         Some(format!("{prefix} {}", names.join(", ")))
     }
 
@@ -467,9 +481,12 @@ impl Verdict {
         } else if is_cache {
             "writes are lost, which passes because Redis is used as a cache".to_owned()
         } else {
+            let words = self.wording().words();
             format!(
-                "writes are lost, which passes because the manifests do not promise to keep them \
-                 at these events (to fail on it, add --require {event})"
+                "writes are lost, which passes because the {} do not promise to keep them at these \
+                 events (to fail on it, add --require {})",
+                words.manifests,
+                event.name_in(words)
             )
         };
         Some(reason)
@@ -500,8 +517,9 @@ impl Verdict {
         use survival::Fate;
         let ending = self.exit(strict);
         let results = self.fates_of_required_events(required);
-        let losing_events = list_required(&results, &[Fate::Loses, Fate::NeverStarts]);
-        let untested = list_required(&results, &[Fate::NotTried]);
+        let words = self.wording().words();
+        let losing_events = list_required(&results, &[Fate::Loses, Fate::NeverStarts], words);
+        let untested = list_required(&results, &[Fate::NotTried], words);
 
         match ending.exit {
             // A loss at a required event outweighs every other result except an interruption.
@@ -549,13 +567,15 @@ impl Verdict {
 fn list_required(
     results: &[(survival::Event, survival::Fate, String)],
     wanted_fates: &[survival::Fate],
+    words: &Vocabulary,
 ) -> String {
     let mut names = Vec::new();
     for (event, fate, redis) in results {
         if wanted_fates.contains(fate) {
+            let event = event.name_in(words);
             // The name is empty if no Redis has a result for the event.
             names.push(if redis.is_empty() {
-                event.to_string()
+                event.to_owned()
             } else {
                 format!("{event} ({redis})")
             });

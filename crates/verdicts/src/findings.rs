@@ -45,9 +45,9 @@ impl Reported {
         Self { finding, system: system.into(), excerpt, wording: Wording::default() }
     }
 
-    /// Returns the subject, with Compose's names and terms if the input is a Compose file.
+    /// Returns the subject, by the name that the user has written.
     pub fn subject(&self) -> String {
-        self.wording.translate(&self.finding.subject)
+        self.wording.with_written_names(&self.finding.subject)
     }
 
     /// Whether `other` has the same system, id, subject and location.
@@ -494,8 +494,8 @@ fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding
     let wording = &survival.details.wording;
     if wording.of_compose {
         let title = format!("{} was not tested", survival.redis_name());
-        finding.title = Some(wording.translate(&title));
-        finding.edit_text(|text| wording.translate(text));
+        finding.title = Some(wording.with_written_names(&title));
+        finding.edit_text(|text| wording.with_written_names(text));
     }
     finding
 }

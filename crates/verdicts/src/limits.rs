@@ -56,7 +56,11 @@ fn compare_outage(survival: &Survival, limit: Duration) -> LimitCheck {
     }
     if survival.fate == Fate::Waits {
         return LimitCheck::CertainlyExceeded(
-            "Redis is down until its node or master returns".into(),
+            survival
+                .details
+                .wording
+                .words()
+                .fill("Redis is down until its {node} or master returns"),
         );
     }
 

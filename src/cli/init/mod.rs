@@ -621,7 +621,7 @@ impl<'f> ExampleRedis<'f> {
         if was_written {
             let hint =
                 if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
-            let workload = self.wording.translate(&self.redis.workload.to_string());
+            let workload = self.wording.with_written_names(&self.redis.workload.to_string());
             let about = format!(
                 "It is about {workload} (manifests: {}).{hint}",
                 built_in::join_paths(&self.manifests.paths)

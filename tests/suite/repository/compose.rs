@@ -193,3 +193,21 @@ fn swarm_needs_no_restart_policy(
     let found = findings(&Repository::of(&[(file, &text)]), "check --all-findings");
     assert_eq!(found.contains("compose-no-restart-policy"), is_reported, "{found}");
 }
+
+#[test]
+fn no_report_on_a_compose_file_has_a_word_of_kubernetes() {
+    let of_kubernetes = r"(?m)(^|[ (])(pods?|claims?|manifests|Deployment|StatefulSet|PersistentVolumeClaim|emptyDir|readiness probe|its node)([ ,;:)']|\.?$|\. )";
+    let of_kubernetes = regex::Regex::new(of_kubernetes).expect("an expression");
+    let repository = Repository::of(&[]);
+    repository.shell(concat!("cp -r '", env!("CARGO_MANIFEST_DIR"), "/fixtures' .")).passes();
+    let files = repository.shell("find fixtures -name '*compose*.y*ml'").stdout;
+    assert!(files.lines().count() > 50, "{files}");
+
+    let mut found = Vec::new();
+    for file in files.lines() {
+        let report = repository.run(&format!("check {file} --all-findings")).stdout;
+        let lines = report.lines().filter(|line| of_kubernetes.is_match(line));
+        found.extend(lines.map(|line| format!("{file}: {line}")));
+    }
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}

@@ -563,13 +563,12 @@ fn explain_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes)
             "it is a stated cache, or all its clients use it as one"
         };
         let text = format!("{} loses writes, which passes because {why}", result.subject);
-        // For a Compose file, `in_input_terms` replaces the words of Kubernetes by Compose's.
-        remarks.push(changes.in_input_terms(&set.name, &text));
+        remarks.push(changes.with_written_names(&set.name, &text));
     }
     changes.remarks.extend(remarks);
 
     for text in &uses.use_change_messages {
-        let line = changes.in_input_terms(&set.name, text);
+        let line = changes.with_written_names(&set.name, text);
         if !changes.manifest_differences.contains(&line) {
             changes.manifest_differences.push(line);
         }

@@ -72,8 +72,7 @@ pub(super) async fn repeat(
     let mut suspects = suspects.into_iter();
     while let Some(Suspect { set, change_index, jobs }) = suspects.next() {
         let regression = &report.changes[change_index];
-        // A Compose file gets its own names back, in place of the Kubernetes ones.
-        let name = report.in_input_terms(&regression.system, regression.short_name());
+        let name = report.name_of(regression);
         (runs.request.progress)(&format!(
             "repeating {name} in {}, because a race may have made it worse",
             set.name

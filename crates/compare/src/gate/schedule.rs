@@ -303,7 +303,7 @@ impl<'s> Schedule<'s> {
         for change in changes.turned(&[Turn::Worse]) {
             let name = change.short_name();
             if self.announced.insert(format!("{set_index} {name}")) {
-                new_regressions.push(changes.in_input_terms(&change.system, name));
+                new_regressions.push(changes.name_of(change));
             }
         }
 

@@ -372,7 +372,8 @@ impl AppConnection {
             // The client is a sidecar of Redis or Sentinel, so `localhost` is right.
             Destination::Loopback { .. } if network.servers.contains_key(&self.workload) => {
                 self.redis = workload_keys(&network.redis_behind(&self.workload));
-                self.unknown = Some("it stays inside its pod".into());
+                self.unknown =
+                    Some(workload.object.platform().words.fill("it stays inside its {pod}"));
             }
             // Another container of the pod may answer at `localhost`.
             Destination::Loopback { .. } if workload.containers().count() > 1 => return None,
@@ -445,13 +446,15 @@ impl AppConnection {
             return Some(self);
         }
 
+        let words = &client.container.workload.object.platform().words;
         if network.servers.contains_key(&self.workload) {
-            self.unknown = Some("connections from a pod of Redis itself are not checked".into());
+            self.unknown =
+                Some(words.fill("connections from a {pod} of Redis itself are not checked"));
             return Some(self);
         }
         if ports.at_requested_port.is_none() && !service.has_known_ports(network) {
             self.unknown =
-                Some("the manifests do not show whether Redis listens on that port".into());
+                Some(words.fill("the {manifests} do not show whether Redis listens on that port"));
             return Some(self);
         }
 

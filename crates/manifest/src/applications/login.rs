@@ -11,7 +11,7 @@ use super::{
     destination::RedisNetwork,
 };
 use crate::{
-    Container, FactSource, ObjectIndex, Workload,
+    Container, FactSource, ObjectIndex, Vocabulary, Workload,
     redis::roles::{
         Config, Redis, Variable,
         clients::{
@@ -387,7 +387,7 @@ pub(super) fn fault(
     // From here on, no `user` line defines the client's user.
     let has_named_user = user.is_some();
     if has_named_user && network.acl_user_creators().is_empty() {
-        return Some(undefined_user_fault(configured, &users));
+        return Some(undefined_user_fault(configured, &users, network.set.manifests.words()));
     }
     // Neither check below applies with an ACL file: Redis may save a created user there, and it
     // ignores `requirepass`.
@@ -405,6 +405,7 @@ pub(super) fn fault(
 fn undefined_user_fault(
     configured: &ConfiguredAddress<'_>,
     defined_users: &[Vec<String>],
+    words: &Vocabulary,
 ) -> ConnectionFault {
     // If Redis defines no users at all, the client may not really send the name, so the fault is a
     // guess.
@@ -415,7 +416,7 @@ fn undefined_user_fault(
     let variable =
         configured.user.map(|setting| format!(" ({})", setting.name)).unwrap_or_default();
 
-    let why = format!("the manifests do not define its ACL user{variable}");
+    let why = format!("the {} do not define its ACL user{variable}", words.manifests);
     login_fault(&why, configured.user.unwrap_or(configured.setting), source)
 }
 

@@ -52,8 +52,24 @@ pub struct Platform {
 pub struct Vocabulary {
     /// A volume that goes with its pod, with its article.
     pub temporary_volume: &'static str,
-    /// What an update replaces.
+    /// What an update replaces. Its plural ends in `s`.
     pub pod: &'static str,
+    /// The machine of a pod.
+    pub node: &'static str,
+    /// The files of a deployment, in the plural.
+    pub manifests: &'static str,
+    /// What gives pods a name in the network.
+    pub service: &'static str,
+    pub readiness_probe: &'static str,
+    /// What a pod mounts to keep its data.
+    pub claim: &'static str,
+    /// The same, in the advice to add one.
+    pub new_claim: &'static str,
+    pub persistent_volume: &'static str,
+    /// What a folder is on if it goes with its pod, with its article.
+    pub temporary_storage: &'static str,
+    /// Whether an event that has an alias is called by it.
+    pub uses_event_aliases: bool,
     /// The command that runs a program in a container.
     pub exec: &'static str,
     /// The advice for a workload that must read a changed file again.
@@ -89,6 +105,15 @@ const KUBERNETES: Platform = Platform {
     starts_by_name: false,
     words: Vocabulary {
         pod: "pod",
+        node: "node",
+        manifests: "manifests",
+        service: "Service",
+        readiness_probe: "readiness probe",
+        claim: "claim",
+        new_claim: "PersistentVolumeClaim",
+        persistent_volume: "persistent volume",
+        temporary_storage: "a temporary volume",
+        uses_event_aliases: false,
         exec: "kubectl exec POD --",
         restart_for_file: "Put a checksum of the ConfigMap or Secret into the annotations of the \
                            pod template, or restart it after the rollout.",
@@ -122,6 +147,15 @@ const COMPOSE: Platform = Platform {
     starts_by_name: true,
     words: Vocabulary {
         pod: "container",
+        node: "host",
+        manifests: "Compose files",
+        service: "service",
+        readiness_probe: "healthcheck",
+        claim: "volume",
+        new_claim: "named volume",
+        persistent_volume: "named volume",
+        temporary_storage: "no named volume",
+        uses_event_aliases: true,
         exec: "docker compose exec SERVICE",
         restart_for_file: "Run `docker compose restart` for it after the rollout.",
         temporary_volume: "an anonymous volume",
@@ -130,6 +164,30 @@ const COMPOSE: Platform = Platform {
         admit_client: "Put both services on one network.",
     },
 };
+
+impl Vocabulary {
+    /// The words for a text that is about no deployment, such as the manual.
+    pub const OF_KUBERNETES: &'static Self = &KUBERNETES.words;
+
+    pub fn new(of_compose: bool) -> &'static Self {
+        if of_compose { &COMPOSE.words } else { Self::OF_KUBERNETES }
+    }
+
+    /// Makes a sentence from a constant that has fields in braces, such as `{pod}`.
+    pub fn fill(&self, template: &'static str) -> String {
+        let fields = [
+            ("{pod}", self.pod),
+            ("{node}", self.node),
+            ("{manifests}", self.manifests),
+            ("{service}", self.service),
+            ("{readiness_probe}", self.readiness_probe),
+            ("{claim}", self.claim),
+            ("{new_claim}", self.new_claim),
+            ("{persistent_volume}", self.persistent_volume),
+        ];
+        fields.iter().fold(template.to_owned(), |text, (field, word)| text.replace(field, word))
+    }
+}
 
 impl Platform {
     /// Returns the platform of a workload. One that is missing counts as Kubernetes'.
@@ -149,5 +207,15 @@ impl Object {
 impl ManifestSet {
     pub fn platform(&self) -> &'static Platform {
         Platform::of(self.objects.iter().find(|object| object.is_of_compose()))
+    }
+
+    pub fn words(&self) -> &'static Vocabulary {
+        &self.platform().words
+    }
+
+    /// Returns the name that the user has written for the object or container with this name.
+    pub fn written_name<'n>(&'n self, name: &'n str) -> &'n str {
+        let named = self.objects.iter().filter(|object| object.name() == name);
+        named.map(Object::written_name).find(|written| *written != name).unwrap_or(name)
     }
 }

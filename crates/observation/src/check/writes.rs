@@ -194,7 +194,10 @@ impl EventObservation {
         }
 
         if may_have_overlapped {
-            return Some(Allowance::avoidable("the overlap of two pods", NORMAL_LAG_MS));
+            return Some(Allowance::avoidable(
+                &self.words().fill("the overlap of two {pod}s"),
+                NORMAL_LAG_MS,
+            ));
         }
         // A Redis that gets SIGTERM has time to save every write.
         if event.spec().graceful {

@@ -6,7 +6,7 @@
 
 mod catalogue;
 
-use redis_conformance_manifest::{ManifestSet, roles::Redis};
+use redis_conformance_manifest::{ManifestSet, Vocabulary, roles::Redis};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{fmt, str::FromStr};
@@ -207,7 +207,22 @@ impl Event {
     /// Returns the name with spaces, such as `pod deleted`.
     #[must_use]
     pub fn words(self) -> String {
-        self.name().replace('-', " ")
+        self.words_in(Vocabulary::OF_KUBERNETES)
+    }
+
+    /// Returns the name that the users of a platform know. The command line accepts it too.
+    #[doc(hidden)]
+    pub fn name_in(self, words: &Vocabulary) -> &'static str {
+        self.alias().filter(|_| words.uses_event_aliases).unwrap_or(self.name())
+    }
+
+    /// Like [`Self::words`], for the users of a platform.
+    #[doc(hidden)]
+    pub fn words_in(self, words: &Vocabulary) -> String {
+        if self == Self::AllPodsDeleted {
+            return words.fill("all {pod}s deleted");
+        }
+        self.name_in(words).replace('-', " ")
     }
 
     /// Returns the event's second name, for users of Docker Compose.

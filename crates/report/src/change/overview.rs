@@ -67,7 +67,7 @@ fn has_only_old_faults(changes: &Changes) -> bool {
 
 /// Describes how an event got worse for a Redis.
 fn describe_harm(changes: &Changes, change: &Change) -> String {
-    let redis = changes.in_input_terms(&change.system, &change.subject);
+    let redis = changes.with_written_names(&change.system, &change.subject);
     let event = row_label(changes, change);
     if change.after == Some(Found::Fate(Fate::Loses)) && change.fate_got_worse() {
         return format!("{redis} loses writes ({event})");

@@ -147,8 +147,7 @@ impl ChangeRow {
             _ if !findings.is_empty() => references_to(&findings, numbers),
             Turn::Gone | Turn::Better => String::new(),
             Turn::AsBad if !change.findings.is_empty() => String::new(),
-            // For a Compose file, this replaces the names and terms of Kubernetes by Compose's.
-            _ => changes.in_input_terms(&change.system, &change.why.join("; ")),
+            _ => changes.with_written_names(&change.system, &change.why.join("; ")),
         };
         Self {
             label: row_label(changes, change),
@@ -212,7 +211,7 @@ fn by_owner(changes: &Changes) -> Vec<(TableOwner, Vec<&Change>)> {
         let redis = match change.subject.as_str() {
             _ if change.is_of_guarantee() => None,
             "" => Some("Redis".to_owned()),
-            subject => Some(changes.in_input_terms(&change.system, subject)),
+            subject => Some(changes.with_written_names(&change.system, subject)),
         };
         let owner = TableOwner { redis, system: change.system.clone() };
         match groups.iter_mut().find(|(known, _)| *known == owner) {
@@ -228,7 +227,7 @@ pub(super) fn row_label(changes: &Changes, change: &Change) -> String {
     if change.is_of_guarantee() {
         format!("{} {}", change.subject, change.what)
     } else {
-        changes.in_input_terms(&change.system, &change.what)
+        changes.name_of(change)
     }
 }
 
@@ -253,11 +252,15 @@ pub(crate) fn describe_change(changes: &Changes, change: &Change) -> String {
         Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => {
             "ACCEPTED; no longer tested".into()
         }
-        Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
+        Turn::Accepted if change.after.is_none() => {
+            changes.words(&change.system).fill("ACCEPTED; no longer in the {manifests}")
+        }
         Turn::Accepted => format!("ACCEPTED; {after}"),
 
         Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
-        Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
+        Turn::Gone => changes
+            .words(&change.system)
+            .fill("no longer in the {manifests}; is its data still needed?"),
 
         // The result is worse, but perhaps only because the base won a race that both have.
         Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),

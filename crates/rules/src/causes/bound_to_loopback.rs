@@ -11,7 +11,7 @@ use redis_conformance_observation::view::MemberState;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "bound-to-loopback",
-    title: "Redis listens only inside its own pod",
+    title: "Redis listens only inside its own {pod}",
     explanation: "With `bind 127.0.0.1`, as in the example redis.conf, Redis accepts no \
                   connection from another pod or through a published port.",
     fix: "Set `bind 0.0.0.0`, and `requirepass` if Redis has no password.",
@@ -29,7 +29,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let explanation = explain(context.server())?;
+    let explanation = explain(context.facts, context.server())?;
     if !has_local_clients(context.facts, context.server()) {
         return Some(explanation);
     }
@@ -46,7 +46,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// Predicts from the manifests alone that no client reaches Redis.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let explanation = explain(server)?;
+    let explanation = explain(facts, server)?;
     if has_local_clients(facts, server) {
         return None;
     }
@@ -54,10 +54,11 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 }
 
 /// Explains the server's `bind` setting. Returns `None` unless it lists only loopback addresses.
-fn explain(server: &Server) -> Option<Explanation> {
+fn explain(facts: &ManifestFacts<'_>, server: &Server) -> Option<Explanation> {
     let bind = loopback_bind(server)?;
     let why = format!(
-        "no other pod reaches Redis: with `bind {}` it listens on loopback only",
+        "no other {} reaches Redis: with `bind {}` it listens on loopback only",
+        facts.words().pod,
         bind.values.join(" ")
     );
     Some(Explanation::new(server, why).at(bind.place.clone()))

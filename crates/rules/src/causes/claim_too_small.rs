@@ -9,7 +9,7 @@ use redis_conformance_verdicts::finding::Finding;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "claim-too-small",
-    title: "The claim cannot hold a full data set and its rewrite",
+    title: "The {claim} cannot hold a full data set and its rewrite",
     explanation: "Redis writes a new snapshot or append-only file before it deletes the old one. \
                   On a full volume it answers `MISCONF`, or exits with `appendfsync always`.",
     fix: "Make the claim three times as large as `maxmemory`. A StatefulSet's \
@@ -35,7 +35,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         None => String::new(),
     };
     let why = format!(
-        "the claim of {} cannot hold the data set and its rewrite{maxmemory_note}",
+        "the {} of {} cannot hold the data set and its rewrite{maxmemory_note}",
+        context.facts.words().claim,
         format_size(claim_bytes)
     );
     let error = measurements.reply.as_deref().or(log_line);
@@ -58,7 +59,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     }
 
     let why = format!(
-        "the claim of {} may not hold a full data set and its rewrite: maxmemory is {}",
+        "the {} of {} may not hold a full data set and its rewrite: maxmemory is {}",
+        facts.words().claim,
         format_size(claim_bytes),
         format_size(maxmemory)
     );

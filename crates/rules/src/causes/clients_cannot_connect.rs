@@ -19,7 +19,10 @@ pub(crate) const RULE: CauseRule = CauseRule {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
     let route = &context.observation.route;
-    let why = format!("Redis is running, but not reachable for writes through {route}");
+    let why = format!(
+        "Redis is running, but not reachable for writes through {}",
+        route.describe(context.facts.objects.manifests)
+    );
     let explanation = context.explain(why).quote(problem.text.as_str());
 
     match route.service().and_then(|name| context.facts.service(name)) {

@@ -11,7 +11,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     title: "A cluster node forgets its identity at a restart",
     explanation: "`nodes.conf` holds the id, slots and peers of a node. Without it the node \
                   starts as a stranger to the cluster.",
-    fix: "Keep `cluster-config-file` on a persistent volume, and do not remove it at the start. \
+    fix: "Keep `cluster-config-file` on a {persistent_volume}, and do not remove it at the start. \
           Copy the current file there first.",
     confirm,
     check,
@@ -73,6 +73,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let why = "a replaced pod would not rejoin the cluster: nodes.conf goes with the pod";
+    let why = facts
+        .words()
+        .fill("a replaced {pod} would not rejoin the cluster: nodes.conf goes with the {pod}");
     Some(facts.blame_redis(why).at(facts.redis.data.place.clone()))
 }

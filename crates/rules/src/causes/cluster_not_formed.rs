@@ -17,7 +17,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "Cluster nodes refuse all writes until they are joined and have slots. The run \
                   does that itself and tests the result. It is an error if a Job or service that \
                   should have done it ran without success.",
-    fix: "Run `redis-cli --cluster create` once, by hand or in a Job that waits until every pod \
+    fix: "Run `redis-cli --cluster create` once, by hand or in a Job that waits until every {pod} \
           answers.",
     confirm,
     repair: Some(repair),

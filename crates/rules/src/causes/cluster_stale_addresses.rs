@@ -15,7 +15,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "`nodes.conf` stores IP addresses. When all pods get new ones at once, no node \
                   finds another and the cluster answers `CLUSTERDOWN`.",
     fix: "Run `CLUSTER MEET` with the peers' current addresses at each start, or announce a \
-          stable address for each pod.",
+          stable address for each {pod}.",
     confirm,
     repair: Some(repair),
     ..CauseRule::FALLBACK
@@ -29,8 +29,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
     let (member, peer) = find_stale_peer(&context.observation.before.view, context.view())?;
 
-    let why = "the cluster does not form again: the pods have new addresses and nodes.conf has \
-               the old ones";
+    let why = context.facts.words().fill(
+        "the cluster does not form again: the {pod}s have new addresses and nodes.conf has the old \
+         ones",
+    );
     let evidence =
         vec![format!("{} looks for node {} at {} ({})", member.pod, peer.id, peer.ip, peer.flags)];
     let place = context

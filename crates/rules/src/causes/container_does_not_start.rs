@@ -39,14 +39,18 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// Returns the fix for a crash with this log, or `None` if the error is not a known one.
 fn advise(context: &SymptomContext<'_>, log: &str) -> Option<String> {
     if Logged::UnresolvedMaster.is_in(log) {
-        let fix = "Check the master's name. A pod that is not ready has one only with \
-                   `publishNotReadyAddresses`.";
-        return Some(fix.to_owned());
+        let fix = context.facts.words().fill(
+            "Check the master's name. A {pod} that is not ready has one only with \
+             `publishNotReadyAddresses`.",
+        );
+        return Some(fix);
     }
     if monitors_no_host(log) {
-        let fix = "The script found no master and left the host empty. Let it default to the \
-                   first Redis pod.";
-        return Some(fix.to_owned());
+        let fix = context.facts.words().fill(
+            "The script found no master and left the host empty. Let it default to the first Redis \
+             {pod}.",
+        );
+        return Some(fix);
     }
     log_folder_advice(context, log).or_else(|| crash_advice(log))
 }

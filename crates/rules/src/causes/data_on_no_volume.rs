@@ -18,8 +18,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     category: Category::NoVolume,
     explanation: "No volume holds the data directory, so its files go with the container. A claim \
                   that is mounted at another path keeps nothing.",
-    fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory \
-          starts empty.",
+    fix: "Mount a {persistent_volume} at the data directory. Copy the data first: the new \
+          directory starts empty.",
     confirm: |context| Some(with_rollout_advice(context.facts, confirm(context)?, &RULE)),
     check: |facts| Some(with_rollout_advice(facts, check(facts)?, &RULE).fix_moves_data()),
     bad_and_good_example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
@@ -37,7 +37,7 @@ pub(super) fn with_rollout_advice(
     if facts.pod_count() != 1 || !starts_new_pod_first(facts) {
         return explanation;
     }
-    let advice = explanation.fix.as_deref().unwrap_or(rule.fix);
+    let advice = explanation.fix.clone().unwrap_or_else(|| facts.words().fill(rule.fix));
     let advice = format!("{advice} Set `strategy.type` to `Recreate`, or a rollout loses writes.");
     explanation.fix(advice)
 }
@@ -57,7 +57,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             && let Some(path) = mount["mountPath"].as_str()
             && let Some(claim) = claim_name(&container.workload, volume_name)
         {
-            let why = format!("{why}; claim {claim} is mounted at {path}");
+            let noun = context.facts.words().claim;
+            let claim = context.facts.written_name(claim);
+            let why = format!("{why}; {noun} {claim} is mounted at {path}");
             let place = container.workload.object.place_of(&format!("{pointer}/mountPath"));
             return Some(context.explain(why).at(place).fix_moves_data());
         }
@@ -90,8 +92,11 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     if let Some(mount_path_pointer) = claim_mount_pointer(facts) {
-        let why =
-            format!("the claim keeps nothing: the data directory {} is on no volume", data.dir);
+        let why = format!(
+            "the {} keeps nothing: the data directory {} is on no volume",
+            facts.words().claim,
+            data.dir
+        );
         let explanation =
             facts.blame_redis(why).at(container.workload.object.place_of(&mount_path_pointer));
         // The misplaced claim is a failure if Redis writes files and no replica has a copy.

@@ -9,7 +9,7 @@ use super::data_on_no_volume::with_rollout_advice;
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
-use redis_conformance_manifest::{Edit, FactSource, roles::Volume};
+use redis_conformance_manifest::{Edit, FactSource, Vocabulary, roles::Volume};
 use redis_conformance_observation::{
     events::Destroys,
     observation::ShardRecord,
@@ -25,7 +25,7 @@ pub(crate) const RULE: CauseRule = CauseRule {
     explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath \
                   stays on its node, and many hosts empty their `/tmp` at boot. An anonymous \
                   volume is left behind by `docker compose down`.",
-    fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts \
+    fix: "Keep the data on a {new_claim}. Copy the data first: the new directory starts \
           empty.",
     predict: |facts| Vec::from_iter(predict_loss_at_boot(facts)),
     confirm: |context| Some(with_rollout_advice(context.facts, confirm(context)?, &RULE)),
@@ -63,7 +63,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         StorageKind::HostPath if has_moved => "a directory of its node (hostPath)",
         // A reboot of the node keeps the pod, but clears its memory.
         StorageKind::Memory if is_pod_replaced || event_destroys == Destroys::Memory => {
-            "an emptyDir in memory"
+            &format!("{} in memory", context.facts.words().temporary_volume)
         }
         // The remaining kinds of storage are lost only with the pod.
         _ if !is_pod_replaced => return None,
@@ -187,8 +187,9 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         None => data.place.clone(),
     };
     let lost_data = if append_only { "the append-only file" } else { "the data" };
+    let Vocabulary { pod, temporary_storage, .. } = facts.words();
     let why = format!(
-        "{lost_data} goes with the pod: {} is on a temporary volume{}",
+        "{lost_data} goes with the {pod}: {} is on {temporary_storage}{}",
         data.dir,
         facts.unused_claim_note(server)
     );

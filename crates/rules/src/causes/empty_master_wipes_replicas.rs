@@ -58,7 +58,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
                a full resync";
     let explanation = match find_root_cause(context) {
         Some((rule, root_cause)) => {
-            let mut fix = root_cause.fix.as_deref().unwrap_or(rule.fix).to_owned();
+            let mut fix =
+                root_cause.fix.clone().unwrap_or_else(|| context.facts.words().fill(rule.fix));
             if context.observation.can_promote() {
                 fix += " Or delay the master's restart until a replica is promoted.";
             }

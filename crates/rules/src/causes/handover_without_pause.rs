@@ -78,7 +78,9 @@ pub(super) fn explain_lossy_handover(
         return None;
     };
 
-    let why = "the pod asks the Sentinels for a failover while its Redis still takes writes";
+    let why = facts
+        .words()
+        .fill("the {pod} asks the Sentinels for a failover while its Redis still takes writes");
     Some(Explanation::new(server, why).at(place).quote(request_line).for_event(event))
 }
 

@@ -13,10 +13,10 @@ use redis_conformance_observation::{
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "independent-masters",
-    title: "Masters that do not know each other share a Service or a claim",
+    title: "Masters that do not know each other share a {service} or a {claim}",
     explanation: "More `replicas` do not make Redis replicate. Behind one Service each connection \
                   sees other data; on one claim the pods overwrite each other's files.",
-    fix: "Set `replicas: 1`, or set up replication with a claim for each pod. Only the data of \
+    fix: "Set `replicas: 1`, or set up replication with a {claim} for each {pod}. Only the data of \
           one master remains.",
     confirm,
     inspect,
@@ -64,11 +64,15 @@ fn describe_risk(facts: &ManifestFacts<'_>, observation: &EventObservation) -> O
         && has_same_directory
         && !has_own_folder
     {
-        return Some(format!("on claim {name}: they may overwrite each other's files"));
+        let (claim, name) = (facts.words().claim, facts.written_name(name));
+        return Some(format!("on {claim} {name}: they may overwrite each other's files"));
     }
 
     let service = server.services.iter().find(|service| !service.headless)?;
-    Some(format!("behind Service {}: a client may not find what it wrote", service.key.name))
+    Some(format!(
+        "behind {}: a client may not find what it wrote",
+        facts.service_label(&service.key.name)
+    ))
 }
 
 /// Whether the data volume is mounted with `subPathExpr`, which can give each pod its own folder.
@@ -88,9 +92,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let service = facts.redis.server.services.iter().find(|service| !service.headless)?;
 
     let why = format!(
-        "the {} pods behind Service {} do not replicate: a client may not find what it wrote",
+        "the {} {}s behind {} do not replicate: a client may not find what it wrote",
         facts.pod_count(),
-        service.key.name
+        facts.words().pod,
+        facts.service_label(&service.key.name)
     );
     Some(
         facts
@@ -136,7 +141,7 @@ fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation
     if !has_several_masters || persistence.storage != StorageKind::Claim {
         return None;
     }
-    let claim = persistence.source.as_ref()?;
+    let claim = persistence.describe_source(facts.objects.manifests)?;
 
     let first_persistence = &shards.first()?.persistence;
     // `source` names the claim, and `within` is the path of the data directory in it.
@@ -152,8 +157,9 @@ fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation
     }
 
     let why = format!(
-        "the {} pods are independent masters and overwrite each other's files on {claim}",
-        shards.len()
+        "the {} {}s are independent masters and overwrite each other's files on {claim}",
+        shards.len(),
+        facts.words().pod
     );
     let place = facts.place_of_workload_field(context.server(), "/spec/replicas");
     Some(context.explain(why).at(place).fix_endangers_data())

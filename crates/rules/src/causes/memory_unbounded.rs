@@ -25,7 +25,7 @@ pub(crate) const RULE: CauseRule = CauseRule {
 
 const EXAMPLE_SIZE_MIB: u64 = 256;
 const NO_LIMIT_MESSAGE: &str =
-    "Redis may fill its node: it has neither maxmemory nor a memory limit";
+    "Redis may fill its {node}: it has neither maxmemory nor a memory limit";
 
 /// Warns after a test run that filled the memory, if it found neither limit.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
@@ -36,7 +36,10 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
         return Vec::new();
     }
     vec![
-        facts.blame_setting("maxmemory", NO_LIMIT_MESSAGE).predicted().for_event(Event::MemoryFull),
+        facts
+            .blame_setting("maxmemory", facts.words().fill(NO_LIMIT_MESSAGE))
+            .predicted()
+            .for_event(Event::MemoryFull),
     ]
 }
 
@@ -81,7 +84,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let is_deliberate =
         server.config.value("maxmemory") == Some("0") && !facts.usage.is_explicit_cache();
-    let explanation = facts.blame_setting("maxmemory", NO_LIMIT_MESSAGE);
+    let explanation = facts.blame_setting("maxmemory", facts.words().fill(NO_LIMIT_MESSAGE));
     Some(explanation.only_hint_if(is_deliberate || !is_expected_to_fill(facts)))
 }
 

@@ -9,7 +9,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     id: "no-master",
     title: "Every Redis is a replica",
     explanation: "All pods follow another address, or themselves, so none takes writes.",
-    fix: "Let one pod start without `replicaof` when no master is running.",
+    fix: "Let one {pod} start without `replicaof` when no master is running.",
     confirm,
     repair: Some(repair),
     ..CauseRule::FALLBACK

@@ -1,6 +1,7 @@
 //! Rule: the running Redis is not persistent, so the restart that applies a change loses its data.
 
 use crate::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
+use redis_conformance_manifest::Vocabulary;
 use redis_conformance_observation::result::SymptomKind;
 use redis_conformance_verdicts::rule_ids;
 
@@ -27,8 +28,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let old_persistence = &context.shard_with_loss_at_restart()?.persistence;
     let has_lasting_volume = old_persistence.source.is_some();
     if !has_lasting_volume {
+        let Vocabulary { claim, pod, .. } = context.facts.words();
         return Some(context.explain(format!(
-            "the running Redis has no claim under {}, and the rollout replaces its pod",
+            "the running Redis has no {claim} under {}, and the rollout replaces its {pod}",
             old_persistence.directory
         )));
     }

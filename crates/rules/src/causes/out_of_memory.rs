@@ -86,7 +86,8 @@ fn explain_killed_container(context: &SymptomContext<'_>) -> Option<Explanation>
     if let Some(explanation) = explain_millibyte_limit(context.facts) {
         return Some(explanation);
     }
-    let why = format!("the container {} runs out of memory: OOMKilled", context.server().id.name);
+    let name = context.facts.written_name(&context.server().id.name);
+    let why = format!("the container {name} runs out of memory: OOMKilled");
     Some(context.explain(why).at(context.place_of_field(LIMIT_FIELD)))
 }
 

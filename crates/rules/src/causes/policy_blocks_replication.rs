@@ -101,6 +101,7 @@ pub(crate) fn warn_of_plugin_policy(facts: &ManifestFacts<'_>) -> Option<Finding
     Some(FindingDraft::new(
         &RULE,
         facts.blame_redis(why).at(policy.place.clone()).predicted().mark_as_failure(source),
+        facts.words(),
     ))
 }
 

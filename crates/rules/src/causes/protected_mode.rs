@@ -32,7 +32,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let is_sentinel = context.affected_member().is_some_and(|member| member.is_sentinel);
     let program = if is_sentinel { "Sentinel" } else { "Redis" };
-    let why = format!("{program} serves no other pod: it is in protected mode and has no password");
+    let why = format!(
+        "{program} serves no other {}: it is in protected mode and has no password",
+        context.facts.words().pod
+    );
     let cause_with_advice =
         context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
     let place = context.server().config.place_of("protected-mode");
@@ -60,6 +63,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let why = "Redis would serve no other pod: it is in protected mode and has no password";
+    let why = facts
+        .words()
+        .fill("Redis would serve no other {pod}: it is in protected mode and has no password");
     Some(facts.blame_setting("protected-mode", why).mark_as_failure(facts.settings_source()))
 }

@@ -38,7 +38,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         containers.filter(|container| container.json["readinessProbe"].is_object()).count();
     let place = if probe_count > 1 { None } else { context.place_of_field("readinessProbe") };
 
-    let why = "the server answers, but a readiness probe of its pod fails";
+    let why = context
+        .facts
+        .words()
+        .fill("the server answers, but a {readiness_probe} of its {pod} fails");
     Some(context.explain(why).at(place).quote(warning.message.as_str()))
 }
 

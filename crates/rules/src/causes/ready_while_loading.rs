@@ -21,7 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "While Redis loads, it accepts connections and `redis-cli ping` exits with 0. A \
                   pod with such a readiness probe, or with none, is in its Services, and clients \
                   get `LOADING`.",
-    fix: "Let the readiness probe pass only on `PONG`: `redis-cli ping | grep -q PONG`.",
+    fix: "Let the {readiness_probe} pass only on `PONG`: `redis-cli ping | grep -q PONG`.",
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
@@ -41,7 +41,7 @@ const LARGE_DATA_BYTES: u64 = 1 << 30;
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let probe = context.capacity_at_limit(CapacityLimit::Readiness)?.probe("readiness");
     // The route is the way in which clients reach Redis, such as a Service.
-    let route = &context.observation.route;
+    let route = context.observation.route.describe(context.facts.objects.manifests);
 
     if probe.is_some_and(|probe| probe.passes == Some(false)) {
         let why =
@@ -50,8 +50,11 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(context.explain(why).fix(fix));
     }
 
-    let reason =
-        if probe.is_some() { "its readiness probe passes" } else { "it has no readiness probe" };
+    let reason = context.facts.words().fill(if probe.is_some() {
+        "its {readiness_probe} passes"
+    } else {
+        "it has no {readiness_probe}"
+    });
     let why = format!("{route} sends clients to a Redis that still loads its data: {reason}");
     Some(
         context
@@ -125,8 +128,9 @@ fn advice(facts: &ManifestFacts<'_>) -> String {
         ""
     };
 
+    let probe = facts.words().readiness_probe;
     format!(
-        "Let the readiness probe pass only on `PONG`: `redis-cli{address_options} ping | grep -q \
+        "Let the {probe} pass only on `PONG`: `redis-cli{address_options} ping | grep -q \
          PONG`.{login_advice}"
     )
 }

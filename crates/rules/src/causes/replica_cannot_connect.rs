@@ -16,7 +16,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     title: "A replica does not reach its master",
     explanation: "The master's name does not resolve, its address is that of a pod that is gone, \
                   or the connection fails.",
-    fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in \
+    fix: "Point `replicaof` at the master's port and at a stable name, such as the {pod}'s name in \
           a headless Service.",
     confirm,
     ..CauseRule::FALLBACK
@@ -39,14 +39,18 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let master_host = replica.follows.as_ref()?;
     let error_line = last_replication_error(context);
     let explanation = if is_address_of_removed_pod(context, master_host) {
-        let why =
-            format!("a replica still follows {master_host}, the address of a pod that is gone");
+        let why = format!(
+            "a replica still follows {master_host}, the address of a {} that is gone",
+            context.facts.words().pod
+        );
         context.explain(why)
     } else if error_line.is_some() {
         context.explain(format!("a replica cannot connect to its master {master_host}")).fix(
-            "Check that this name resolves to the master, and that its port, `bind`, TLS and \
-             network policies admit the replica. A pod that is not ready has a name only with \
-             `publishNotReadyAddresses: true` in its Service.",
+            context.facts.words().fill(
+                "Check that this name resolves to the master, and that its port, `bind`, TLS and \
+                 network policies admit the replica. A {pod} that is not ready has a name only \
+                 with `publishNotReadyAddresses: true` in its Service.",
+            ),
         )
     } else {
         return None;

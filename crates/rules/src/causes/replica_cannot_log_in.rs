@@ -118,8 +118,10 @@ fn check_first_master(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let place = commands_with(script, &LOGIN_SETTINGS).next()?.place.clone();
-    let why = "the first master could not log in to its successor after a failover: only a pod \
-               that starts as a replica gets masterauth";
+    let why = facts.words().fill(
+        "the first master could not log in to its successor after a failover: only a {pod} that \
+         starts as a replica gets masterauth",
+    );
     Some(
         facts
             .blame_redis(why)

@@ -29,8 +29,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     category: Category::Sentinel,
     explanation: "A Sentinel that loses its config file gets a new id. The others never forget \
                   the old one, so the majority grows until the living cannot reach it.",
-    fix: "Give each Sentinel a `sentinel myid` that stays the same when its pod is replaced. Then \
-          run `SENTINEL RESET '*'` on one at a time.",
+    fix: "Give each Sentinel a `sentinel myid` that stays the same when its {pod} is replaced. \
+          Then run `SENTINEL RESET '*'` on one at a time.",
     confirm,
     inspect,
     check,
@@ -119,8 +119,10 @@ fn counts_dead_peers(observation: &EventObservation, monitor: &MonitoredMaster) 
 /// Warns about each Sentinel that counts dead peers after the event.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let Some(after) = &observation.after else { return Vec::new() };
-    let why = "a later failover may find no majority: the Sentinels still count dead Sentinels \
-               whose pods were replaced";
+    let why = facts.words().fill(
+        "a later failover may find no majority: the Sentinels still count dead Sentinels whose \
+         {pod}s were replaced",
+    );
 
     let mut explanations = Vec::new();
     for (sentinel, monitor) in after.view.monitors() {

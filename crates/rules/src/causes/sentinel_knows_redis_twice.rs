@@ -30,7 +30,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   twice. When they promote one entry, they make the other its replica: the new \
                   master follows itself. Only some failovers end this way.",
     fix: "Use names everywhere: set `sentinel announce-hostnames yes`, and `replica-announce-ip` \
-          to each pod's name, spelled as in `sentinel monitor`.",
+          to each {pod}'s name, spelled as in `sentinel monitor`.",
     confirm,
     predict,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.

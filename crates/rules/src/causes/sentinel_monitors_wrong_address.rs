@@ -26,8 +26,8 @@ pub(crate) const RULE: CauseRule = CauseRule {
     category: Category::Sentinel,
     explanation: "The address in `sentinel monitor` must lead to the current master only. \
                   Loopback, an old pod address and a Service in front of several pods do not.",
-    fix: "At each start, ask the other Sentinels for the master and monitor that pod's stable DNS \
-          name.",
+    fix: "At each start, ask the other Sentinels for the master and monitor that {pod}'s stable \
+          DNS name.",
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
@@ -49,7 +49,11 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         let why = if monitor.host.is_empty() {
             "a Sentinel monitors a name that does not resolve".to_owned()
         } else {
-            format!("a Sentinel monitors {}, {description}", monitor.host)
+            format!(
+                "a Sentinel monitors {}, {}",
+                monitor.host,
+                context.facts.words().fill(description)
+            )
         };
 
         let server = context.facts.server_of(sentinel);
@@ -78,7 +82,7 @@ fn describe_wrong_address(
     let view = context.view();
     let host = monitor.host.as_str();
     if monitor.is_on_loopback() {
-        return Some("which is another server in every pod");
+        return Some("which is another server in every {pod}");
     }
     if view.replicas().any(|(replica, _)| is_behind_service(context.facts, replica, host)) {
         return Some("a Service that leads to replicas");
@@ -92,7 +96,7 @@ fn describe_wrong_address(
         return Some("which is a replica");
     }
     if is_address_of_removed_pod(context, host) {
-        return Some("the stale address of a pod that is gone");
+        return Some("the stale address of a {pod} that is gone");
     }
 
     // A Sentinel knows the run id of its master once that master has answered.
@@ -103,7 +107,7 @@ fn describe_wrong_address(
     if has_answered || leads_to_a_pod {
         return None;
     }
-    Some("which is no Redis pod's address and has never answered it")
+    Some("which is no Redis {pod}'s address and has never answered it")
 }
 
 /// Whether the host is the DNS name of a Service that selects this member.
@@ -151,8 +155,9 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
         return None;
     }
 
+    let pod = facts.words().pod;
     let why = format!(
-        "the Sentinels watch no Redis: they monitor {}, and no Redis runs in their pod",
+        "the Sentinels watch no Redis: they monitor {}, and no Redis runs in their {pod}",
         monitor.host
     );
     let explanation = Explanation::new(server, why)

@@ -27,7 +27,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the \
                   same id never meet, so they have no quorum. With a quorum of 1, each fails over \
                   by itself.",
-    fix: "Remove `sentinel myid` from the file that they share, or derive it from the pod's name.",
+    fix: "Remove `sentinel myid` from the file that they share, or derive it from the {pod}'s \
+          name.",
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.

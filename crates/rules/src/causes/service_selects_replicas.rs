@@ -61,7 +61,8 @@ fn explain_refused_writes(
 ) -> Option<Explanation> {
     let service = context.facts.service(service_name)?;
     let why = format!(
-        "Service {service_name} leads to replicas, which answer the writes of {} with READONLY",
+        "{} leads to replicas, which answer the writes of {} with READONLY",
+        context.facts.service_label(service_name),
         application.unwrap_or("its clients")
     );
     Some(
@@ -114,8 +115,8 @@ fn clients_may_bypass_sentinels(facts: &ManifestFacts<'_>) -> bool {
 
 fn explain_mixed_service(facts: &ManifestFacts<'_>, service: &ServicePort) -> Option<Explanation> {
     let why = format!(
-        "Service {} selects the master and its replicas, which would answer writes with READONLY",
-        service.key.name
+        "{} selects the master and its replicas, which would answer writes with READONLY",
+        facts.service_label(&service.key.name)
     );
     Some(facts.blame_redis(why).blame_object(facts.objects.get(&service.key)?, "/spec/selector"))
 }

@@ -13,7 +13,7 @@ use redis_conformance_verdicts::rule_ids;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::SETTING_WITHOUT_EFFECT,
-    title: "Redis runs with another value than the manifests declare",
+    title: "Redis runs with another value than the {manifests} declare",
     explanation: "A later line, an argument or a `CONFIG SET` overrides a setting for \
                   persistence, memory or replication. Or a start script keeps the config file \
                   of an earlier version.",

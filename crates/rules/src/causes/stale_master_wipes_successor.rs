@@ -22,7 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   its newer data. With that replica, the stale master also passes \
                   `min-replicas-to-write`. One of the two data sets is lost.",
     fix: "At each start, ask all Sentinels and follow the master with the highest `config-epoch`. \
-          If that is this pod, wait until they have promoted a replica.",
+          If that is this {pod}, wait until they have promoted a replica.",
     confirm,
     repair: Some(start_script::follow_sentinels),
     ..CauseRule::FALLBACK

@@ -70,7 +70,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 fn least_certain_source(facts: &ManifestFacts<'_>) -> FactSource {
     // The setting has no effect if all pods are replicas of a master in other files.
     let has_no_replicaof = facts.known_setting_or("replicaof", "") == Some("");
-    let master_source = FactSource::written_if(has_no_replicaof, "one of these pods is the master");
+    let master_source = FactSource::written_if(
+        has_no_replicaof,
+        facts.words().fill("one of these {pod}s is the master"),
+    );
 
     // Of two sources, the greater one is the less certain.
     facts.scale_source(&facts.redis.server).max(facts.settings_source()).max(master_source)

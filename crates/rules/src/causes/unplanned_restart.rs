@@ -17,8 +17,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "A container in a pod of Redis or Sentinel restarted more often than the fault \
                   explains, and then ran. Each further restart waits longer. A failed start of \
                   another container than Redis is only a hint.",
-    fix: "Read the log of its previous run. If it needs another pod or a DNS name, let its script \
-          wait for that.",
+    fix: "Read the log of its previous run. If it needs another {pod} or a DNS name, let its \
+          script wait for that.",
     explain_sign,
     ..CauseRule::FALLBACK
 };
@@ -34,8 +34,10 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
             .at(sign.place_of_field(facts, "/resources/limits/memory"))
             .fix("Raise its memory limit.")
     } else if let Some(probe) = failed_probe {
-        let fix = "Let the probe test only its own container, and not the master or another pod. \
-                   Check the time that it allows.";
+        let fix = facts.words().fill(
+            "Let the probe test only its own container, and not the master or another {pod}. Check \
+             the time that it allows.",
+        );
         explain_restart(facts, sign, &format!("its {probe} probe failed"))
             .at(sign.place_of_field(facts, &format!("/{probe}Probe")))
             .fix(fix)

@@ -35,7 +35,7 @@ struct WorkloadChange {
 /// Explains writes that were lost in an upgrade, if the new master has another volume.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old_shard, new_shard) = context.shard_with_loss_at_upgrade()?;
-    let old_volume = old_shard.persistence.source.as_ref()?;
+    let old_volume = old_shard.persistence.describe_source(context.facts.objects.manifests)?;
     let server = context.server_after_event();
     let workload = context.facts.workload(server)?;
 
@@ -51,13 +51,17 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let new_storage = match &new_shard.persistence.source {
+    let new_storage = match new_shard.persistence.describe_source(context.facts.objects.manifests) {
         Some(volume) if change.has_left_namespace_of_claim => {
             format!("starts on a new, empty {volume} in namespace {namespace}")
         }
         Some(volume) => format!("starts on the new, empty {volume}"),
         None => {
-            format!("has no claim under its data directory {}", new_shard.persistence.directory)
+            format!(
+                "has no {} under its data directory {}",
+                context.facts.words().claim,
+                new_shard.persistence.directory
+            )
         }
     };
     let old_claim_is_deleted = context.observation.upgrade.as_ref()?.claim_deletion.is_some();

@@ -87,7 +87,7 @@ fn predict_for_redis(facts: &ManifestFacts<'_>, loose_ends: &[LooseEnd<'_>]) -> 
     // A draft is a finding that has no severity yet.
     let mut drafts = Vec::new();
     for (rule, explanation) in predicted {
-        FindingDraft::new(rule, explanation.predicted()).add_to(&mut drafts);
+        FindingDraft::new(rule, explanation.predicted(), facts.words()).add_to(&mut drafts);
     }
     let test_run = None;
     let findings = if has_pods {
@@ -127,7 +127,9 @@ fn check_sentinels_without_redis(set: &ObjectIndex<'_>, roles: &Roles) -> Vec<Fi
         .filter_map(|sentinel| {
             sentinel_monitors_wrong_address::explain_unknown_master_host(set, sentinel)
         })
-        .map(|explanation| FindingDraft::new(rule, explanation.predicted()).finish())
+        .map(|explanation| {
+            FindingDraft::new(rule, explanation.predicted(), set.manifests.words()).finish()
+        })
         .collect()
 }
 
@@ -179,7 +181,10 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
         // A Compose service that is only for development gets the lowest severity.
         .only_hint_if(client.development().is_some())
         .predicted();
-    Some(FindingDraft::new(&connections::HOST_NOT_FOUND, explanation).finish())
+    Some(
+        FindingDraft::new(&connections::HOST_NOT_FOUND, explanation, &client.platform().words)
+            .finish(),
+    )
 }
 
 impl<'a> ManifestFacts<'a> {

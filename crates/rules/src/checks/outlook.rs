@@ -319,7 +319,10 @@ fn mark_unreported_unknowns(
     // With `subPathExpr: $(POD_NAME)`, for example, a pod with a new name gets an empty folder.
     let mount = workload.at(&data.mount).unwrap_or(&Value::Null);
     if has_unknown_file_names || !mount["subPathExpr"].is_null() {
-        retention.mark_unknown(POD_REPLACEMENTS, "the next pod may read other files");
+        retention.mark_unknown(
+            POD_REPLACEMENTS,
+            &facts.words().fill("the next {pod} may read other files"),
+        );
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{
-    ManifestSet, ObjectIndex, Place, Roles, compose::Wording, normalize_path, roles::Redis,
+    ManifestSet, ObjectIndex, Place, Roles, normalize_path, roles::Redis,
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
@@ -91,10 +91,7 @@ impl World {
             redis: &redis,
             observed: run_traits,
         };
-        let mut fix =
-            join_applicable(candidates, |condition| traits.meets(condition) == Some(true))?;
-        fix.text = Wording::of(&set.objects).translate(&fix.text);
-        Some(fix)
+        join_applicable(candidates, |condition| traits.meets(condition) == Some(true))
     }
 }
 

@@ -26,11 +26,10 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let lowest_limit =
         [limits.maxmemory_bytes, limits.memory_limit_bytes].into_iter().flatten().min();
     let Some(full_bytes) = lowest_limit else {
-        run.skip_event(
-            "it has neither maxmemory nor a memory limit, so it grows until its node is out of \
-             memory"
-                .into(),
-        );
+        run.skip_event(run.plan.set.words().fill(
+            "it has neither maxmemory nor a memory limit, so it grows until its {node} is out of \
+             memory",
+        ));
         return Ok(());
     };
 

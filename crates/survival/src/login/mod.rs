@@ -21,7 +21,7 @@ use k8s_openapi::api::core::v1::Pod;
 use material::LoginMaterial;
 use probe::{GrantedLogin, LoginFailure};
 use redis_conformance_base::redact::Redactor;
-use redis_conformance_manifest::{ManifestSet, Roles, roles::Server};
+use redis_conformance_manifest::{ManifestSet, Roles, Vocabulary, roles::Server};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Client, Endpoint, Limits, TrafficError};
@@ -52,6 +52,7 @@ pub(crate) enum LoginOutcome {
 
 /// Finds and remembers the login for the pods of one server.
 pub(crate) struct ServerAccess {
+    words: &'static Vocabulary,
     server: Server,
     is_sentinel: bool,
     redactor: Redactor,
@@ -129,6 +130,7 @@ impl ServerAccess {
 
         Self {
             server: server.clone(),
+            words: manifests.words(),
             is_sentinel,
             redactor: redactor.clone(),
             material: config_file_result.map(|()| material),
@@ -351,7 +353,7 @@ impl ServerAccess {
         let endpoint = if is_plain {
             material.plain_endpoint(host, port.number)
         } else {
-            find_transport(client, &material, host, port.number).await?
+            find_transport(client, &material, host, port.number, self.words).await?
         };
         self.find_best_login(client, &endpoint, &material.credentials).await
     }
@@ -428,7 +430,8 @@ impl ServerAccess {
         let least_restricted = restricted
             .into_iter()
             .min_by(|a, b| a.forbidden_inspections.cmp(&b.forbidden_inspections));
-        least_restricted.ok_or_else(|| LoginFailure::Rejected(describe_rejections(&rejections)))
+        least_restricted
+            .ok_or_else(|| LoginFailure::Rejected(describe_rejections(&rejections, self.words)))
     }
 }
 
@@ -459,6 +462,7 @@ async fn find_transport(
     material: &LoginMaterial,
     host: &str,
     port: u16,
+    words: &Vocabulary,
 ) -> Result<Endpoint, LoginFailure> {
     let mut endpoints = material.tls_endpoints(host, port);
     endpoints.push(material.plain_endpoint(host, port));
@@ -474,17 +478,19 @@ async fn find_transport(
 
     let why = first_error.unwrap_or_default();
     Err(LoginFailure::Transport(format!(
-        "TLS fails with the certificates from the config file, the Secrets and the pod: {why}"
+        "TLS fails with the certificates from the config file, the Secrets and the {}: {why}",
+        words.pod
     )))
 }
 
 /// Says that no login works. Quotes the error of the login that got furthest, which explains most.
-fn describe_rejections(rejections: &[String]) -> String {
+fn describe_rejections(rejections: &[String], words: &Vocabulary) -> String {
+    let manifests = words.manifests;
     let count = rejections.len();
     let furthest = rejections.iter().min_by_key(|error| rejection_rank(error));
     let answer = furthest.map_or("", String::as_str);
     format!(
-        "no user and password from the config file, the manifests or the Secrets works \
+        "no user and password from the config file, the {manifests} or the Secrets works \
          ({count} tried): {answer}"
     )
 }

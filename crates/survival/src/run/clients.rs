@@ -171,6 +171,7 @@ impl SurvivalRun {
 
         for (shard, master) in self.shards.borrow().iter().zip(masters) {
             if let Some(error) = write_error(shard, master.as_ref(), since_ms) {
+                let route = route.describe(&self.plan.set);
                 let text = format!("clients cannot write through {route}: {error}");
                 return Some(HealthProblem::new(ProblemKind::ClientsFail, &shard.master, text));
             }

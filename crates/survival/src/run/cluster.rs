@@ -519,7 +519,8 @@ impl SurvivalRun {
             Answer::Value(_) => Ok(()),
             Answer::Refused(reason) | Answer::Unknown(reason) => {
                 Err(SurvivalError::Untested(format!(
-                    "the manifests form no cluster, and CLUSTER {name} fails on {}: {reason}",
+                    "the {} form no cluster, and CLUSTER {name} fails on {}: {reason}",
+                    self.plan.set.words().manifests,
                     node.pod
                 )))
             }

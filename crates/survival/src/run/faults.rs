@@ -69,7 +69,7 @@ impl SurvivalRun {
         let pods: Vec<String> = distinct_pods.into_iter().collect();
         let description = match pods.as_slice() {
             [pod] => format!("{pod} {verb}"),
-            _ => format!("each of {} pods {verb}", pods.len()),
+            _ => format!("each of {} {}s {verb}", pods.len(), self.plan.set.words().pod),
         };
         let fault = InjectedFault {
             at_ms: self.deployment.now_ms(),

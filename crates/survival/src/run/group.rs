@@ -238,6 +238,7 @@ impl SurvivalRun {
     /// because an earlier step may have scaled it.
     pub(super) async fn update_expected_pods(&mut self) -> Result {
         self.expected.chained_replicas = self.plan.roles.chained_replicas();
+        self.expected.of_compose = self.observation.borrow().of_compose;
         self.expected.pods.clear();
 
         for server in &self.deployment.servers {
@@ -345,8 +346,10 @@ impl SurvivalRun {
         {
             let workload = &tested.role.id.workload;
             let host = replica.follows.as_deref().unwrap_or_default();
+            let words = self.plan.set.words();
             return Err(SurvivalError::Untested(format!(
-                "no pod takes writes: {workload} follows {host}, which is not in these manifests"
+                "no {} takes writes: {workload} follows {host}, which is not in these {}",
+                words.pod, words.manifests
             )));
         }
 

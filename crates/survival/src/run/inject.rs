@@ -211,9 +211,13 @@ impl SurvivalRun {
 
     /// Injects the fault, and returns when it has taken effect.
     pub async fn inject_fault(&self, kind: RedisFaultKind, victims: &[Member]) -> Result {
-        let first_victim = victims
-            .first()
-            .ok_or_else(|| SurvivalError::Undecided(format!("no pod answers: {}", self.view())))?;
+        let first_victim = victims.first().ok_or_else(|| {
+            SurvivalError::Undecided(format!(
+                "no {} answers: {}",
+                self.plan.set.words().pod,
+                self.view()
+            ))
+        })?;
 
         match kind {
             RedisFaultKind::Kill => {

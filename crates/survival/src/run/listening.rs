@@ -257,7 +257,8 @@ fn why_not_running(pod: &Value) -> Option<String> {
 impl SurvivalRun {
     /// Before the first fault, waits until each workload listens steadily or is past its deadline.
     pub async fn await_listeners(&self, workloads: Vec<ListeningWorkload>) -> Result {
-        let mut listening = ListeningRecord { workloads, ..ListeningRecord::default() };
+        let of_compose = self.observation.borrow().of_compose;
+        let mut listening = ListeningRecord { workloads, of_compose, ..ListeningRecord::default() };
         let began_ms = self.deployment.now_ms();
 
         let result: Result = wait::poll(SAMPLE_INTERVAL, async || {

@@ -197,6 +197,11 @@ impl SurvivalRun {
             deployment,
             observation: RefCell::new(EventObservation {
                 workload: plan.redis.server.id.workload.to_string(),
+                of_compose: plan
+                    .set
+                    .objects
+                    .iter()
+                    .any(redis_conformance_manifest::Object::is_of_compose),
                 pulled: plan.applied.pulled.clone(),
                 operator: plan.operator_resource().map(|key| key.to_string()),
                 ..EventObservation::default()
@@ -375,7 +380,8 @@ impl SurvivalRun {
             return Some(format!("{workload} is a single Redis"));
         }
         if needs == EventNeeds::Replicas && *topology == RedisTopology::Independent {
-            return Some(format!("the pods of {workload} do not replicate"));
+            let pod = self.plan.set.words().pod;
+            return Some(format!("the {pod}s of {workload} do not replicate"));
         }
         None
     }
@@ -444,7 +450,8 @@ impl SurvivalRun {
         }
         if let Some(member) = view.members.iter().find(|member| refuses_our_login(member)) {
             return Err(SurvivalError::Untested(format!(
-                "the login of one pod does not work for all: {member}"
+                "the login of one {} does not work for all: {member}",
+                self.plan.set.words().pod
             )));
         }
 

@@ -24,13 +24,13 @@ impl Changes {
         let mut seen_names: Vec<String> = Vec::new();
         let mut entries: Vec<String> = Vec::new();
         for change in results {
-            let name = self.in_input_terms(&change.system, &change.subject);
+            let name = self.with_written_names(&change.system, &change.subject);
             if seen_names.contains(&name) {
                 continue;
             }
 
             let reason = match self.undecided_reason(change) {
-                Some(reason) => format!(" ({})", self.in_input_terms(&change.system, reason)),
+                Some(reason) => format!(" ({})", self.with_written_names(&change.system, &reason)),
                 None if change.is_of_guarantee()
                     && entries.is_empty()
                     && !change.what.is_empty() =>
@@ -47,7 +47,7 @@ impl Changes {
 
     /// Returns, in one line, why a result leaves the change undecided. Returns `None` if the result
     /// is decided, or if no reason is known.
-    fn undecided_reason<'c>(&'c self, change: &'c Change) -> Option<&'c str> {
+    fn undecided_reason(&self, change: &Change) -> Option<String> {
         let mut findings = change.findings.iter().map(|index| &self.findings[*index].finding);
         let untested_text = findings
             .find(|finding| finding.severity == Severity::Untested)
@@ -56,7 +56,9 @@ impl Changes {
             _ if change.replaces_a_harm() => {
                 "it starts to lose keys when it is full; accept that, or state that it is a cache"
             }
-            (Turn::Gone, Some(Found::Fate(_)), _) => "no longer in the manifests",
+            (Turn::Gone, Some(Found::Fate(_)), _) => {
+                &self.words(&change.system).fill("no longer in the {manifests}")
+            }
             (Turn::Gone, ..) => "its Rule is no longer tested",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NeverStarts))) => "it does not start",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NotTried))) => {
@@ -67,7 +69,7 @@ impl Changes {
             _ => return None,
         };
 
-        Some(reason.lines().next()?.trim_end_matches('.'))
+        Some(reason.lines().next()?.trim_end_matches('.').to_owned())
     }
 
     /// Returns the exit code and its reason. With `strict`, every bad result fails, even one that

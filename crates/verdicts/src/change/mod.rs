@@ -22,7 +22,7 @@ pub use account::{AccountedEdit, EditState};
 pub use coverage::NotRun;
 pub use edits::{EditKind, RuleEdit};
 pub use guarantees::GuaranteeRuns;
-use redis_conformance_manifest::{Place, compose::Wording};
+use redis_conformance_manifest::{Place, Vocabulary, compose::Wording};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -244,12 +244,24 @@ impl Changes {
         }
     }
 
-    /// Rewrites a text about a system to use Compose's names and terms, if it is a Compose file.
-    pub fn in_input_terms(&self, system: &str, text: &str) -> String {
+    pub fn words(&self, system: &str) -> &'static Vocabulary {
+        Vocabulary::new(self.of_compose.contains(system))
+    }
+
+    /// Returns the event of a result in the words of its system, or else the id of its guarantee.
+    pub fn name_of(&self, change: &Change) -> String {
+        match survival::Event::from_words(change.short_name()) {
+            Some(event) => event.words_in(self.words(&change.system)),
+            None => change.short_name().to_owned(),
+        }
+    }
+
+    /// Gives the objects in a text about a system the names that the user has written.
+    pub fn with_written_names(&self, system: &str, text: &str) -> String {
         let findings = self.findings.iter().filter(|reported| reported.system == system);
         let mut wording = Wording::shared_by(findings.map(|reported| &reported.wording));
         wording.of_compose = self.of_compose.contains(system);
-        wording.translate(text)
+        wording.with_written_names(text)
     }
 
     /// Adds the findings of a verdict, each once, and returns their indices.

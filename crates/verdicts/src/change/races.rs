@@ -62,9 +62,7 @@ impl Changes {
     /// regressions, because another regression has already decided the exit code.
     pub fn note_unrepeated_races(&mut self, indices: impl Iterator<Item = usize>) {
         let changes = indices.map(|index| &self.changes[index]);
-        let names: BTreeSet<String> = changes
-            .map(|change| self.in_input_terms(&change.system, change.short_name()))
-            .collect();
+        let names: BTreeSet<String> = changes.map(|change| self.name_of(change)).collect();
         if !names.is_empty() {
             self.remarks.push(format!(
                 "worse in one run and not repeated, so a race may be the cause: {}",
@@ -88,8 +86,10 @@ impl Changes {
             ),
         };
 
-        let Change { system, subject, what: event_or_guarantee, .. } = change;
-        self.remarks.push(self.in_input_terms(
+        let Change { system, subject, what, .. } = change;
+        let event_or_guarantee =
+            if change.is_of_guarantee() { what.clone() } else { self.name_of(change) };
+        self.remarks.push(self.with_written_names(
             system,
             &format!(
                 "{subject} in {system}: {event_or_guarantee} was worse in one run and {explanation}"

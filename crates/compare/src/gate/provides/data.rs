@@ -50,7 +50,7 @@ fn describe_dropped_claim(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str)
         Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
         None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
     };
-    pair.old.state.applications.wording.translate(&text)
+    pair.old.state.applications.wording.with_written_names(&text)
 }
 
 /// Returns a loss at this Redis that asks the user to migrate the data.

@@ -43,7 +43,6 @@ mod unread;
 mod unset;
 mod variables;
 mod volume_names;
-mod words;
 
 use self::{
     addresses::ProjectWiring,

@@ -3,8 +3,8 @@
 //! Docker allows names that Kubernetes does not, such as `redis_1`. The objects get a substitute,
 //! such as `redis-1`, and reports show the name as the user wrote it.
 
-use super::{variables::strings_mut, words::in_compose_words};
-use crate::{Object, object::json::every_text};
+use super::variables::strings_mut;
+use crate::{Object, Vocabulary, object::json::every_text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -19,8 +19,16 @@ const FIELDS_WITH_HOSTS: [&str; 5] = [
     "/spec/template/spec/containers/0/readinessProbe",
     "/data",
 ];
-/// In a report, the name of an object follows one of these texts.
-const OBJECT_NAME_PREFIXES: [&str; 5] = ["default/", "claim ", "Service ", "container ", "uses: {"];
+/// The part of the full name of a Compose project's object that stands between its kind and its
+/// name.
+const NAMESPACE_IN_KEY: &str = " default/";
+/// The kinds in such full names, each with what it stands for. `gate` calls a claim `claim`.
+const KINDS: [(&str, &str); 4] = [
+    ("Deployment", "service"),
+    ("Service", "service"),
+    ("PersistentVolumeClaim", "volume"),
+    ("claim", "volume"),
+];
 /// The maximum length of a DNS label.
 const MAX_LABEL_LENGTH: usize = 63;
 /// The room that a substitute leaves for a suffix such as `-2`.
@@ -128,8 +136,7 @@ fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
     })
 }
 
-/// The names and terms in which reports speak of a deployment. The default is that of Kubernetes,
-/// and changes no text.
+/// The names and terms in which reports speak of a deployment. The default is that of Kubernetes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wording {
@@ -174,22 +181,30 @@ impl Wording {
         shared
     }
 
-    /// Returns a message about Kubernetes objects with the user's names and terms.
-    pub fn translate(&self, text: &str) -> String {
-        let text = self.with_written_names(text);
-        if self.of_compose { in_compose_words(&text) } else { text }
+    pub fn words(&self) -> &'static Vocabulary {
+        Vocabulary::new(self.of_compose)
     }
 
-    /// Puts the written names back into a message that still uses the terms of Kubernetes. For
-    /// example, `Service redis-1` becomes `Service redis_1`. The same word elsewhere in the text
-    /// stays.
-    fn with_written_names(&self, text: &str) -> String {
-        replace_words(text, |preceding_text, word| {
-            let written_name = self.written_names.get(word)?;
-            let names_an_object =
-                OBJECT_NAME_PREFIXES.iter().any(|prefix| preceding_text.ends_with(prefix));
-            names_an_object.then_some(written_name.as_str())
-        })
+    /// Replaces the full name of each object by the name that the user knows: `Deployment
+    /// default/redis-1` becomes `service redis_1`. Every other word stays.
+    pub fn with_written_names(&self, text: &str) -> String {
+        let mut parts = text.split(NAMESPACE_IN_KEY);
+        let mut output = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let kind = output.rsplit(is_separator).next().unwrap_or_default();
+            match KINDS.iter().find(|(known, _)| self.of_compose && *known == kind) {
+                Some((kind, noun)) => {
+                    output.truncate(output.len() - kind.len());
+                    output.extend([noun, " "]);
+                }
+                None => output.push_str(NAMESPACE_IN_KEY),
+            }
+
+            let name = part.split(is_separator).next().unwrap_or_default().trim_end_matches('.');
+            output.push_str(self.written_names.get(name).map_or(name, String::as_str));
+            output.push_str(&part[name.len()..]);
+        }
+        output
     }
 
     /// Replaces the name of each pod by the name of its Compose service, unless that has several.
@@ -252,12 +267,20 @@ mod tests {
     }
 
     #[test]
-    fn only_names_of_objects_are_restored() {
+    fn only_full_names_of_objects_are_restored() {
         let written_names = [("redis-server".into(), "redis_server".into())].into();
         let wording = Wording { written_names, ..Wording::default() };
         assert_eq!(
-            wording.translate("Run redis-server in Deployment default/redis-server."),
+            wording.with_written_names("Run redis-server in Deployment default/redis-server."),
             "Run redis-server in Deployment default/redis_server."
+        );
+
+        let wording = Wording { of_compose: true, ..wording };
+        assert_eq!(
+            wording.with_written_names(
+                "(Deployment default/redis-server) logs \"no pod, no claim\" for Job default/a"
+            ),
+            "(service redis_server) logs \"no pod, no claim\" for Job default/a"
         );
     }
 

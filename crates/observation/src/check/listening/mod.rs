@@ -12,6 +12,7 @@ mod tests;
 use crate::listening::{
     ListeningLevel, ListeningRecord, ListeningSample, ListeningWorkload, SlowestPodState,
 };
+use redis_conformance_manifest::Vocabulary;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -245,10 +246,12 @@ impl ListeningRecord {
 
         // The workload cannot be tested. The rest of this function finds the reason.
         let last_before = workload.before.last().copied().unwrap_or_default();
+        let pod = Vocabulary::new(self.of_compose).pod;
         let is_down = last_before.pods < SlowestPodState::Running;
         let keeps_restarting = last_before.restarts > 1;
         if is_down || keeps_restarting {
-            let why_not_running = workload.trouble.as_deref().unwrap_or("it has no pod");
+            let why_not_running =
+                workload.trouble.clone().unwrap_or_else(|| format!("it has no {pod}"));
             return Some(ListeningResult::NotTested {
                 reason: format!("it does not start: {why_not_running}"),
             });
@@ -258,7 +261,7 @@ impl ListeningRecord {
         // `other_address` is that of a listening client which belongs to no watched pod.
         if !is_connected && let Some(address) = &self.other_address {
             let reason = format!(
-                "Redis sees a listener at {address} and none at its pods; a proxy may hide their \
+                "Redis sees a listener at {address} and none at its {pod}s; a proxy may hide their \
                  addresses"
             );
             return Some(ListeningResult::NotTested { reason });

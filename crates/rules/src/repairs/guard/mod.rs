@@ -266,7 +266,8 @@ fn judge_effects(
         let becomes_replica = new_redis.replicates && !old_redis.replicates;
         if becomes_replica && let Some(service) = new.service_for_writes(new_redis) {
             return Err(format!(
-                "{service} would send writes to replicas, because it selects the pods of {}",
+                "{service} would send writes to replicas, because it selects the {}s of {}",
+                new.set.manifests.words().pod,
                 new_redis.server.id.workload
             ));
         }

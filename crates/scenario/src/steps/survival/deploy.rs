@@ -189,7 +189,8 @@ pub(super) async fn prepare_objects_to_apply(world: &mut World) -> StepResult<Op
     check_servers(&set, &roles, &written_roles, &redis)?;
     if redis.role.server.replicas == Some(0) {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
-        return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
+        let pod = set.words().pod;
+        return Err(Failure::skipped(format!("{} asks for no {pod} ({place})", redis.workload)));
     }
 
     let event = world.stage.case.tagged_event();
@@ -298,15 +299,16 @@ fn limit_replicas(
 
         let key = object.key();
         let place = object.place_of("/spec/replicas");
+        let pod = object.platform().words.pod;
         if peers(roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
             let reason = format!(
-                "{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a \
+                "{key} asks for {pods} {pod}s ({place}) and the limit is {MAX_PODS}: supply a \
                  smaller copy by --with FILE"
             );
             return Err(Failure::skipped(reason).standing_at([place]));
         }
 
-        let text = format!("{key} ran with 1 of its {pods} pods ({place})");
+        let text = format!("{key} ran with 1 of its {pods} {pod}s ({place})");
         assumed::announce(
             stage,
             Assumption::harmless(AssumptionKind::Removed, key.to_string(), text),

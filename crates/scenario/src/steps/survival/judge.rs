@@ -393,7 +393,7 @@ fn measured_row(
         in_flight: event_verdict.in_flight,
         failovers: event_verdict.failovers,
         recovered: event_verdict.recovered,
-        clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
+        clients: Some(observation.route.describe(&plan.set)).filter(|route| !route.is_empty()),
         doubt: kept_data_despite_race.then_some(Doubt::Race),
         stalled: observation.stall.clone(),
         connections: observation.connections.clone(),
