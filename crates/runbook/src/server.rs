@@ -379,6 +379,7 @@ fn into_trouble(error: CallError) -> Option<Trouble> {
         CallError::HostProblem(message) | CallError::Refused(message) => {
             Some(Trouble::Broken(message))
         }
+        CallError::RefusedCommand(refused) => Some(Trouble::Broken(refused.to_string())),
         CallError::Target(TargetError::Unsupported(unsupported)) => {
             Some(Trouble::Unsupported(unsupported))
         }

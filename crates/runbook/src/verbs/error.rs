@@ -30,6 +30,9 @@ pub(crate) enum CallError {
     /// The call cannot act on the scenario, so it does nothing. Holds the reason and the remedy.
     #[error("error: {0}")]
     Refused(String),
+    /// Like [`Self::Refused`], for a command that the built-in tool never carries out.
+    #[error("error: {0}")]
+    RefusedCommand(RefusedCommand),
     /// This machine lacks something that the call needs. That is not the runbook's fault.
     #[error("error: {0}")]
     HostProblem(String),
@@ -44,6 +47,13 @@ pub(crate) enum CallError {
     CallerGone,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("`{command}` was refused: {reason}")]
+pub(crate) struct RefusedCommand {
+    pub(super) command: String,
+    pub(super) reason: String,
+}
+
 impl CallError {
     /// Builds `error: …`, the form of the errors that `kubectl` detects without the API server.
     pub(super) fn error(message: impl std::fmt::Display) -> Self {
@@ -51,7 +61,10 @@ impl CallError {
     }
 
     pub(super) fn refused(command: impl std::fmt::Display, reason: impl std::fmt::Display) -> Self {
-        Self::Refused(format!("`{command}` was refused: {reason}"))
+        Self::RefusedCommand(RefusedCommand {
+            command: command.to_string(),
+            reason: reason.to_string(),
+        })
     }
 
     /// Builds the API server's error for a missing object.

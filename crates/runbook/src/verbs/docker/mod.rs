@@ -216,12 +216,11 @@ fn unknown_command(command: &str) -> CallError {
 /// variable, as for `docker $ACTION`, because the variable may expand to something that is
 /// supported.
 pub(crate) fn refusal(tool: BuiltInTool, words: &[String]) -> Option<String> {
-    match DockerCommand::parse(tool, words) {
-        Err(CallError::Refused(reason)) if !reason.contains('$') => {
-            Some(reason.replacen("was refused", "is not supported", 1))
-        }
-        _ => None,
-    }
+    let Err(CallError::RefusedCommand(refused)) = DockerCommand::parse(tool, words) else {
+        return None;
+    };
+    let message = format!("`{}` is not supported: {}", refused.command, refused.reason);
+    Some(message).filter(|message| !message.contains('$'))
 }
 
 /// Runs a call of `docker` or `docker-compose`.
