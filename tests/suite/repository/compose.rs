@@ -211,3 +211,10 @@ fn no_report_on_a_compose_file_has_a_word_of_kubernetes() {
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
+
+#[test]
+fn a_service_that_is_left_alone_counts_once() {
+    let answer = project("REDIS\nWEB\n", &[]).run("verify --event container-killed -v");
+    let remark = "1 object has nothing to do with Redis and was left alone: 1 service\n";
+    assert!(answer.output.contains(remark), "{}", answer.output);
+}

@@ -305,7 +305,7 @@ impl ApplicationAnalysis {
         let related: HashSet<ObjectKey> =
             index.relevant_with(roles, self.client_workloads.iter()).map(Object::key).collect();
         let unrelated = set.objects.iter().filter(|object| !related.contains(&object.key()));
-        describe_unrelated_objects(unrelated.map(Object::kind))
+        describe_unrelated_objects(unrelated.map(Object::kind), set.platform())
     }
 
     /// Returns one client workload for each connection to this Redis, and the objects that decide

@@ -51,7 +51,7 @@ impl ManifestSet {
 
         Relevant {
             set: Self { objects, remarks: self.remarks.clone() },
-            left_alone: describe_unrelated_objects(unrelated_kinds.into_iter()),
+            left_alone: describe_unrelated_objects(unrelated_kinds.into_iter(), self.platform()),
             missing: needed.missing,
         }
     }
@@ -109,10 +109,18 @@ impl ObjectIndex<'_> {
 
 /// Returns one sentence about the unrelated objects, given the kind of each. `None` if there are no
 /// such objects.
-pub fn describe_unrelated_objects<'k>(kinds: impl Iterator<Item = &'k str>) -> Option<String> {
+pub fn describe_unrelated_objects<'k>(
+    kinds: impl Iterator<Item = &'k str>,
+    platform: &Platform,
+) -> Option<String> {
     let mut count_by_kind: BTreeMap<&str, usize> = BTreeMap::new();
     for kind in kinds {
-        *count_by_kind.entry(kind).or_default() += 1;
+        if platform.has_written_objects {
+            *count_by_kind.entry(kind).or_default() += 1;
+        } else if kind == "Deployment" {
+            // One service has become several objects, and counts once.
+            *count_by_kind.entry(platform.words.service).or_default() += 1;
+        }
     }
     let total: usize = count_by_kind.values().sum();
     if total == 0 {

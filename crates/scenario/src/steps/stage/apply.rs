@@ -13,7 +13,7 @@ use crate::steps::{
     stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_manifest::{Object, ObjectKey, Place, RemarkKind};
+use redis_conformance_manifest::{Object, ObjectKey, Place, Platform, RemarkKind};
 use redis_conformance_target::{
     Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted,
 };
@@ -79,9 +79,16 @@ impl ScenarioStage {
         let mut applied = target.apply(&to_apply).await?;
         self.remark_on_what_does_not_run(&applied, &to_apply);
         for WithoutProgram { owner, container, .. } in &crashing_exporters {
+            let awaits_readiness =
+                Platform::of(objects.iter().find(|object| object.key() == *owner)).awaits_readiness;
+            let effect = if awaits_readiness {
+                "; on a cluster it keeps its pod from being ready"
+            } else {
+                ""
+            };
             self.case.subject.remark(format!(
                 "{owner}, container {container}, does not start and was left out to test the \
-                 rest; on a cluster it keeps its pod from being ready"
+                 rest{effect}"
             ));
         }
         applied.without_program.extend(crashing_exporters);

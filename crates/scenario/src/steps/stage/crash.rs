@@ -155,8 +155,11 @@ impl ScenarioStage {
             CrashDiagnosis::NotCreated { cause, place }
                 if obstacle.missing && !self.has_only_needed_objects =>
             {
-                let text =
-                    format!("{}, at {place}; add what is missing to the manifests", cause.text);
+                let text = format!(
+                    "{}, at {place}; add what is missing to the {}",
+                    cause.text,
+                    object.platform().words.manifests
+                );
                 Failure::skipped(text).standing_at([place]).caused_by(cause)
             }
             CrashDiagnosis::NotCreated { cause, place } => {

@@ -30,9 +30,10 @@ pub(in crate::steps) fn no_redis_message(set: &ManifestSet) -> String {
             return reason;
         }
     }
+    let manifests = set.words().manifests;
     if let Some(sentinel) = roles.sentinels.first() {
         return format!(
-            "these manifests hold only Sentinels ({}, {}): add those of their Redis",
+            "these {manifests} hold only Sentinels ({}, {}): add those of their Redis",
             sentinel.server.id.workload, sentinel.server.id.place
         );
     }
@@ -46,7 +47,7 @@ pub(in crate::steps) fn no_redis_message(set: &ManifestSet) -> String {
     let unlisted_count = set.objects.len().saturating_sub(listed.len());
     let more =
         if unlisted_count > 0 { format!(" and {unlisted_count} more") } else { String::new() };
-    format!("no container of these manifests runs Redis; they hold {}{more}", listed.join(", "))
+    format!("no container of these {manifests} runs Redis; they hold {}{more}", listed.join(", "))
 }
 
 /// Returns a message about the first file in the container's command whose ConfigMap or Secret the

@@ -16,8 +16,8 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{
-    CompletedSet, ManifestSet, Object, ObjectKey, Place, Remark, Roles, Surroundings, complete_set,
-    describe_unrelated_objects, is_built_in,
+    CompletedSet, ManifestSet, Object, ObjectKey, Place, Platform, Remark, Roles, Surroundings,
+    complete_set, describe_unrelated_objects, is_built_in,
 };
 use redis_conformance_target::{Capability, InactiveObject, Manner, Target};
 use serde_json::{Value, json};
@@ -254,7 +254,7 @@ impl ScenarioStage {
             .iter()
             .map(|key| key.kind.as_str())
             .filter(|kind| !MONITORING_KINDS.contains(kind));
-        if let Some(remark) = describe_unrelated_objects(kinds) {
+        if let Some(remark) = describe_unrelated_objects(kinds, written.platform()) {
             self.case.subject.remark(remark);
         }
         Ok(())
@@ -276,7 +276,10 @@ impl ScenarioStage {
                 self.case.subject.record_inactive(object.clone());
             }
         }
-        if let Some(summary) = describe_unrelated_objects(summarised_kinds.into_iter()) {
+        // Only Kubernetes has objects without an effect.
+        let kubernetes = Platform::of(None);
+        if let Some(summary) = describe_unrelated_objects(summarised_kinds.into_iter(), kubernetes)
+        {
             self.case.subject.remark(summary);
         }
     }
