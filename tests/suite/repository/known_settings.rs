@@ -36,11 +36,14 @@ fn known_settings(redis: &Redis) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// Returns the commands of a deployment's only Redis and its known settings, if a script starts it.
+/// Returns the commands of a deployment's only master and its known settings, if a script starts it.
 async fn scripted_redis(path: &Path) -> Option<(String, Vec<(&'static str, String)>)> {
     let set = ManifestSet::load(path).await.ok()?;
     let roles = Roles::of(&set);
-    let [redis] = &roles.redis[..] else { return None };
+    let may_be_master = |redis: &&Redis| roles.redis.len() == 1 || !redis.replicates;
+    let [redis] = roles.redis.iter().filter(may_be_master).collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let workload = set.workloads().find(|it| it.object.key() == redis.server.id.workload)?;
     let container = workload.containers().find(|it| it.pointer == redis.server.id.pointer)?;
 
@@ -64,7 +67,10 @@ fn differences(path: &Path, settings: &[(&str, String)]) -> Option<Vec<String>> 
 
     let report = repository.run("verify own --format json").json();
     let scenario = &report["guarantees"][0]["scenarios"][0];
-    let has_started = scenario["steps"].as_array()?.len() > 1;
+    // A Redis that does not start may be replaced by a repaired copy, which has other settings.
+    let mut assumptions = scenario["assumed"].as_array().into_iter().flatten();
+    let is_repaired = assumptions.any(|assumption| assumption["kind"] == "repaired-copy");
+    let has_started = scenario["steps"].as_array()?.len() > 1 && !is_repaired;
     let difference = (scenario["outcome"] != "passed").then(|| scenario.to_string());
     has_started.then(|| Vec::from_iter(difference))
 }
@@ -86,7 +92,7 @@ async fn each_known_setting_of_a_start_script_is_that_of_the_running_redis() {
     let mut wrong = Vec::new();
     for path in paths {
         let Some((commands, settings)) = scripted_redis(&path).await else { continue };
-        if settings.is_empty() || !seen_scripts.insert(commands) {
+        if settings.is_empty() || !seen_scripts.insert((commands, settings.clone())) {
             continue;
         }
 
