@@ -2,6 +2,7 @@
 //! machine that runs it. No variable is expanded, and no branch is left out.
 
 use crate::{
+    file_name,
     parse::parse,
     syntax::{
         Connector, Modifier, Node, Part, PartKind, Redirect, RedirectKind, SimpleCommand, WordNode,
@@ -52,7 +53,7 @@ impl WrittenCommand {
 
     /// Returns the name of the program, without its folder.
     pub fn program(&self) -> &str {
-        self.call().first().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+        self.call().first().map_or("", |path| file_name(path))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads a call of `redis-cli`, and says whether requests to Redis delete keys.
 
+use crate::file_name;
 use redis_conformance_base::products;
 
 const OPTIONS_WITH_VALUE: &str = "-D -X -a -d -h -i -n -p -r -s -t -u --cacert --cacertdir --cert \
@@ -20,9 +21,7 @@ impl<'w> RedisCliCall<'w> {
     pub fn find(words: &'w [String]) -> Option<Self> {
         let is_in_variable =
             |word: &String| word.starts_with('$') && word.to_lowercase().contains("cli");
-        let is_client = |word: &String| {
-            products::is_redis_with_suffix(word.rsplit('/').next().unwrap_or(word), "-cli")
-        };
+        let is_client = |word: &String| products::is_redis_with_suffix(file_name(word), "-cli");
         let program =
             if is_in_variable(words.first()?) { 0 } else { words.iter().position(is_client)? };
         Some(Self::from_arguments(&words[program + 1..]))

@@ -1,6 +1,6 @@
 //! Finds the program of a command behind the wrappers that run it, such as `env` or `gosu`.
 
-use crate::variables::split_assignment;
+use crate::{file_name, variables::split_assignment};
 
 /// Programs that run another program. Each has the number of operands before that program, such as
 /// a user or a duration, and its options that take a value.
@@ -34,7 +34,7 @@ pub(crate) fn program_index(words: &[impl AsRef<str>]) -> usize {
     let mut operands = 0;
     let mut options_with_value = None;
     while let Some(word) = words.get(index).map(AsRef::as_ref) {
-        let name = word.rsplit('/').next().unwrap_or(word);
+        let name = file_name(word);
         if let Some(options) = options_with_value.filter(|_| word.starts_with('-')) {
             index += usize::from(str::split(options, ' ').any(|option| option == word));
         } else if operands > 0 {

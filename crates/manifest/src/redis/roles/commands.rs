@@ -15,7 +15,7 @@ use super::{
     service_links::ServiceLinks,
 };
 use crate::{Container, ObjectIndex, Workload, object::guard::Guard};
-use redis_conformance_shell::{Files, ParentProcess, has_words};
+use redis_conformance_shell::{Files, ParentProcess, file_name, has_words};
 
 /// The fields of a container that hold a hook or a probe.
 const HANDLER_FIELDS: [&str; 5] =
@@ -228,12 +228,11 @@ fn is_script(file: &MountedFile) -> bool {
 /// `python /app/init.py` does. Calls that the script reader has followed do not count, because
 /// their commands are listed already.
 fn is_named_by(file: &MountedFile, commands: &[ScriptCommand]) -> bool {
-    let file_name = file.path.rsplit('/').next();
     commands
         .iter()
         .filter(|command| !command.calls_recorded_script)
         .flat_map(|command| &command.words)
-        .any(|word| word.rsplit('/').next() == file_name)
+        .any(|word| file_name(word) == file_name(&file.path))
 }
 
 fn traps_sigterm(command: &ScriptCommand) -> bool {

@@ -1,6 +1,7 @@
 //! Finds the volume behind a directory of a container, such as the data directory of Redis. This
 //! decides whether the files in that directory outlive the pod.
 
+use super::disk::path_below;
 use crate::{Container, Object, ObjectIndex, ObjectKey, Place, Workload, json};
 use redis_conformance_shell::normalize_path;
 use serde_json::Value;
@@ -307,9 +308,7 @@ fn describe_existing_volume(
 
 /// Whether the path `inner` is the directory `outer`, or lies below it.
 fn is_within(inner: &str, outer: &str) -> bool {
-    outer == "/"
-        || inner == outer
-        || inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'))
+    outer == "/" || path_below(inner, outer).is_some()
 }
 
 #[cfg(test)]

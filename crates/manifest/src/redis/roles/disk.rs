@@ -158,7 +158,7 @@ fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
 }
 
 /// Returns the rest of a path that is the folder or lies below it.
-fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
+pub(super) fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
     path.strip_prefix(folder).filter(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 

@@ -1,7 +1,7 @@
 //! Finds the files of ConfigMaps and Secrets that a container mounts, and the paths at which it
 //! sees them.
 
-use super::environment;
+use super::{disk::path_below, environment};
 use crate::{
     Container, Object, ObjectIndex, ObjectKey, Place, Workload,
     object::{json, pointer},
@@ -169,9 +169,8 @@ pub(super) fn volume_of<'s>(
         let Some(mount_path) = text_field(mount, "mountPath") else { continue };
         let mount_path = mount_path.trim_end_matches('/');
 
-        let Some(rest) = path.strip_prefix(mount_path) else { continue };
-        let holds_path = rest.is_empty() || rest.starts_with('/');
-        if !holds_path || mount_path.len() < deepest_length {
+        let Some(rest) = path_below(path, mount_path) else { continue };
+        if mount_path.len() < deepest_length {
             continue;
         }
 

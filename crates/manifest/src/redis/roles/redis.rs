@@ -20,7 +20,8 @@ use crate::{
 };
 use redis_conformance_base::redact::names::{SecretKind, mentions};
 use redis_conformance_shell::{
-    Files, has_unresolved_part, mark_unresolved, normalize_path, resolve_path, without_marks,
+    Files, file_name, has_unresolved_part, mark_unresolved, normalize_path, resolve_path,
+    without_marks,
 };
 use std::collections::BTreeMap;
 
@@ -281,9 +282,7 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
 
 /// Returns the ConfigMap or Secret of a mounted file, and the file's name as the key.
 fn source_and_file_name(file: &MountedFile) -> Option<(ObjectKey, String)> {
-    let source = file.source.clone()?;
-    let file_name = file.path.rsplit('/').next()?;
-    Some((source, file_name.to_owned()))
+    Some((file.source.clone()?, file_name(&file.path).to_owned()))
 }
 
 impl Redis {

@@ -10,6 +10,7 @@ use crate::{
     words,
 };
 use redis_conformance_base::products;
+use redis_conformance_shell::file_name;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -297,10 +298,6 @@ fn file_settings(
         }
     }
     settings
-}
-
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or_default()
 }
 
 /// Whether a value names the file at this path. A file name with a dot, such as `app.yaml`, matches
