@@ -80,7 +80,7 @@ impl ClusterScenario {
         let on_stop = record(VerdictEffect::Decides, for_stop).about(VerdictTopic::Stop);
         applied.add_reported_assumption(on_stop);
 
-        let for_start = "which an init system may insist on being; try --target kind";
+        let for_start = "and an init system may need to be process 1; try --target kind";
         let topic = if is_server { VerdictTopic::Start } else { VerdictTopic::Applications };
         applied.assumed.push(record(VerdictEffect::Hinders, for_start).about(topic));
     }

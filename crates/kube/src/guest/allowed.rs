@@ -154,20 +154,17 @@ pub(super) const ANNOTATION_DOMAINS: &str = "\
 /// The fields that an operator's resource must not set, at any depth. The run cannot change the
 /// objects that the operator creates from them.
 pub(super) const FIELDS_REFUSED_FOR_OPERATORS: &str = "\
-    awsElasticBlockStore azureDisk azureFile cephfs externalIPs gcePersistentDisk glusterfs \
+    awsElasticBlockStore azureDisk azureFile cephfs csi externalIPs gcePersistentDisk glusterfs \
     hostIPC hostNetwork hostPID hostPath hostPort iscsi nfs nodePort privileged rbd volumeName";
 /// The values that an operator's resource must not have in any field.
 pub(super) const VALUES_REFUSED_FOR_OPERATORS: &str =
     "LoadBalancer NodePort system-cluster-critical system-node-critical";
-/// The domains of the controllers whose resources stand for a Redis in a cloud account. Applying
-/// one can create or adopt the real instance, and the cleanup can delete it.
-pub(super) const CLOUD_DOMAINS: &str = "\
-    aiven.io azure.com cloud-resources.kyma-project.io cnrm.cloud.google.com crossplane.io \
-    services.k8s.aws upbound.io";
-/// The fields of `spec` that show a resource of Crossplane, which may be in a company's own group.
-pub(super) const CLOUD_FIELDS: &str = "\
-    compositionRef compositionSelector crossplane forProvider parameters \
-    writeConnectionSecretToRef";
+/// The API groups of the operators that run a Redis inside the namespace of its resource. Another
+/// resource may stand for a Redis in a cloud account, which the run would create, adopt or delete.
+pub(super) const OPERATOR_GROUPS: &str = "\
+    cache.cs.sap.com databases.spotahome.com dragonflydb.io hyperspike.io kubedb.com \
+    rds.valkey.buf.red redis.kun redis.opstreelabs.in redis.redis.opstreelabs.in valkey.buf.red \
+    valkey.io";
 
 const HEAD: Field = ("apiVersion kind status", Allowed);
 const OTHERS: Field = ("*", Allowed);

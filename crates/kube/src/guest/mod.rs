@@ -13,8 +13,8 @@ mod tests;
 
 use crate::host_folders::HostFolders;
 use allowed::{
-    CLOUD_DOMAINS, CLOUD_FIELDS, CUTS_BOTH_WAYS, Change, Effects, FOLDER_FOR_FILE, Field, HARMLESS,
-    IS_MILDER, MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, ON_KIND, ONE_NODE, PLAIN, Treatment,
+    CUTS_BOTH_WAYS, Change, Effects, FOLDER_FOR_FILE, Field, HARMLESS, IS_MILDER,
+    MAY_STOP_APPLICATIONS, MAY_STOP_CLIENTS, ON_KIND, ONE_NODE, OPERATOR_GROUPS, PLAIN, Treatment,
     treatment_of,
 };
 use classes::{ClassChoice, no_class_error};
@@ -78,16 +78,13 @@ impl<'a> Guest<'a> {
             Some(Treatment::Applied(fields)) => fields,
             Some(Treatment::Optional(_)) => PLAIN,
             Some(Treatment::LeftOut(effects)) => return Ok(self.leave_out(written, effects)),
-            None if is_in_cloud_account(written) => {
-                return Ok(self.leave_out(written, MAY_STOP_APPLICATIONS));
-            }
-            None if is_operator_resource(written) => {
+            None if is_of_known_operator(written) => {
                 let mut copy = written.clone();
                 let review = Review::of_operator_resource(&mut copy.json, written.group());
                 self.record_review(written, &review)?;
                 return Ok(Some(copy));
             }
-            None if written.is_custom_workload() => {
+            None if is_operator_resource(written) || written.is_custom_workload() => {
                 return Ok(self.leave_out(written, MAY_STOP_APPLICATIONS));
             }
             None => return Ok(self.leave_out(written, HARMLESS)),
@@ -233,12 +230,8 @@ pub(super) fn without_permission(object: &Object) -> Option<Vec<Assumption>> {
     Some(left_out(object, "left out, because this user may not create it", effects))
 }
 
-/// Whether the object stands for a Redis that a controller manages outside the cluster.
-fn is_in_cloud_account(object: &Object) -> bool {
-    let is_of_cloud = CLOUD_DOMAINS.split(' ').any(|domain| object.group().ends_with(domain));
-    let has_cloud_field =
-        CLOUD_FIELDS.split(' ').any(|field| !object.json["spec"][field].is_null());
-    (is_of_cloud || has_cloud_field) && is_operator_resource(object)
+fn is_of_known_operator(object: &Object) -> bool {
+    is_operator_resource(object) && OPERATOR_GROUPS.split(' ').any(|group| group == object.group())
 }
 
 fn left_out(object: &Object, reason: &str, effects: Effects) -> Vec<Assumption> {

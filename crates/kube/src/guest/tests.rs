@@ -212,7 +212,7 @@ fn claim(fields: &str) -> String {
 
 fn operator(metadata: &str, spec: &str) -> String {
     format!(
-        "{{apiVersion: databases.a.io/v1, kind: Redis, metadata: {{name: a, {metadata}}}, spec: \
+        "{{apiVersion: databases.spotahome.com/v1, kind: Redis, metadata: {{name: a, {metadata}}}, spec: \
          {{{spec}}}}}"
     )
 }
@@ -251,8 +251,11 @@ const ONCE: &str = "accessModes: [ReadWriteOnce],";
     "csi: an empty folder stands in for it"
 )]
 #[case::finalizer_of_an_operator(
-    operator("finalizers: [a.io/clean], annotations: {redis.a.io/b: c, copy.example/to: all}", ""),
-    operator("annotations: {redis.a.io/b: c}", ""),
+    operator(
+        "finalizers: [a.io/clean], annotations: {redis.spotahome.com/b: c, copy.example/to: all}",
+        ""
+    ),
+    operator("annotations: {redis.spotahome.com/b: c}", ""),
     "copy.example/to, finalizers: left out"
 )]
 #[case::dns_name_of_an_operator(
@@ -356,7 +359,7 @@ fn what_reaches_outside_is_replaced_with_a_record(
 #[case::ordinary(include_str!("../../../../ci/bench/redis.yaml").into())]
 #[case::headless(service("clusterIP: None, type: ClusterIP, ports: [{port: 1, nodePort: null}]"))]
 #[case::class_of_the_cluster(claim(&format!("{ONCE} storageClassName: slow,")))]
-#[case::operator("{apiVersion: a.io/v1, kind: RedisFailover, metadata: {name: a}, spec: {hostNetwork: false}}".into())]
+#[case::operator("{apiVersion: kubedb.com/v1, kind: RedisFailover, metadata: {name: a}, spec: {hostNetwork: false}}".into())]
 fn what_stays_inside_is_sent_as_written(#[case] written: String) {
     let (sent, records) = admit(&written).unwrap();
     assert_eq!(sent, parse(&written).into_iter().map(|object| object.json).collect::<Vec<_>>());
@@ -369,6 +372,7 @@ fn what_stays_inside_is_sent_as_written(#[case] written: String) {
 #[case::alerts("monitoring.coreos.com/v1", "PrometheusRule")]
 #[case::memorystore("redis.cnrm.cloud.google.com/v1beta1", "RedisInstance")]
 #[case::crossplane("redis.gcp.upbound.io/v1beta1", "Instance")]
+#[case::of_a_platform_team("platform.shop.example/v1", "RedisInstance")]
 #[case::same_name_in_another_group("serving.knative.dev/v1", "Service")]
 fn a_kind_that_is_not_listed_is_left_out(#[case] version: &str, #[case] kind: &str) {
     let (sent, records) =
@@ -387,13 +391,14 @@ fn a_kind_that_is_not_listed_is_left_out(#[case] version: &str, #[case] kind: &s
 )]
 #[case::field_of_a_later_version(pod("hostEverything: true,", ""), "hostEverything of")]
 #[case::operator(
-    "{apiVersion: a.io/v1, kind: Redis, metadata: {name: a}, spec: {service: {as: LoadBalancer}}}".into(),
+    "{apiVersion: kubedb.com/v1, kind: Redis, metadata: {name: a}, spec: {service: {as: LoadBalancer}}}".into(),
     "as of Redis"
 )]
 #[case::share_of_an_operator(
-    "{apiVersion: a.io/v1, kind: Redis, metadata: {name: a}, spec: {volume: {nfs: {server: a}}}}".into(),
+    "{apiVersion: kubedb.com/v1, kind: Redis, metadata: {name: a}, spec: {volume: {nfs: {server: a}}}}".into(),
     "nfs of Redis"
 )]
+#[case::driver_of_an_operator(operator("", "volume: {csi: {driver: a}}"), "csi of Redis")]
 #[case::invalid_as_written(
     service("type: NodePort, clusterIP: None, ports: [{port: 1}]"),
     "is invalid"
@@ -469,13 +474,6 @@ fn only_a_volume_that_a_claim_could_bind_refuses_it(
         error.map(|text| text.contains("PersistentVolume orders")),
         is_refused.then_some(true)
     );
-}
-
-#[test]
-fn a_claim_of_crossplane_in_any_group_is_left_out() {
-    let folders = folders();
-    let written = operator("", "compositionRef: {name: memorystore}");
-    assert!(guest(&folders, &[]).admit(&parse(&written)[0]).unwrap().is_none());
 }
 
 #[rstest]

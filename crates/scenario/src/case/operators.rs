@@ -7,7 +7,12 @@
 //! that are [`Untested`] because nothing runs them.
 
 use super::{Provider, Subject};
-use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    redact::Redactor,
+    wait,
+    wait::Poll,
+};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
     inventory::operators::load_for_api_group,
@@ -277,14 +282,21 @@ impl OperatorDiscovery<'_> {
         let mut objects = vec![Object::made(namespace, Place::default())];
         objects.extend(referenced_objects(&resource, &set.objects).cloned());
         objects.push(resource.clone());
-        match target.apply(&objects).await {
-            Ok(_) => {}
+        let applied = match target.apply(&objects).await {
+            Ok(applied) => applied,
             Err(error @ (TargetError::Refused { .. } | TargetError::Unsupported(_))) => {
                 return Ok(Some(self.redactor.text(&error.to_string())));
             }
             Err(error) => return Err(error),
-        }
+        };
 
+        // An existing cluster gets only the resources of known operators.
+        let name = resource.report_name();
+        let is_left_out =
+            |record: &&Assumption| record.kind == AssumptionKind::Ignored && record.subject == name;
+        if let Some(record) = applied.assumed.iter().find(is_left_out) {
+            return Ok(Some(record.text.clone()));
+        }
         // The resource is missing after a successful `apply` if the cluster does not know its kind.
         if target.get(&resource.key()).await?.is_some() {
             return Ok(None);
