@@ -3,7 +3,7 @@
 use super::{Machine, Walker, state::DIRECTORY};
 use crate::{
     text::{Location, Text, Word},
-    unresolved::{UNRESOLVED_START, has_unresolved_part, without_marks},
+    unresolved::{UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, without_marks},
 };
 use redis_conformance_base::glob::Glob;
 use std::{collections::BTreeMap, sync::Arc};
@@ -67,11 +67,6 @@ impl Files {
         contents.any(|change| change.entry == Entry::Unknown)
     }
 
-    /// Whether a program that is not modelled has run on the last machine.
-    pub fn may_have_others(&self) -> bool {
-        self.may_have_others
-    }
-
     /// Returns the files for the next container, which shares only volumes with this one.
     #[must_use]
     pub fn for_next_machine(self) -> Self {
@@ -110,7 +105,11 @@ impl Walker<'_> {
         self.state.files.entry(self.machine, absolute)
     }
 
+    /// Changes what is at a path. On a read-only mount the write fails, and nothing changes.
     pub(super) fn set_entry(&mut self, absolute: &str, entry: Entry) {
+        if self.machine.is_read_only(absolute) {
+            return;
+        }
         let change = Change { path: absolute.to_owned(), entry };
         self.state.files.changes.insert(self.machine.shared_path(absolute), Arc::new(change));
     }
@@ -189,9 +188,9 @@ impl Walker<'_> {
     }
 
     pub(super) fn append_to_file(&mut self, absolute: &str, text: &Text) {
-        let is_affordable = self.spend(text.weight());
+        let is_possible = !self.machine.is_read_only(absolute) && self.spend(text.weight());
         let change = self.state.files.changes.get_mut(&self.machine.shared_path(absolute));
-        if let Some(change) = change.filter(|_| is_affordable)
+        if let Some(change) = change.filter(|_| is_possible)
             && let Entry::File(content) | Entry::OptionalFile(content) =
                 &mut Arc::make_mut(change).entry
         {
@@ -199,15 +198,15 @@ impl Walker<'_> {
         }
     }
 
-    /// A path in an unresolved folder may lead to any file of the same name.
+    /// A path with unresolved parts may lead to any file whose path begins and ends like it.
     pub(super) fn doubt_namesakes(&mut self, absolute: &str, location: &Location) {
-        if !has_unresolved_part(absolute) {
-            return;
-        }
+        let Some((start, rest)) = absolute.split_once(UNRESOLVED_START) else { return };
+        let end = rest.rsplit(UNRESOLVED_END).next().unwrap_or_default();
 
         self.allow_other_files();
-        self.append_to_files(&unknown_last_line("pwd", location), |_, path| {
-            path != absolute && file_name(path) == file_name(absolute)
+        let command = format!("write to {}", without_marks(absolute));
+        self.append_to_files(&unknown_last_line(&command, location), |_, path| {
+            path != absolute && path.starts_with(start) && path.ends_with(end)
         });
     }
 

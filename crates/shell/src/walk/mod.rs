@@ -55,6 +55,11 @@ pub trait Machine {
     /// Whether an absolute path is on a mount that no program can write to.
     fn is_read_only(&self, path: &str) -> bool;
 
+    /// Returns the folders that an unknown program may write to without being given them.
+    fn folders_open_to_programs(&self) -> Vec<&str> {
+        Vec::new()
+    }
+
     /// Returns a path that identifies a file among the machines that share [`Files`].
     fn shared_path(&self, path: &str) -> String;
 

@@ -133,7 +133,7 @@ fn doubling_env() -> Value {
 #[case::include("redis-server /c/a", "include /c/*\n".repeat(20), json!([]), "refers back to itself")]
 #[case::variables("redis-server", String::new(), doubling_env(), "8 MiB")]
 #[case::script(". /c/a; redis-server", doubling(), json!([]), "8 MiB")]
-#[case::appending(". /c/a; redis-server", "cat /c/a >> /c/a\n".repeat(40), json!([]), "8 MiB")]
+#[case::appending("cp /c/a /tmp/a; . /c/a; redis-server", "cat /tmp/a >> /tmp/a\n".repeat(40), json!([]), "8 MiB")]
 #[case::sed(". /c/a; redis-server", format!("echo a | sed {}", format!("-e s/a/{}/g ", "a".repeat(300)).repeat(9)), json!([]), "8 MiB")]
 #[case::recursion(". /c/a; redis-server", "/c/a x $@; /c/a y $@".into(), json!([]), "32 levels")]
 fn a_start_that_cannot_be_read_is_not_tested(

@@ -205,6 +205,12 @@ impl Machine for ContainerMachine<'_> {
         self.mount_of(path).is_some_and(|(mount, _)| mount.is_read_only)
     }
 
+    /// An init container with an image of its own may be there to render the configuration.
+    fn folders_open_to_programs(&self) -> Vec<&str> {
+        let may_render = self.container.is_some_and(|it| it.init) && !self.has_plain_image;
+        self.writable_mounts().filter(|_| may_render).collect()
+    }
+
     fn shared_path(&self, path: &str) -> String {
         match self.mount_of(path) {
             Some((mount, rest)) => normalize_path(&format!("{}/{rest}", mount.shared_path)),

@@ -253,8 +253,8 @@ pub(super) fn read_start(
 
 /// Returns the files that the next container of the pod finds.
 ///
-/// An init container that runs a program of its own image may render any file. It counts as an
-/// unknown command that is given each of its writable mounts.
+/// An init container that runs the entry point or a script of its own image may render any file.
+/// It counts as an unknown command that is given each of its writable mounts.
 fn files_after(
     container: &Container<'_>,
     machine: &ContainerMachine<'_>,
@@ -262,9 +262,8 @@ fn files_after(
     is_configured_by_image: bool,
 ) -> Files {
     let runs_entry_point = is_configured_by_image || walk.0.commands.is_empty();
-    let runs_unknown_program = runs_entry_point || walk.0.files.may_have_others();
     let runs_own_program =
-        walk.missing_script().is_some() || (runs_unknown_program && !has_plain_image(container));
+        walk.missing_script().is_some() || (runs_entry_point && !has_plain_image(container));
     if !runs_own_program || !container.pointer.contains("/initContainers/") {
         return walk.0.files.for_next_machine();
     }

@@ -564,7 +564,16 @@ mod tests {
     #[case::a_script("image: busybox, command: [sh, /opt/render.sh]", "", false)]
     #[case::read_only("image: shop/render", "readOnly: true", true)]
     #[case::another_folder("image: shop/render", "subPath: data", true)]
-    #[case::owners("image: shop/os, command: [sh, -c, 'ls /v | xargs chown 1']", "", true)]
+    #[case::owners(
+        "image: shop/os, command: [sh, -c, 'find /v -type d | xargs chown 1']",
+        "",
+        true
+    )]
+    #[case::written_afterwards(
+        "image: shop/tools, command: [sh, -c, 'kubectl get pods; echo save 1 1 > /v/conf/r.conf']",
+        "",
+        true
+    )]
     #[case::a_plain_image("image: busybox, command: [wget, -q, shop]", "", true)]
     fn an_init_container_with_a_program_of_its_own_may_render_the_config(
         #[case] init: &str,
@@ -593,6 +602,8 @@ mod tests {
     #[case::a_pattern("perl -pi -e s/yes/no/ /c/*.conf", true)]
     #[case::the_folder("find /c -type f -exec sed -i s/yes/no/ {} +", true)]
     #[case::an_unknown_folder("echo appendonly no >> $(dirname /c/x)/r.conf", true)]
+    #[case::an_unknown_path("echo appendonly no >> $(realpath /c/r.conf)", true)]
+    #[case::an_unknown_log("echo started >> /c/$(hostname).log", false)]
     #[case::a_reader("grep -q yes /c/r.conf", false)]
     #[case::another_file("perl -pi -e s/yes/no/ /c/users.acl", false)]
     #[tokio::test]
@@ -618,5 +629,28 @@ mod tests {
             may_change && mode == "rw",
             "{config:?}"
         );
+    }
+
+    #[rstest::rstest]
+    fn a_write_to_a_read_only_mount_changes_nothing(
+        #[values(
+            "sed -i s/no/yes/ /c/r.conf",
+            "echo appendonly yes >> /c/r.conf",
+            "echo appendonly yes | tee /c/r.conf",
+            "echo appendonly yes > /tmp/a; cp /tmp/a /c/r.conf"
+        )]
+        script: &str,
+    ) {
+        let yaml = format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: c}}, data: {{r.conf: appendonly no}}}}
+---
+{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{
+  volumes: [{{name: v, configMap: {{name: c}}}}],
+  containers: [{{name: a, image: 'redis:7', volumeMounts: [{{name: v, mountPath: /c}}],
+    command: [sh, -c, '{script}; exec redis-server /c/r.conf']}}]}}}}"
+        );
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
+        let config = &roles.redis[0].server.config;
+        assert_eq!(config.value("appendonly"), Some("no"), "{config:?}");
     }
 }
