@@ -270,7 +270,9 @@ impl Walker<'_> {
     }
 
     fn find_in_path(&self, name: &str) -> Option<Text> {
-        if name.contains('/') {
+        let is_mounted = self.machine.known_files().iter().any(|path| file_name(path) == name);
+        let may_be_written = self.state.files.len() > 0;
+        if name.contains('/') || !(is_mounted || may_be_written) {
             return None;
         }
         let search_path = self.value("PATH").pop().unwrap_or_default().text;

@@ -164,7 +164,8 @@ impl Config {
     /// setting that keeps Redis's default.
     #[must_use]
     pub fn unknown(&self, name: &str) -> Option<Unknown> {
-        let setting = self.setting(name);
+        let usual_name = usual_setting_name(name);
+        let setting = self.settings.get(usual_name.as_ref()).and_then(|lines| lines.last());
         // `open` means that a part of the value is unresolved, as in `maxmemory $LIMIT`.
         if let Some(setting) = setting
             && setting.open
@@ -176,7 +177,7 @@ impl Config {
             return Some(Unknown { why, place: setting.place.clone() });
         }
 
-        if let Some(reason) = self.undecided.get(usual_setting_name(name).as_ref()) {
+        if let Some(reason) = self.undecided.get(usual_name.as_ref()) {
             return Some(reason.clone());
         }
 
