@@ -1,8 +1,6 @@
 //! `check` and `explain`: what the rules predict from the manifests, without starting anything.
 //!
-//! A deployment here is a set of manifests that are applied together and have a Redis. The rules
-//! report findings about it. A hint is a minor finding that the terminal only counts, and a remark
-//! is a note about the check itself, such as a skipped file.
+//! The terminal only counts hints.
 
 use super::{
     CliArguments, CommandError,

@@ -1,8 +1,7 @@
 //! `demo`: shows guarantees being tested, one after the other, to people who do not read YAML.
 //!
-//! A guarantee is a claim about a system that Gherkin scenarios test. A `Case` is one run of such a
-//! scenario, and a scene is a case that the demo shows. `--tour` instead runs a fixed list of
-//! guarantees of the built-in systems at once.
+//! A scene is a `Case` that the demo shows. `--tour` instead runs a fixed list of guarantees of the
+//! built-in systems at once.
 
 use super::{
     CliArguments, CommandError,

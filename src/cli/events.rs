@@ -1,5 +1,4 @@
-//! Parses the values of `--event` and `--require`. An event is something that a test does to a
-//! Redis, such as `pod-deleted`.
+//! Parses the values of `--event` and `--require`.
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use redis_conformance_scenario::selection::EventChoice;

@@ -1,7 +1,6 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
 //!
-//! A mutant is a deliberately broken variant of the manifests. The baseline is the run on the
-//! unchanged manifests. There are three kinds of mutants:
+//! There are three kinds of mutants:
 //!
 //! - Built-in mutants come with the built-in systems. A `Trial` is one of them with the scenarios
 //!   that must notice it.

@@ -1,8 +1,5 @@
 //! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests,
 //! guarantees, target, and where evidence goes.
-//!
-//! A system is a named set of manifests with its guarantees. The target is where the pods run.
-//! Evidence is the logs and reports that a run leaves behind.
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use clap::Args;

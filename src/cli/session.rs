@@ -3,10 +3,6 @@
 //!
 //! A command opens a [`RunSession`], runs cases with it, calls `finish` to end the progress
 //! display, and calls `close` to clean up the target.
-//!
-//! A subject is a system under test, and a case is one run of one of its scenarios. The target is
-//! where the pods run, and its provider creates and removes it. A remark is a note on the run for
-//! the report, for example that a stand-in (a program of this machine) ran in place of an image.
 
 use super::{
     CommandError, panics,

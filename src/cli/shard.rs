@@ -1,8 +1,8 @@
 //! `--shard K/N`: splits the guarantees and events between several runs. The split does not depend
 //! on the machine, so all runs agree on it.
 //!
-//! A case is one run of one scenario. It tests a guarantee, or an event such as a deleted pod.
-//! Cases are grouped into units, and the units are spread over the shards by their expected load.
+//! A case tests a guarantee or an event. Cases are grouped into units, and the units are spread
+//! over the shards by their expected load.
 
 use super::CommandError;
 use redis_conformance_manifest::Roles;

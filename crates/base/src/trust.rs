@@ -1,10 +1,9 @@
 //! Limits what an untrusted change, such as a pull request, may use outside its repository.
 //!
-//! The command `gate` compares a change with its *base*, the version of the repository that it is
-//! to be merged into. While the base is read, the paths, URLs, scripts and environment variables
-//! that it uses are recorded in a [`Confinement`]. The change may then use only those. All code
-//! that reads manifests or runs scripts asks a [`Trust`], which holds the confinement if there is
-//! one.
+//! The command `gate` compares a change with its base. While the base is read, the paths, URLs,
+//! scripts and environment variables that it uses are recorded in a [`Confinement`]. The change may
+//! then use only those. All code that reads manifests or runs scripts asks a [`Trust`], which holds
+//! the confinement if there is one.
 
 use crate::root::BaseFolder;
 use serde::{Deserialize, Serialize};

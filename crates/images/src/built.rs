@@ -2,7 +2,7 @@
 //! nothing itself.
 //!
 //! A Compose service runs as a Kubernetes workload here. If that workload has to be changed, the
-//! change is reported as an [`Assumption`]: a difference between the run and production.
+//! change is reported as an [`Assumption`].
 
 use super::{Programs, WITHOUT_REGISTRY_VARIABLE, is_without_registries, skeleton::below_root};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};

@@ -1,5 +1,5 @@
-//! Builds a stand-in for the image of the usual Redis metrics exporter. A *stand-in* runs when the
-//! real image is not available. This one is made from this machine's copy of the exporter.
+//! Builds a stand-in for the image of the usual Redis metrics exporter. It is made from this
+//! machine's copy of the exporter.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
 use redis_conformance_manifest::ImageRef;

@@ -1,5 +1,4 @@
-//! Builds a stand-in for the official HAProxy image. A *stand-in* runs when the real image is not
-//! available. This one is made from this machine's `haproxy`.
+//! Builds a stand-in for the official HAProxy image. It is made from this machine's `haproxy`.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
 use redis_conformance_manifest::ImageRef;

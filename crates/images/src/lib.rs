@@ -4,9 +4,6 @@
 //! [`Programs`] makes the decision, and the result is an [`Image`]. A program that the config
 //! file's `images` names for an image comes first. Other images are pulled if registries are
 //! enabled. If no registry can be asked, well-known images such as Redis get a built-in stand-in.
-//!
-//! An *example server* is a small application that is part of this program. It runs in place of the
-//! application images in the example manifests. A *remark* is a sentence for the report.
 
 pub mod archive;
 pub mod build;

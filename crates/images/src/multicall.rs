@@ -1,6 +1,5 @@
 //! Lets this binary act as other programs inside a container, the way BusyBox does.
 //!
-//! A *stand-in* is an image that is made from the programs of this machine, in place of a real one.
 //! Stand-ins contain this binary under names such as `redis-server` or `grep`. Our helper pods
 //! start it with a hidden first argument such as `__pause`.
 

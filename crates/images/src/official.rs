@@ -1,5 +1,5 @@
-//! Builds stand-ins for the official Redis and Valkey images. A *stand-in* runs when the real image
-//! is not available. These are made from a Redis server of this machine.
+//! Builds stand-ins for the official Redis and Valkey images. They are made from a Redis server of
+//! this machine.
 //!
 //! In a stand-in, the entry point and `redis-server` are this program (see `multicall`), which
 //! imitates the image's behaviour and then starts the real server. Empty marker files tell it which

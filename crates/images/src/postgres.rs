@@ -1,5 +1,4 @@
-//! Builds a stand-in for the official PostgreSQL image. A *stand-in* runs when the real image is
-//! not available. This one is made from this machine's PostgreSQL.
+//! Builds a stand-in for the official PostgreSQL image. It is made from this machine's PostgreSQL.
 //!
 //! Scenarios start it for applications that need a database.
 

@@ -1,8 +1,7 @@
 //! Gets real images from the cache, from this machine's Docker or from their registries.
 //!
 //! Each image is pulled once per run, however many containers use it. After a failed pull, the
-//! parent module decides whether a *stand-in* runs, which is made from the programs of this
-//! machine.
+//! parent module decides whether a stand-in runs.
 
 use super::{Image, PATH, base_image, built};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage, json::text};

@@ -1,7 +1,5 @@
 //! Adapts the Redis stand-in to the settings in the manifests: finds the Redis version that they
 //! need, and turns off a setting that this machine's build lacks.
-//!
-//! The *stand-in* is a Redis of this machine that runs when the real image is not available.
 
 use super::Programs;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};

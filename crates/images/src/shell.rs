@@ -1,5 +1,4 @@
-//! Builds stand-ins for images that are used only for their shell, such as `debian` or `busybox`. A
-//! *stand-in* runs when the real image is not available.
+//! Builds stand-ins for images that are used only for their shell, such as `debian` or `busybox`.
 //!
 //! This machine's shell runs instead, with this machine's BusyBox if the image is based on BusyBox.
 //! BusyBox is one program that contains many tools, which it calls *applets*.

@@ -1,5 +1,4 @@
-//! Lists the directories and files that every stand-in has, whatever its programs are. A *stand-in*
-//! is an image that is made from the programs of this machine, and runs in place of a real one.
+//! Lists the directories and files that every stand-in has, whatever its programs are.
 
 use std::path::{Component, Path, PathBuf};
 

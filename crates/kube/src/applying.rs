@@ -2,8 +2,8 @@
 //!
 //! Several scenarios may share the cluster, so objects get the scenario's own names. They are
 //! applied in dependency order. Anything that the cluster cannot run or does not enforce is
-//! recorded in [`Applied`], often as an assumption: a known difference between the test and a real
-//! deployment. Objects that belong to other users of the cluster are never overwritten.
+//! recorded in [`Applied`], often as an assumption. Objects that belong to other users of the
+//! cluster are never overwritten.
 //!
 //! `cluster.info.lent` is the existing namespace to which `--namespace` confines the run, if any.
 

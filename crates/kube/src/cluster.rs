@@ -3,9 +3,7 @@
 //! A [`Source`] creates or finds the cluster, [`reach`] connects to it, and [`Cluster::clear`]
 //! deletes the run's objects at the end.
 //!
-//! The journal is a file of pending cleanups, which the `clean` command performs if the run is
-//! killed. A stand-in is an image that is built from programs of this machine and replaces a real
-//! one. A fixture is a stand-in that runs one of our example programs.
+//! A fixture is a stand-in that runs one of our example programs.
 
 use super::{
     access::Access,

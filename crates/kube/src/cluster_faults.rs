@@ -2,9 +2,8 @@
 //! storage class.
 //!
 //! Only a scenario that has the cluster to itself may cause them. Before each change, its repair is
-//! written to the journal, a file from which the `clean` command undoes the change if the run is
-//! killed. A [`Debt`] is the id of such an entry: the journal `owes` the repair until it is
-//! `healed`.
+//! written to the journal. A [`Debt`] is the id of such an entry: the journal `owes` the repair
+//! until it is `healed`.
 
 use super::{
     error::cluster_failure,

@@ -1,8 +1,8 @@
 //! Makes images available on the cluster, and finds out which ones it cannot run.
 //!
 //! If the run created the cluster, it controls the nodes (`info.nodes` is set) and imports images
-//! into them. Some images are replaced by a stand-in, which is an image built from programs of this
-//! machine. A fixture is a stand-in that runs one of our example servers.
+//! into them. Some images are replaced by a stand-in. A fixture is a stand-in that runs one of our
+//! example servers.
 //!
 //! On an existing cluster, each image is tried once per run with a probe pod.
 

@@ -1,9 +1,8 @@
 //! A Kubernetes cluster as a target: real API server, scheduler, kubelets; each scenario in
 //! namespaces of its own.
 //!
-//! A target is the environment in which a test scenario runs. `source` provides the cluster,
-//! `cluster` holds what all scenarios of a run share, and `scenario` implements the `Target` trait.
-//! `guest` lists what may be applied to a cluster that others use.
+//! `source` provides the cluster, `cluster` holds what all scenarios of a run share, and `scenario`
+//! implements the `Target` trait. `guest` lists what may be applied to a cluster that others use.
 //! `journal` records how to undo each change, so that `repair` can clean up after a killed run.
 //!
 //! `Given`, `Healing`, `Mended` and `mend_all` are earlier names that stay for compatibility.

@@ -1,8 +1,7 @@
 //! Controls the nodes of kind and k3d, which are containers in this machine's Docker.
 //!
 //! Through the `docker` command, it powers nodes off, loads packet filters on them, and runs
-//! commands there. The run's journal is the file that records how to undo
-//! such faults; the command `clean` reads it after a killed run.
+//! commands there.
 
 use super::{
     error::cluster_failure,

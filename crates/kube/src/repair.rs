@@ -1,8 +1,7 @@
 //! Cleans up after killed runs, for the command `clean`.
 //!
-//! Before a run changes a cluster, it writes the way to undo the change into a file, its journal.
-//! This module applies those entries, newest first: it undoes the faults, then deletes what the run
-//! created.
+//! This module applies the entries of their journals, newest first: it undoes the faults, then
+//! deletes what the run created.
 
 use super::{
     cluster::delete_run_objects,

@@ -1,8 +1,7 @@
 //! Stubs that replace the local target on systems other than Linux.
 //!
-//! The *local target* makes this machine a cluster whose pods are processes in Linux namespaces. On
-//! other systems every run goes to Docker instead. The stubs have the same names as the items for
-//! Linux, and only let the rest of the program compile.
+//! On those systems every run goes to Docker instead. The stubs have the same names as the items
+//! for Linux, and only let the rest of the program compile.
 
 /// Stubs for the local cluster.
 pub mod control {

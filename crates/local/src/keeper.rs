@@ -1,10 +1,9 @@
 //! The keeper process: owns the user namespace and the run directory, starts the node, and cleans
 //! up when the node or the outer process is gone.
 //!
-//! A run on the local target, which imitates a cluster on this machine, has three processes. The
-//! user starts the outer process, which starts the keeper, which starts the node. The node is the
-//! process in which the tests and all pods run. The keeper stays outside the node's PID namespace,
-//! so it survives when everything in that namespace is killed.
+//! A run on the local target has three processes. The user starts the outer process, which starts
+//! the keeper, which starts the node. The keeper stays outside the node's PID namespace, so it
+//! survives when everything in that namespace is killed.
 //!
 //! To sweep is to remove the run directories that killed keepers have left behind.
 

@@ -1,6 +1,6 @@
 //! This machine as a cluster: pods are processes in namespaces of their own.
 //!
-//! This is the local target, one of the environments in which a scenario can run its manifests.
+//! This is the local target.
 //!
 //! The modules `node` and `keeper` enter the Linux namespaces in which everything runs. `runtime`
 //! creates sandboxes, networks and processes, and knows nothing of Kubernetes. `control` is the API

@@ -1,9 +1,9 @@
 //! Creates, locks and removes the directory of a run, and sweeps up the directories of killed runs.
 //!
-//! A run on this machine keeps its files in its run directory. The keeper is the helper process
-//! that owns that directory. The directory is in use exactly as long as its `lock` file is locked,
-//! and the kernel releases that lock when the keeper dies, however it dies. All run directories
-//! share a parent, the base, which has a `lock` file of its own.
+//! A run on this machine keeps its files in its run directory. The keeper owns that directory. The
+//! directory is in use exactly as long as its `lock` file is locked, and the kernel releases that
+//! lock when the keeper dies, however it dies. All run directories share a parent, the base, which
+//! has a `lock` file of its own.
 
 use nix::{
     fcntl::{Flock, FlockArg},

@@ -1,8 +1,4 @@
 //! The arguments that the node process was started with, for the code that runs in it.
-//!
-//! On the local target, which imitates a cluster on this machine, the node is the process in which
-//! the tests and all pods run. It is started by the keeper, a helper process that cleans up after
-//! it.
 
 use std::{
     path::{Path, PathBuf},

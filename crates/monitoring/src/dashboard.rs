@@ -2,8 +2,7 @@
 //! check monitoring.
 //!
 //! A dashboard is either in a ConfigMap, or in the file at [`DASHBOARD_FILE`]. That path comes from
-//! the specification of a built-in system, which is one of the designs whose scenarios ship with
-//! this program.
+//! the specification of a built-in system.
 
 use super::{Selector, promql::LabelCondition};
 use redis_conformance_manifest::{ManifestSet, Place, json::list, pointer};

@@ -1,9 +1,8 @@
 //! The measurements of the events that take Redis to a limit: `power-cut`, `memory-full`,
 //! `disk-full` and `restart-at-capacity`.
 //!
-//! An event is a kind of failure that a run injects. It records these numbers, and
-//! `check::capacity` judges them. If the full data set is too large for the test, the run loads
-//! only a *sample* and scales the measurements up.
+//! Each event records these numbers, and `check::capacity` judges them. If the full data set is too
+//! large for the test, the run loads only a *sample* and scales the measurements up.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,7 @@
 //! Works out from a series of polls how an action affected Redis, and when Redis was healthy again.
 //!
 //! An *action* is a scenario step whose effect is not known in advance, such as a Redis command or
-//! a shell script from a runbook. The caller does the polling and passes in each result as a
-//! *view*: the state of all *members*, which are the Redis and Sentinel containers.
+//! a shell script from a runbook. The caller does the polling and passes in each result as a view.
 
 use super::view::{HealthView, Member};
 use std::{

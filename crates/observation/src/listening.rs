@@ -3,7 +3,7 @@
 //! An application listens if it has a connection that is blocked waiting for a job, or that is
 //! subscribed to a channel. A *pop* is any command that takes a job from a list, a sorted set or a
 //! stream. The samples come from `CLIENT LIST`. They are plain data, and are saved as part of the
-//! observation, which is the record of a whole run.
+//! observation.
 
 use redis_conformance_manifest::{ObjectKey, compose::Restart};
 use serde::{Deserialize, Serialize};

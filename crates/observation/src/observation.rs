@@ -1,10 +1,7 @@
 //! The *observation*: everything that one run recorded while it injected an event, such as
 //! `pod-deleted`. It is plain data, so a saved observation can be checked again without a cluster.
 //!
-//! A *shard* is one master with its data. A *view* is the result of polling all Redis and Sentinel
-//! containers once. A *stand-in* replaces something that the test lacks: a local program runs in
-//! the place of an image that cannot be pulled, or a local storage class in the place of the
-//! user's. An *open login* is a way to use a password-protected Redis without its password.
+//! An *open login* is a way to use a password-protected Redis without its password.
 
 use super::{
     listening::ListeningRecord,

@@ -1,7 +1,4 @@
 //! The results of checking an observation: the fate of the data, and the symptoms that were found.
-//!
-//! An *event* is a failure that a run injects, such as `pod-deleted`, and the *observation* is
-//! everything that the run recorded. A *symptom* says what went wrong, but not why.
 
 use super::view::HealthProblem;
 use serde::{Deserialize, Serialize};

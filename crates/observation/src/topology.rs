@@ -1,8 +1,7 @@
 //! Works out from one poll which Redis is master, and which problems keep the deployment from being
 //! healthy.
 //!
-//! The result of a poll is a `HealthView`. Each Redis or Sentinel container in it is a *member*,
-//! and a *monitor* is one Sentinel's report on one master. The types are defined in `view`.
+//! The result of a poll is a `HealthView`. The types are defined in `view`.
 
 use super::view::{
     ClusterNode, HealthProblem, HealthView, Member, MemberState, MonitoredMaster, ProblemKind,

@@ -2,7 +2,7 @@
 //!
 //! A deployment here is a group of Redis and Sentinel containers that belong together. Each poll
 //! produces one *view*, and each container in it is called a *member*. Views are plain data, and
-//! are saved as part of the observation, which is the record of a whole run.
+//! are saved as part of the observation.
 
 use redis_conformance_manifest::ClusterHost;
 use serde::{Deserialize, Serialize};

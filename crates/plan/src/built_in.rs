@@ -1,9 +1,6 @@
 //! Defines how a built-in system describes itself to the code that runs scenarios.
 //!
-//! A built-in system ships with this tool: example manifests, and features with the guarantees that
-//! a document makes about them. A mutant is a deliberate mistake in the manifests, which a
-//! guarantee must notice. The "generic features" are those that apply to any Redis. The
-//! descriptions are in `crates/systems/src/`, and the command line passes their list down.
+//! The descriptions are in `crates/systems/src/`, and the command line passes their list down.
 
 use crate::{
     example_server::ExampleServer,

@@ -9,10 +9,10 @@
 //! A `Mutant` in `mutants/` is a deliberate mistake in the manifests, under which a named guarantee
 //! must fail. It shows that the scenarios notice the mistake.
 //!
-//! A built-in system is one that ships with this tool. `BuiltIn` in `built_in.rs` declares all that
-//! other code may ask of one. The command line passes their list as `BuiltIns`, so this crate
-//! names no particular system. `example_server.rs` runs this program in the place of an
-//! application. `config_file/` reads the file in which users declare their own systems.
+//! `BuiltIn` in `built_in.rs` declares all that other code may ask of a built-in system. The
+//! command line passes their list as `BuiltIns`, so this crate names no particular system.
+//! `example_server.rs` runs this program in the place of an application. `config_file/` reads the
+//! file in which users declare their own systems.
 
 pub mod built_in;
 pub mod config_file;

@@ -1,8 +1,8 @@
 //! Copies images from the Docker on this machine into the cache, such as those that were built
 //! here. It runs the `docker` client, because that knows how to reach the daemon.
 //!
-//! Docker may also hold stand-ins: images that were built from programs of this machine, under the
-//! name of the image that they replace. A stand-in is never taken for the real image.
+//! Docker may also hold stand-ins, under the name of the image that they replace. A stand-in is
+//! never taken for the real image.
 
 use super::{ImageError, Store, digest::Digest, reference::CheckedImageRef, store::ImageRecord};
 use serde_json::Value;

@@ -1,9 +1,5 @@
 //! Groups the scenarios that did not pass by their cause, so that each cause is reported once,
 //! however many guarantees it breaks. This module renders nothing.
-//!
-//! A guarantee is a promise about a system, with an id such as `HA-2`, that one or more scenarios
-//! test. A scenario is "blocked" if it failed because of a fault that its guarantee is not about. A
-//! [`Standing`] is the status of a guarantee or scenario, such as "holds" or "violated".
 
 use super::{
     mark::OutcomeMark,

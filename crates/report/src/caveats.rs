@@ -1,9 +1,8 @@
 //! Collects the caveats of a passing verdict: assumptions, retries, refuted claims of a document,
 //! and the use of our example servers. This module renders nothing.
 //!
-//! A "document" is the text that a system's guarantees were taken from. "Our example" is the
-//! deployment that this tool ships for a built-in system. The section "Not asked" lists the members
-//! that a step left out when it queried the servers.
+//! "Our example" is the deployment that this tool ships for a built-in system. The section "Not
+//! asked" lists the members that a step left out when it queried the servers.
 
 use redis_conformance_manifest::Remark;
 use redis_conformance_verdicts::{Guarantee, NoteKind, Outcome, ScenarioResult, Verdict};

@@ -1,5 +1,5 @@
 //! Reports which sections of the user's Markdown documents are covered by a guarantee, in words and
-//! as JSON. A guarantee is a promise about a system that scenarios test.
+//! as JSON.
 
 use super::style::plural;
 use redis_conformance_plan::spec::{Coverage, Markdown, Section};

@@ -1,8 +1,8 @@
 //! Renders a numbered finding for a terminal: its title, text, source excerpt, evidence and fix.
 //!
-//! A finding is a problem that a check or a test found in the manifests. [`Reported`] is a finding
-//! together with its "system", the name that the user gave to those manifests. Findings with the
-//! same fault, such as in several overlays, form a [`FindingGroup`] and share one number.
+//! [`Reported`] is a finding together with its "system", the name that the user gave to those
+//! manifests. Findings with the same fault, such as in several overlays, form a [`FindingGroup`]
+//! and share one number.
 
 use super::{
     shared::{self, FindingGroup, FindingNumbers},

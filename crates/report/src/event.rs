@@ -1,8 +1,7 @@
 //! The events that the executor sends to a progress display while a run goes on.
 //!
-//! A run has one or more rounds of scenarios. A scenario tests either a guarantee, which is a
-//! promise about a system, or a "survival event", such as a deleted pod. A mutant is a copy of the
-//! manifests with a deliberate mistake, which the scenarios should notice.
+//! A run has one or more rounds of scenarios. A scenario tests either a guarantee or a "survival
+//! event", such as a deleted pod.
 
 use redis_conformance_base::wait::Waiting;
 use redis_conformance_manifest::Place;

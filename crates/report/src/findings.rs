@@ -2,9 +2,7 @@
 //! commands, as a GitLab Code Quality report or as SARIF.
 //!
 //! The results come from `verify` (a run), `check` (a prediction) or `gate` (a comparison of two
-//! versions). A "finding" is something that a rule found in the manifests. A "problem" is one
-//! numbered entry of the report, which groups the findings and failures with one cause. A "system"
-//! is a set of manifests under the name that the user gave.
+//! versions).
 
 use super::{
     Compared, Predicted, RunReport,

@@ -1,8 +1,7 @@
 //! Renders the result of the `fix` command as text or JSON: the fixes, their diff, the findings
 //! that remain, and the verdicts before and after.
 //!
-//! `fix` edits the manifests to remove findings, which are the problems that the tool found in
-//! them, and tests the manifests again.
+//! `fix` edits the manifests to remove findings, and tests the manifests again.
 
 use super::{Format, Paint, Style, diagnostic, escape_ci_commands, json, style::plural, survival};
 use redis_conformance_verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};

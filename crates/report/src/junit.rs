@@ -2,8 +2,7 @@
 //! for each feature, and a test case for each scenario.
 //!
 //! A scenario tests a guarantee of a system, or whether a Redis survives an event such as a deleted
-//! pod. A "finding" is something that a rule found in the manifests. A "problem" is one numbered
-//! entry of the report, which groups the findings and failures with one cause.
+//! pod.
 
 use super::{
     Compared, Predicted, RunReport, Style,

@@ -1,8 +1,5 @@
 //! Renders the result of the `list` command: the deployments with a Redis that were found in the
 //! user's files. The report of `check` describes a deployment in the same way.
-//!
-//! A deployment is one set of manifests, such as a Helm chart or a Kustomize overlay. It is not the
-//! Kubernetes kind of that name.
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json};
 use redis_conformance_base::redact::Redactor;

@@ -1,8 +1,7 @@
 //! The symbol, word and colour that show an outcome. The terminal and the HTML report share them.
 //!
-//! The outcome is that of a scenario, of a guarantee (a promise that scenarios test) or of a test
-//! event such as a deleted pod. A mark refines a [`Standing`], the status that the run computes, by
-//! what else the scenarios observed.
+//! The outcome is that of a scenario, of a guarantee or of an event. A mark refines a [`Standing`],
+//! the status that the run computes, by what else the scenarios observed.
 
 use super::style::Paint;
 use maud::{Markup, html};

@@ -1,8 +1,7 @@
 //! Renders a run as [Cucumber Messages](https://github.com/cucumber/messages), one JSON object per
 //! line, which Cucumber's reporting tools read.
 //!
-//! A guarantee is a promise about a system, written as a Gherkin `Rule`. A document is the list of
-//! the guarantees of one feature.
+//! A document is the list of the guarantees of one feature.
 //!
 //! The protocol describes a scenario three times: as a node of a Gherkin document, as a "pickle"
 //! (the scenario compiled for running) and as a test case. These refer to each other by ids, which

@@ -1,9 +1,8 @@
 //! Renders the part of the `mutate` report that is about a user's own manifests.
 //!
 //! A mistake is a common misconfiguration that `mutate` makes on purpose in a copy of the
-//! manifests. A guarantee is a Gherkin `Rule` that the manifests should satisfy, and a system is
-//! one set of manifests. The report shows which mistakes make each guarantee fail ("turn it red"),
-//! and which mistakes no guarantee notices.
+//! manifests. The report shows which mistakes make each guarantee fail ("turn it red"), and which
+//! mistakes no guarantee notices.
 
 use super::{
     Style,

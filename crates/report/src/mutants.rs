@@ -1,8 +1,7 @@
 //! Renders the result of `mutate` (mutation testing) as a table or as JSON.
 //!
-//! A mutant is a deliberate mistake in the manifests. It is killed if a guarantee fails under it,
-//! and survives otherwise. It is stillborn if the run stops before the guarantee is tested. The
-//! baseline is the run of the unchanged manifests.
+//! A mutant is killed if a guarantee fails under it, and survives otherwise. It is stillborn if the
+//! run stops before the guarantee is tested.
 //!
 //! This file shows the mutants of the built-in examples. `mistakes.rs` shows the general mistakes
 //! that are made in a user's own manifests.

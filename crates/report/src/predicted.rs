@@ -1,9 +1,7 @@
 //! Renders the result of `check`, which applies the rules to manifests without running anything.
 //!
-//! A finding is an error or warning at one location. A fault is a group of findings that differ
-//! only in their object and location, and is shown once. A deployment is one set of manifests, such
-//! as a chart or a Kustomize overlay; findings call it their `system`. A report is short unless
-//! `-v` is given.
+//! A fault is a group of findings that differ only in their object and location, and is shown once.
+//! Findings call their deployment `system`. A report is short unless `-v` is given.
 
 use super::{
     Format, ListedDeployment, Paint, Style,

@@ -4,9 +4,6 @@
 //! A problem is one thing to fix; `problems.rs` builds them. Its sources are the failed scenarios
 //! and the findings that have this one cause. It is shown as a heading and rows with a label, such
 //! as `seen`, `log`, or `again` for the command that repeats the test.
-//!
-//! A scenario or guarantee is blocked if a fault that it is not about kept it from being tested.
-//! For example, a Redis that does not start blocks a guarantee about failover.
 
 use super::{
     RunReport, Style,

@@ -4,10 +4,8 @@
 //! rule. Each of these is a *source*. The sources of one cause are merged into one problem with one
 //! number, which all report formats share. This module renders nothing.
 //!
-//! A finding is an error or warning about the manifests, from a diagnostic rule or from a step of a
-//! scenario. A guarantee is a requirement that scenarios test, and a system is one set of
-//! manifests. The lifetime `'v` borrows from the `Verdict`, and `'g` from the guarantees and
-//! findings in `ProblemInputs`.
+//! The lifetime `'v` borrows from the `Verdict`, and `'g` from the guarantees and findings in
+//! `ProblemInputs`.
 
 use super::{
     causes::{Reason, cause_text, mask_numbered_words, reasons, sorted_guarantees},

@@ -1,5 +1,5 @@
 //! Shows a reviewer how a change edits the Gherkin `Rule`s, each of which states a guarantee. This
-//! is part of the report of `gate`, which compares two versions of a project.
+//! is part of the report of `gate`.
 
 use redis_conformance_verdicts::change::{EditKind, RuleEdit};
 

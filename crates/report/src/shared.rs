@@ -1,7 +1,7 @@
 //! Groups findings that describe the same fault, so that a report shows the fault once.
 //!
-//! A finding is an error or warning about one object (its subject) in one set of manifests (its
-//! system). Variants of the manifests and sibling services often repeat a fault.
+//! A finding's subject is the object that it is about. Variants of the manifests and sibling
+//! services often repeat a fault.
 
 use redis_conformance_manifest::Place;
 use redis_conformance_verdicts::Reported;

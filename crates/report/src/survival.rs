@@ -5,9 +5,6 @@
 //! - A `Survival` is one repetition of the test of one event.
 //! - An `Outcome` sums up all repetitions of that event. Its field `worst` is the worst `Survival`.
 //! - `Survivals` has the `Outcome` of each event for one Redis.
-//!
-//! A `Fate` says what became of the writes. A `Standing` says whether the scenario passed; it is
-//! `Broken` if the test itself failed.
 
 use super::{
     RunReport, Style,

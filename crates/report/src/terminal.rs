@@ -1,10 +1,6 @@
 //! Renders the final report of `verify` for a terminal: the counts, what to fix first, the
 //! guarantees, and the verdict last. `render` lists the sections in order.
 //!
-//! A guarantee is a Gherkin `Rule` with its scenarios, and its `Standing` is its result. A document
-//! is the feature that holds the guarantees, and a system is the set of manifests under test. An
-//! event is a built-in disruption, such as a deleted pod.
-//!
 //! The report has three kinds of side information: a *note* is a message from one scenario, a
 //! *remark* is about the whole run, and a *caveat* limits what a verdict proves.
 

@@ -1,9 +1,5 @@
 //! The categories of rules. A rule's category decides for which uses of Redis (cache, queue or
 //! store) its findings matter, and in which order they are listed and fixed.
-//!
-//! A rule detects one cause of failures and reports it as a finding. An event is a disruption, such
-//! as a deleted pod. `check` is the command that only reads the manifests, and `fix` the one that
-//! repairs them.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Category {

@@ -2,7 +2,7 @@
 //! hold the data of another program.
 //!
 //! The rules use this to name such a claim in a finding, or to mount it in a fix. [`ManifestFacts`]
-//! is their view of the manifests, and a `Server` is a Redis or Sentinel container in them.
+//! is their view of the manifests.
 
 use crate::ManifestFacts;
 use redis_conformance_base::products;

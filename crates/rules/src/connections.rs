@@ -1,12 +1,8 @@
 //! The rules about the connections of applications to Redis.
 //!
 //! The manifests can predict each fault, and a run tries each connection. This file combines the
-//! prediction and the attempts into a draft, which is a finding without a severity yet. The rules
-//! share that code, so their constants hold only texts, and take empty defaults for all other
-//! fields.
-//!
-//! An observation is the record of a run. A dial holds the parameters with which a test client
-//! makes the application's connection. A [`FactSource`] says how certain a fact is.
+//! prediction and the attempts into a draft. The rules share that code, so their constants hold
+//! only texts, and take empty defaults for all other fields.
 
 use crate::{
     Category, CauseRule, ManifestFacts, causes::clients_cannot_connect, draft::FindingDraft,

@@ -3,9 +3,6 @@
 //! One fault often shows as several symptoms: a Redis that crash-loops also leaves its replicas
 //! without a master. Only the *root* symptom gets a finding, and its *effects* become evidence.
 //!
-//! The event is the disruption that a run injects. A view is the state of the deployment at one
-//! moment, and a member is one Redis or Sentinel container in it.
-//!
 //! Some symptoms are *health problems*, such as a pod that is not ready, and `problem()` returns
 //! them. The others are *outcomes* of the event, such as lost writes or a failover that did not
 //! happen.

@@ -1,11 +1,5 @@
 //! Gives a rule one symptom, with the parts of the observation and of the manifests that it
 //! concerns.
-//!
-//! An *observation* is the record of one run, in which an *event* such as a pod deletion is
-//! injected. A *symptom* is something that went wrong in it. A *shard* is one master with its data.
-//!
-//! A *view* is the state of the deployment at one moment, and a *member* is one Redis or Sentinel
-//! container in a view. A *server* is that container as the manifests describe it.
 
 use crate::{ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{

@@ -1,7 +1,5 @@
 //! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and
 //! findings both report this diagnosis.
-//!
-//! A stand-in is a program of this machine that runs in the place of an image.
 
 use super::{
     logs::message,

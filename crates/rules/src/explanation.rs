@@ -1,8 +1,5 @@
 //! The value that a rule returns when it applies: the cause, the line to edit, the fix, and how
 //! each fact is known. A rule builds it with the methods here, and it then becomes a finding.
-//!
-//! A rule detects one cause of failures in a Redis deployment. An event is a disruption, such as a
-//! deleted pod.
 
 use crate::{logs, severity::FindingImpact};
 use redis_conformance_manifest::{FactSource, Object, Place, roles::Server};

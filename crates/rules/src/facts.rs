@@ -1,8 +1,5 @@
 //! Looks up objects, settings and scripts in the manifests for the rules, and the line on which
-//! each stands. A *server* is a Redis or Sentinel container as the manifests describe it.
-//!
-//! A *member* is such a container as a run saw it, and a *shard* is one master with its data. An
-//! *observation* is the record of a run.
+//! each stands.
 
 use crate::logs;
 use redis_conformance_manifest::{

@@ -1,11 +1,7 @@
 //! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
 //!
-//! An observation is the record of one run, and a symptom is something that went wrong in it, such
-//! as lost writes. A `CauseRule` that applies returns an `Explanation`. That becomes a
-//! `FindingDraft`, which is weighed by what the Redis is used for and then reported as a `Finding`.
-//!
-//! An event is the disruption that the run injected, such as a deleted pod. A sign is something odd
-//! that need not have done harm, such as a failed hook. A hint is a finding of minor importance.
+//! A `CauseRule` that applies returns an `Explanation`. That becomes a `FindingDraft`, which is
+//! weighed by what the Redis is used for and then reported as a `Finding`.
 //!
 //! Many rules can also predict their cause from the manifests alone (`checks/`), and propose edits
 //! that remove it (`repairs/`). A rule reads only data: `ManifestFacts` and a `SymptomContext`. It

@@ -1,7 +1,4 @@
 //! Writes the documentation of each rule, for the `explain` command.
-//!
-//! A rule detects one cause of failures in a Redis deployment. In the text, `check` and `fix` are
-//! commands of this program.
 
 use crate::CauseRule;
 use redis_conformance_manifest::Vocabulary;

@@ -1,9 +1,8 @@
 //! The rule for an upgrade that gives new settings to one workload, and leaves another one running
 //! with the old settings.
 //!
-//! It reads an observation, the record of a run that upgraded from older manifests, and returns
-//! drafts, which are findings without a severity yet. So [`RULE`] holds only texts, and takes empty
-//! defaults for its other fields.
+//! It reads the observation of a run that upgraded from older manifests, and returns drafts. So
+//! [`RULE`] holds only texts, and takes empty defaults for its other fields.
 
 use crate::{
     CauseRule, ManifestFacts, connections::attempt_source, draft::FindingDraft,

@@ -1,9 +1,8 @@
 //! Tests the checker and the rules on the observations that `ci/record-survival` recorded.
 //!
-//! An observation is the record of one event, such as a deleted pod, on one set of manifests. The
-//! checker (`observation::check`) finds its symptoms and its fate, which is the outcome for the
-//! writes. The rules (`diagnose`) turn the symptoms into findings. `super::check` is another
-//! function: it predicts findings from the manifests alone, as the command `check` does.
+//! The checker (`observation::check`) finds the symptoms and the fate of each. The rules
+//! (`diagnose`) turn the symptoms into findings. `super::check` is another function: it predicts
+//! findings from the manifests alone, as the command `check` does.
 //!
 //! Each row of `CASES.tsv` has a set, an event, the allowed fates, the worst severity, the id of
 //! the worst finding, and a text on the line that this finding points at.

@@ -3,9 +3,8 @@
 //!
 //! The injected fault or a symptom accounts for most signs. Any other gets a finding of its own.
 //!
-//! An observation is the record of a run, and its `event` is the disruption that was injected, as
-//! opposed to a Kubernetes event. A symptom is something that went wrong. A view is the state of
-//! the deployment at one moment, and a member is one Redis or Sentinel container in it.
+//! The `event` of an observation is the disruption that was injected, as opposed to a Kubernetes
+//! event.
 
 use crate::{ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{Container, Place};

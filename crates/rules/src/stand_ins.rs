@@ -1,9 +1,8 @@
 //! Recognises failures that come from the stand-in for an image, and not from the manifests.
 //!
-//! If an image cannot be pulled, programs of this machine run in its place. Such a *stand-in* may
-//! lack a tool, a module or a setting that the image has. This file finds such a *gap* in logs and
-//! records it as an *assumption*: a known difference between the test run and production.
-//! `base::assumption` decides whether the failure then counts as "not tested".
+//! A stand-in may lack a tool, a module or a setting that the image has. This file finds such a
+//! *gap* in logs and records it as an assumption. `base::assumption` decides whether the failure
+//! then counts as "not tested".
 
 use crate::{causes::meant_setting, context::SymptomContext};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};

@@ -1,8 +1,8 @@
 //! The rule for manifests that cannot be read or applied. It finds the fields that the API server
 //! would refuse, and repairs them with the nearest valid value.
 //!
-//! A *finding* is a problem as the report shows it, and a [`Refusal`] is one refused field with the
-//! reason. `facts` describes the manifests from the view of one Redis.
+//! A [`Refusal`] is one refused field with the reason. `facts` describes the manifests from the
+//! view of one Redis.
 
 use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{

@@ -4,9 +4,7 @@
 //! The user may state the use in `redis-conformance.yaml`. Otherwise it is inferred from the
 //! clients and the settings, or it stays unknown.
 //!
-//! A *finding* is a problem as the report shows it, and a *draft* is a finding whose severity is
-//! still open. The draft's *impact* says how serious it is: a hint, a risk or a failure. An *event*
-//! is a fault that a run injects, such as a kill, and a *symptom* is what then went wrong.
+//! A draft's *impact* says how serious it is: a hint, a risk or a failure.
 
 use crate::{
     Category, ManifestFacts, category,

@@ -1,6 +1,5 @@
 //! Reports workers that do not listen again after a fault, or that could not be tested.
 //!
-//! A *worker* is a workload that listens to Redis: it blocks on a queue or subscribes to a channel.
 //! A run samples the connections of each worker before and after it injects a fault, and stores the
 //! samples in its observation. This file turns them into a finding for the report.
 

@@ -1,8 +1,8 @@
 //! Reads a runbook, a Markdown document with shell commands for operators. It extracts the `bash`
 //! blocks and the tables, each with file, line and heading.
 //!
-//! A block can be edited in memory, to fill in a placeholder or to make a mutant: a deliberately
-//! broken copy that a test must notice. No other part of the runbook code parses Markdown.
+//! A block can be edited in memory, to fill in a placeholder or to make a mutant. No other part of
+//! the runbook code parses Markdown.
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use redis_conformance_manifest::Place;

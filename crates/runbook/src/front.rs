@@ -1,8 +1,8 @@
 //! Offers the built-in `kubectl` to the user, at a path that works from any terminal of this
 //! machine. `verify --keep` prints that path.
 //!
-//! The built-in `kubectl` is this program under another name. It acts on a target, the environment
-//! in which a scenario's pods run. Otherwise only the shell blocks of runbooks use it.
+//! The built-in `kubectl` is this program under another name. It acts on a target. Otherwise only
+//! the shell blocks of runbooks use it.
 
 use super::{RunbookError, scope::ToolScope, server::ToolServer};
 use redis_conformance_manifest::LoadOptions;

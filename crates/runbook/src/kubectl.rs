@@ -2,9 +2,9 @@
 //! the name `kubectl`, `docker` or similar: by a shell block of a runbook, or by a user after
 //! `verify --keep`.
 //!
-//! The client sends its arguments over a Unix socket to the harness, the process that runs the
-//! scenario, and prints the answer. It does not interpret the arguments, so that parsing,
-//! formatting and refusing are all done in the harness.
+//! The client sends its arguments over a Unix socket to the harness, and prints the answer. It does
+//! not interpret the arguments, so that parsing, formatting and refusing are all done in the
+//! harness.
 
 use super::{
     tools::BuiltInTool,

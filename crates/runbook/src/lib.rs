@@ -1,11 +1,8 @@
 //! Runs runbooks as written: blocks of Markdown under bash, with a `kubectl` and a `docker` on
 //! their PATH that map to the target's verbs.
 //!
-//! A runbook is a document with shell commands for operators. The target is the environment in
-//! which the scenario's pods run, and its verbs are operations such as `apply` and `exec`.
-//!
 //! Each of these tools is a link to this program. It forwards its arguments over a Unix socket to
-//! the harness, the process that runs the scenario, and the harness runs the command on the target.
+//! the harness, which runs the command on the target.
 //!
 //! This crate gives no verdict. It returns a block's output and exit status to the calling step.
 

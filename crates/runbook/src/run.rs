@@ -2,8 +2,8 @@
 //! its output.
 //!
 //! The *built-in tools* come first on the block's PATH. They replace `kubectl`, `docker` and
-//! others, and act on the *target*: the environment in which the scenario's pods run. Each tool is
-//! a link to one program, which passes its call over a socket to a `ToolServer` in this process.
+//! others, and act on the target. Each tool is a link to one program, which passes its call over a
+//! socket to a `ToolServer` in this process.
 
 use super::{
     blocks::Block,

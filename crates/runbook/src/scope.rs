@@ -1,7 +1,6 @@
 //! Describes the part of a scenario that the shell commands of a runbook may act on.
 //!
-//! Those commands call built-in tools: replacements for `kubectl` and `docker` that act on the
-//! target, the environment in which the scenario's pods run.
+//! Those commands call built-in tools, which act on the target.
 
 use redis_conformance_manifest::{LoadOptions, ManifestSet, ObjectKey};
 use std::{

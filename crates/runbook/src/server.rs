@@ -2,8 +2,8 @@
 //! blocks of a runbook.
 //!
 //! It listens on a Unix socket in a private directory. Each call of a tool is one connection. The
-//! server runs the call's verb, such as `apply`, on the target: the environment in which the
-//! scenario's pods run. `wire.rs` describes the frames that both sides exchange.
+//! server runs the call's verb, such as `apply`, on the target. `wire.rs` describes the frames that
+//! both sides exchange.
 
 use super::{
     kubectl::short_path,

@@ -1,8 +1,5 @@
 //! The protocol between a built-in tool and the harness, over a Unix socket.
 //!
-//! A built-in tool (the client) replaces a program such as `kubectl` in the shell commands of a
-//! runbook. The harness is the process that runs the scenario, and executes the call.
-//!
 //! The client sends one line of JSON that describes the call. After that, both sides send frames.
 //! A frame is a tag byte, a length of four big-endian bytes, and that many bytes of content.
 

@@ -1,5 +1,4 @@
-//! Finds the files and folders of the repository that the Gherkin steps of a system refer to. A
-//! *system* is an entry of the config file, with manifests and feature files.
+//! Finds the files and folders of the repository that the Gherkin steps of a system refer to.
 //!
 //! A step can name a path in a file parameter, after `$REPOSITORY_ROOT` in a script, or as a word
 //! of a command.

@@ -1,8 +1,7 @@
 //! Detects a run that did not measure what the user asked for. Such a run must not pass.
 //!
-//! For example, `--max-outage` proves nothing if no event ran. An *event* is a disruption that a
-//! scenario injects, such as the deletion of a pod. A [`Case`] is one scenario on one system under
-//! test. A run may be split into *shards*, each of which runs a part of the cases.
+//! For example, `--max-outage` proves nothing if no event ran. A run may be split into *shards*,
+//! each of which runs a part of the cases.
 
 use super::{case::Case, selection::Subjects};
 use redis_conformance_verdicts::{Verdict, survival::Event};

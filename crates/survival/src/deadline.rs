@@ -3,9 +3,6 @@
 //! There is no fixed timeout. Each problem gets a deadline that follows from the probes and the
 //! Redis settings, and that moves whenever the deployment makes progress. Points in time are
 //! milliseconds since the run began.
-//!
-//! A *member* is one Redis or Sentinel container, and a *view* is the result of polling all members
-//! once. The *target* is the environment that runs the pods, such as a Kubernetes cluster.
 
 use redis_conformance_observation::{
     topology::election_ms,

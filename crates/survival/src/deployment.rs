@@ -1,9 +1,8 @@
 //! Polls the pods of a running deployment and asks each Redis and Sentinel for its state.
 //!
 //! A deployment here is not a Kubernetes `Deployment`. It is a group of Redis and Sentinel
-//! containers that belong together, and may span several workloads. A *server* is such a container
-//! as the manifests declare it, and a *member* is its instance in one pod. A poll returns a *view*,
-//! which has the state of all members. Compose services run as pods too.
+//! containers that belong together, and may span several workloads. Compose services run as pods
+//! too.
 
 use super::{
     Result, SurvivalError,

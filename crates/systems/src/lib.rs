@@ -1,14 +1,10 @@
 //! The register of built-in systems. Each folder holds the steps, example servers and mutants of
 //! one; the engine imports none.
 //!
-//! A built-in system is an example deployment that ships with this tool, together with the
-//! guarantees that its design document makes. The engine is the crates below this one, which
-//! run scenarios.
+//! The engine is the crates below this one, which run scenarios.
 //!
 //! In the code, a system is a `BuiltIn`, the constant `SYSTEM` in the `mod.rs` of its folder. Its
-//! guarantees are in `features/` and its manifests in `k8s/`, each in a folder of the same name. An
-//! example server is this program, started in the place of the system's application. A mutant is a
-//! deliberate mistake in the manifests, which a guarantee must detect.
+//! guarantees are in `features/` and its manifests in `k8s/`, each in a folder of the same name.
 //!
 //! The command line passes `BUILT_INS` to the engine, which uses only what `BuiltIn` declares.
 //! Only the root crate depends on this one, and no system may import another.

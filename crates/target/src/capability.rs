@@ -1,7 +1,6 @@
 //! The capabilities that a target may have, and the error for one that it lacks.
 //!
-//! A *target* is the environment that the manifests run in, such as a Kubernetes cluster. It
-//! detects a capability by trying it out. Nothing here depends on a particular target.
+//! A target detects a capability by trying it out. Nothing here depends on a particular target.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

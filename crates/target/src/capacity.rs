@@ -1,7 +1,7 @@
 //! Supports the faults that fill memory, fill a volume or cut the power.
 //!
-//! It has the types that a target (the environment that the manifests run in) provides for these
-//! faults, and measures how much data fits on this machine.
+//! It has the types that a target provides for these faults, and measures how much data fits on
+//! this machine.
 
 use super::{Capability, TargetError, Unsupported};
 use std::{

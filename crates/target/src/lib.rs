@@ -7,8 +7,6 @@
 //!
 //! The crates `local` and `kube` implement the trait, and `fake.rs` does so for unit tests. The crate
 //! `docker` runs the same command again inside one Linux container.
-//!
-//! A *client pod* is a pod that a run adds, so that it can reach Redis from inside the cluster.
 
 mod accepted;
 mod capability;

@@ -1,7 +1,7 @@
 //! Network links between pods, and the nftables rules that drop their packets.
 //!
-//! All targets (the environments that manifests run in) use this code to simulate partitions and
-//! packet loss. To *cut* a link is to make it lose packets, and to *heal* it is to stop that.
+//! All targets use this code to simulate partitions and packet loss. To *cut* a link is to make it
+//! lose packets, and to *heal* it is to stop that.
 
 use super::{Capability, Target, TargetError, Unsupported};
 use redis_conformance_manifest::{ObjectKey, json};

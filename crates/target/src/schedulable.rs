@@ -1,5 +1,4 @@
-//! Decides from their Node objects which nodes can run ordinary pods. All targets (the environments
-//! that manifests run in) use this code.
+//! Decides from their Node objects which nodes can run ordinary pods. All targets use this code.
 
 use redis_conformance_manifest::json;
 use serde_json::Value;

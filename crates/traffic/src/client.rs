@@ -3,10 +3,7 @@
 //! Each method of [`Client`] sends one request to the agent: Redis commands, a load, a workload, a
 //! read-back or an HTTP request. The agent runs it through the pod's own network.
 //!
-//! The agent is this program, started inside the pod. It answers each request with a series of
-//! records. A load repeats one command for a range of numbers, and a [`Tally`] counts its answers.
-//! A [`Workload`] is a plan of writes, and a [`Ledger`] lists each write with its outcome. The
-//! [`Target`] is the cluster that the pod runs on.
+//! A load repeats one command for a range of numbers, and a [`Tally`] counts its answers.
 
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,

@@ -1,8 +1,7 @@
 //! Compares a ledger with the data that was read back from Redis, key by key.
 //!
-//! A [`Ledger`] lists each write of the test clients with its outcome. It also holds their
-//! workloads: the plans of what they write. A workload's places are its databases and key patterns,
-//! and its seed is a number that marks the values that it writes.
+//! A [`Ledger`] holds the writes of the test clients and their workloads. A workload's places are
+//! its databases and key patterns, and its seed is a number that marks the values that it writes.
 
 use super::{
     Ledger, TrafficError, Write,

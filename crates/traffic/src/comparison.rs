@@ -1,7 +1,6 @@
 //! The result of comparing a ledger with the data in Redis.
 //!
-//! A ledger lists each write of the test clients with its outcome. Each acknowledged write is kept,
-//! lost or changed. A value that no client wrote is a phantom.
+//! Each acknowledged write is kept, lost or changed. A value that no client wrote is a phantom.
 
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};

@@ -1,7 +1,7 @@
 //! The address and login of a Redis. Passwords and keys are never printed.
 //!
-//! The connections are made by the agent, which is this program running inside a client pod. This
-//! file also converts an [`Endpoint`] to the form that is sent to the agent.
+//! The connections are made by the agent. This file also converts an [`Endpoint`] to the form that
+//! is sent to the agent.
 
 use super::agent::wire::{MasterRoute, RedisAddress, Tls, TlsSettings, TlsVerification};
 use redis::{ConnectionAddr, IntoConnectionInfo};

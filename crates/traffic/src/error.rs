@@ -1,9 +1,5 @@
 //! The errors of sending traffic and of comparing its results. They are problems of the test
 //! harness; an error reply from Redis is never one of them.
-//!
-//! The agent is this program running inside a client pod, and the target is the cluster that the
-//! pod runs on. A workload is a plan of writes. The ledger lists each write with its outcome, and
-//! is later compared with the data in Redis.
 
 use redis_conformance_target::TargetError;
 use std::time::Duration;

@@ -1,9 +1,8 @@
 //! Counts the writes that are kept, lost or changed while a comparison is made.
 //!
-//! A comparison checks the data in Redis against the ledger, which lists each write of the test
-//! clients. The writes are sent by the agent, a process in a client pod that follows a workload (a
-//! plan of writes). Each value carries the seed of its workload and the number of its write, so
-//! these two identify a write.
+//! A comparison checks the data in Redis against the ledger. The writes are sent by the agent,
+//! which follows a workload. Each value carries the seed of its workload and the number of its
+//! write, so these two identify a write.
 
 use super::{
     Write,

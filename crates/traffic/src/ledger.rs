@@ -1,10 +1,10 @@
 //! The *ledger*: every write that the test clients sent to Redis, each with its outcome (its
 //! `Fate`).
 //!
-//! The writes come from the *agent*, the program in the client pod. A *workload* here is not a
-//! Kubernetes object, but a plan of the writes that the agent is to send. After a fault, the module
-//! `compare` compares the ledger with the data in Redis. The ledger itself only checks that it has
-//! enough acknowledged writes for that comparison.
+//! The writes come from the agent. A *workload* here is not a Kubernetes object, but a plan of the
+//! writes that the agent is to send. After a fault, the module `compare` compares the ledger with
+//! the data in Redis. The ledger itself only checks that it has enough acknowledged writes for that
+//! comparison.
 
 use super::{
     Outage, TrafficError, Workload,

@@ -1,5 +1,4 @@
-//! The connection to one *agent*, over the agent's standard input and output. The agent is the
-//! program that runs in a client pod and talks to Redis on behalf of this process.
+//! The connection to one *agent*, over the agent's standard input and output.
 //!
 //! This process sends *requests*, and the agent answers each with a series of *records*, the last
 //! of which is `done`. Both are JSON, one per line. Several requests may run at once, so a

@@ -1,8 +1,7 @@
 //! Lists and calls the tools of MCP (Model Context Protocol) servers, as their real clients do.
 //!
 //! Scenarios use this to test an MCP server that depends on Redis. It uses the client of the `rmcp`
-//! crate, with a transport that sends each HTTP request through the *agent*: the program that
-//! `Client` runs in a client pod.
+//! crate, with a transport that sends each HTTP request through the agent.
 
 use super::{Client, HttpAnswer, HttpRequest, Limits, TrafficError};
 use futures::stream::{self, BoxStream, StreamExt as _};

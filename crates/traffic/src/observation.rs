@@ -2,10 +2,9 @@
 //! time.
 //!
 //! The result shows on one clock which server was master, which accepted writes, and which master
-//! the Sentinels reported. The *agent*, the program in the client pod, does the polling and sends
-//! its findings back as *records*. [`Client::observe`] takes an [`Observable`] for each server and
-//! returns the running [`Observing`]. [`Observing::stop`] collects the records into the finished
-//! [`Observation`].
+//! the Sentinels reported. The agent does the polling and sends its findings back as records.
+//! [`Client::observe`] takes an [`Observable`] for each server and returns the running
+//! [`Observing`]. [`Observing::stop`] collects the records into the finished [`Observation`].
 
 use super::{
     Client, Endpoint, TrafficError,

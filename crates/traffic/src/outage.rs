@@ -1,5 +1,5 @@
 //! Finds the outages in a *ledger*, the list of all writes that the test clients sent, from the
-//! writes that failed. All times come from the clock of the *agent*, the program in the client pod.
+//! writes that failed. All times come from the clock of the agent.
 //!
 //! The times in reports do not come from here but from `observation::outage`. That module also counts
 //! slow writes, and adds the waits for Kubernetes probes that a run skipped to save time.

@@ -1,8 +1,8 @@
 //! Relays a local TCP connection through the client pod.
 //!
-//! The *agent*, the program in that pod, opens the connection to Redis. The traffic therefore uses
-//! the pod's DNS resolver and goes through the cluster's Services and policies. Bytes travel to the
-//! agent as requests, and come back as *records*, the agent's answers.
+//! The agent in that pod opens the connection to Redis. The traffic therefore uses the pod's DNS
+//! resolver and goes through the cluster's Services and policies. Bytes travel to the agent as
+//! requests, and come back as records.
 
 use super::{
     Client, Endpoint, TrafficError,

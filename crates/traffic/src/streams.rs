@@ -6,8 +6,8 @@
 //! with `XACK`. Otherwise it was refused, or its result is *unknown* because no answer came. Data
 //! that Redis holds although no client wrote it is called a *phantom*.
 //!
-//! The writes come from the *agent*, the program in the client pod. If an agent died, it may have
-//! sent writes that it never reported.
+//! The writes come from the agent. If an agent died, it may have sent writes that it never
+//! reported.
 
 use super::{
     Write,

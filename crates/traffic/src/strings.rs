@@ -2,7 +2,7 @@
 //!
 //! The key must hold the value of the last acknowledged write, or that of a later write whose
 //! result is *unknown* because no answer came. A value that no client wrote is called a *phantom*.
-//! The writes come from the *agent*, the program in the client pod.
+//! The writes come from the agent.
 
 use super::{
     Write,

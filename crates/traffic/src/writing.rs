@@ -1,8 +1,8 @@
 //! Tracks a running *workload*, a series of test writes to Redis: its progress while it runs, and
-//! its *ledger* when it ends. The ledger lists every write with its outcome (its `Fate`).
+//! its *ledger* when it ends.
 //!
-//! The *agent*, the program in the client pod, does the writing and reports each write in a
-//! *record*. A background task, the *collector*, adds these reports to the ledger.
+//! The agent does the writing and reports each write in a record. A background task, the
+//! *collector*, adds these reports to the ledger.
 
 use super::{
     Client, Ledger, Planned, TrafficError, Workload, Write,

@@ -1,9 +1,7 @@
 //! The details that the result of a run (its *verdict*) gives with a violation: the fix, the
 //! citation, the lines to edit, and build errors that were repaired in a copy.
 //!
-//! A *guarantee* is a promise about the deployment, which scenarios test. Its *citation* is the
-//! section of a design document that states it. A *finding* is one reported problem, and a *rule*
-//! is a check of this program that finds the cause of a problem.
+//! The *citation* of a guarantee is the section of a design document that states it.
 
 use super::{
     Reported, ScenarioResult, Verdict,

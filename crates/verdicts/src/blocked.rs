@@ -1,8 +1,7 @@
 //! Marks and counts the guarantees that are *blocked*: they could not be tried because of another
 //! fault, such as a Redis that does not start.
 //!
-//! A *guarantee* is a promise about the deployment, which one or more scenarios test. A blocked
-//! guarantee fails the run as a violated one does, but reports list it separately.
+//! A blocked guarantee fails the run as a violated one does, but reports list it separately.
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,

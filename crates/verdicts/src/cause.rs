@@ -1,7 +1,7 @@
 //! The cause of a scenario that did not pass.
 //!
-//! One fault often makes the scenarios of several guarantees (promises about the deployment) fail.
-//! A report compares their causes, so that it shows such a fault only once.
+//! One fault often makes the scenarios of several guarantees fail. A report compares their causes,
+//! so that it shows such a fault only once.
 
 use super::{Outcome, ScenarioResult, Standing};
 use redis_conformance_manifest::Place;

@@ -1,9 +1,7 @@
 //! A *finding* is one problem that a report shows: its cause, the evidence, the line to edit and
 //! the fix.
 //!
-//! Most findings come from a *rule*, a check of this program that knows one cause. Others come from
-//! the failed step of a *guarantee*: a promise about the deployment, which Cucumber scenarios test.
-//! An *event* is a fault that a run injects.
+//! Most findings come from a rule. Others come from the failed step of a guarantee.
 
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::{ObjectKey, Place};

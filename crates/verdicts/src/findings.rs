@@ -1,9 +1,7 @@
 //! Collects the findings (reported problems) of a whole run. Findings with the same cause are
 //! merged, and errors come first.
 //!
-//! A scenario tests either a *guarantee*, a promise about the deployment, or an *event*, a fault
-//! such as a killed pod. The result of an event is a [`Survival`], and its *fate* says whether the
-//! acknowledged writes survived. A *system* is one set of manifests as the user named it.
+//! A scenario tests either a guarantee or an event.
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,

@@ -1,8 +1,7 @@
 //! Groups the results of scenarios by guarantee. The worst scenario decides the guarantee's status.
 //!
-//! A *guarantee* is a promise about the deployment: a Gherkin Rule with one or more scenarios. The
-//! *target* is the environment that they run in. A *side check* is a scenario that does less than
-//! the main one, such as reading the manifests instead of killing Redis.
+//! A *side check* is a scenario that does less than the main one, such as reading the manifests
+//! instead of killing Redis.
 
 use super::{Outcome, ScenarioResult, Verdict, finding::GuaranteeGap};
 use serde::Serialize;

@@ -7,9 +7,6 @@
 //! of its scenarios, and the worst one decides its status. A `Finding` is one problem with its
 //! evidence, the line to edit and the fix. A `Verdict` is the result of a whole run.
 //!
-//! A *system* is one set of manifests under test, and the *target* is the environment that it runs
-//! in. An *event* is a fault that a scenario injects to see whether the writes survive.
-//!
 //! Start with the types in this file, then read `exit.rs`, which gives an `Ending`: the `Exit` code
 //! and its reason. `limits.rs` checks outages and losses against the user's limits, and `change/`
 //! compares two verdicts for the command `gate`. `stored.rs` reads and writes results in the

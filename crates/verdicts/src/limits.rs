@@ -1,9 +1,5 @@
 //! Checks measured outages and losses against the user's limits: `--require`, `--max-outage` and
 //! `--max-loss`.
-//!
-//! An *event* is a fault that a run injects, such as a killed pod. A [`Survival`] is the result of
-//! one event on one Redis, and its *fate* says whether the acknowledged writes survived. A *shard*
-//! is one part of a run that is split over several machines.
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,

@@ -1,12 +1,10 @@
 //! The results of the command `mutate` for the guarantees that a team has written itself.
 //!
-//! A *guarantee* is a promise about the deployment, which scenarios test. A *general mistake*, such
-//! as turning persistence off, can be made in any manifests. `mutate` makes such mistakes one at a
-//! time. The results show which mistakes make each guarantee fail ("turn red"), and which mistakes
-//! no guarantee notices.
+//! `mutate` makes general mistakes, such as turning persistence off, one at a time. The results
+//! show which mistakes make each guarantee fail ("turn red"), and which mistakes no guarantee
+//! notices.
 //!
-//! The systems that are built into this program have *mutants* instead: faults that are made for
-//! one guarantee. The *baseline* is the run of the unchanged manifests.
+//! The built-in systems have mutants instead, each made for one guarantee.
 
 use super::{Ending, Exit, MutantResult, Mutation, finding::Finding};
 use serde::Serialize;

@@ -1,8 +1,6 @@
 //! The results of mutation testing, which checks that the tests can fail.
 //!
-//! A *guarantee* is a promise about the deployment, which scenarios test. A *mutant* is a
-//! deliberate fault in the manifests that breaks one guarantee. That guarantee must then fail,
-//! which "kills" the mutant.
+//! A mutant breaks one guarantee, which must then fail and so "kills" the mutant.
 
 use super::{Verdict, milliseconds};
 use serde::{Deserialize, Serialize};

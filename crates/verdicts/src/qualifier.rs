@@ -2,7 +2,7 @@
 //!
 //! A run records each way in which it differed from production as an [`Assumption`]. A
 //! [`Qualifier`] is the form of an assumption that a report shows beside the check mark of the
-//! scenario's *guarantee*, the promise that it tests.
+//! scenario's guarantee.
 //!
 //! A *member* is one of the things that a step should check, such as a server or a panel of a
 //! dashboard. It is *not asked* if the step could not check it.

@@ -1,5 +1,4 @@
-//! The ids of the rules that this module must recognise. A *rule* finds one cause of problems, and
-//! each finding that it makes carries its id.
+//! The ids of the rules that this module must recognise. Each finding carries the id of its rule.
 //!
 //! The rules in `crates/rules/src/` take these ids from here. This module goes by the id because it also reads
 //! stored reports, in which only the id says which rule made a finding.

@@ -1,8 +1,5 @@
 //! Records the events that other shards of a run test, so that this shard does not report them as
 //! missing.
-//!
-//! A *shard* is one part of a run that `--shard` splits over several machines. An *event* is a
-//! fault that a run injects, and a *system* is one set of manifests under test.
 
 use super::survival::Event;
 use std::collections::BTreeSet;

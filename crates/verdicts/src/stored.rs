@@ -1,8 +1,7 @@
 //! Reads and writes a scenario's result in version 1 of the JSON schema.
 //!
-//! A result may have a *gap*: the reason why the scenario did not try its whole guarantee (the
-//! promise that it tests). The schema has no field for the gap, so it is stored as an extra
-//! finding.
+//! A result may have a *gap*: the reason why the scenario did not try its whole guarantee. The
+//! schema has no field for the gap, so it is stored as an extra finding.
 //!
 //! `ScenarioResult` has `#[serde(remote = "Self")]`. Its derived code is therefore in the inherent
 //! functions `Self::serialize` and `Self::deserialize`, which the trait methods here call.

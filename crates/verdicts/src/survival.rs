@@ -1,8 +1,6 @@
 //! Records whether the acknowledged writes of a Redis survive each event, and why not.
 //!
-//! An *event* is a fault that a scenario injects, such as a killed pod. Its *fate* says what became
-//! of the writes, and writes *in flight* are those made during the event. Other scenarios test only
-//! *workers*: applications that must listen to Redis again after the event.
+//! Writes *in flight* are those made during the event. Some scenarios test only workers.
 //!
 //! Each scenario of an event yields one [`Survival`]. For reports, these are grouped by Redis into
 //! [`Survivals`], where the worst repetition stands for its event.

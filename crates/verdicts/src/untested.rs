@@ -1,7 +1,6 @@
 //! Adds "not tried" results to the report for each Redis that cannot run.
 //!
-//! The report has one *row*, a [`ScenarioResult`], for each Redis and each *event*: a fault such as
-//! a killed pod. A *system* is one set of manifests under test.
+//! The report has one *row*, a [`ScenarioResult`], for each Redis and each event.
 
 use super::{
     Outcome, ScenarioResult, Verdict,

@@ -1,8 +1,8 @@
 //! The results of *workers*: applications that wait for jobs or messages, and must listen to Redis
 //! again after a fault.
 //!
-//! The scenarios about workers add lines and findings to the result of an *event* (an injected
-//! fault). They do not change whether its writes count as survived.
+//! The scenarios about workers add lines and findings to the result of an event. They do not change
+//! whether its writes count as survived.
 
 use super::{Outcome, Verdict, rule_ids::WORKER_NOT_TESTED};
 use redis_conformance_observation::check::listening::ListeningResult;

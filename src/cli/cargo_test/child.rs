@@ -1,5 +1,5 @@
 //! Runs `verify` as a child process of a `cargo test` program, and passes each outcome to the test
-//! that waits for it. There is one such process for each target, the place where pods run.
+//! that waits for it. There is one such process for each target.
 
 use anyhow::Context as _;
 use redis_conformance_base::trust::Trust;

@@ -1,9 +1,8 @@
 //! Guarantees and events as tests of `cargo test`. One `verify` for each target serves all its
 //! tests.
 //!
-//! A guarantee is a Gherkin Rule with its scenarios. An event is a built-in disruption, such as
-//! `pod-deleted`. A target is where the pods run, such as `local` or `kind`. Each `verify` runs as
-//! a child process, and each test only waits for its outcome from that process.
+//! Each `verify` runs as a child process, and each test only waits for its outcome from that
+//! process.
 
 mod child;
 mod flags;

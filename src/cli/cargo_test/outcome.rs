@@ -1,8 +1,8 @@
 //! Turns the results of one test's scenarios into its outcome for `cargo test`: passed, incomplete
 //! or failed.
 //!
-//! A test covers one guarantee (a Gherkin Rule) or one event (a built-in disruption). Variants are
-//! scenarios that test a guarantee in an additional way, and they form a separate test.
+//! A test covers one guarantee or one event. Variants are scenarios that test a guarantee in an
+//! additional way, and they form a separate test.
 
 use redis_conformance_images::EXAMPLES_NEED_LINUX;
 use redis_conformance_report::{Format, RunReport, Style};

@@ -1,8 +1,5 @@
 //! Groups scenarios into the tests of `cargo test`, and sends a test's outcome to the test program
 //! once all its scenarios have finished.
-//!
-//! A [`Case`] is one scenario of one system under test. An [`Event`] is a built-in disruption, such
-//! as `pod-deleted`.
 
 use super::outcome::test_outcome;
 use crate::cli::target::TargetArgs;

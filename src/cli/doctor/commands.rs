@@ -1,5 +1,5 @@
 //! Derives from the checks of `doctor` which commands work on this machine, and what the others
-//! lack. A target is where the pods run.
+//! lack.
 
 use super::DoctorRow;
 use redis_conformance_base::{

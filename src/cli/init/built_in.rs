@@ -1,8 +1,7 @@
 //! Detects for `init` whether the repository holds one of the built-in systems.
 //!
-//! A built-in system is a deployment whose guarantees (Gherkin Rules) come with this program. Those
-//! guarantees cite sections of Markdown documents. This file finds such documents by their titles,
-//! and then the manifests that they describe.
+//! The guarantees of a built-in system cite sections of Markdown documents. This file finds such
+//! documents by their titles, and then the manifests that they describe.
 
 use super::{CommandError, DiscoveredRedis, links::ManifestLinks, manifests::SystemManifests};
 use anyhow::Context as _;

@@ -1,5 +1,4 @@
-//! Chooses the manifest files for the system that `init` adds to the config file. A system is a
-//! named deployment with its feature files.
+//! Chooses the manifest files for the system that `init` adds to the config file.
 //!
 //! A folder of plain manifests may hold alternative setups of Redis. The choice keeps the files
 //! that the user's documents apply and those of their applications, and leaves out the

@@ -1,9 +1,8 @@
 //! `init`: writes a config file and a first feature for a repository, also from its documents, and
 //! prints its CI job.
 //!
-//! The config file states the use of each Redis (cache, queue or store) and lists systems. A system
-//! is a named deployment with its Gherkin feature files. A built-in system is one whose features
-//! come with this program. The new feature file is about one Redis, called the example here.
+//! The config file states the use of each Redis (cache, queue or store) and lists systems. The new
+//! feature file is about one Redis, called the example here.
 
 mod built_in;
 mod choice;

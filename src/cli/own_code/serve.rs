@@ -3,7 +3,7 @@
 //!
 //! The test starts this program and sends calls to its standard input. The program runs one Gherkin
 //! scenario, whose last step answers those calls until the input ends. Replies go to standard
-//! output, together with remarks: notes on the run, such as that an image was replaced.
+//! output, together with remarks.
 
 use super::steps::{Scenario, Steps};
 use crate::cli::{

@@ -1,8 +1,5 @@
 //! The provider for Kubernetes clusters. It connects to an existing cluster or creates one with
 //! kind or k3d, and cleans up after the run.
-//!
-//! A provider creates the environment in which each scenario runs. The run's journal is a file that
-//! records the cleanup that is still due, in case the process is killed.
 
 use super::TargetArgs;
 use anyhow::{Context as _, anyhow};

@@ -1,7 +1,6 @@
 //! The provider for the target `local`, and the sources of images that the config file sets up.
 //!
-//! A provider creates the environment in which each scenario runs; here that is a simulated cluster
-//! on this machine. A stand-in is a program of this machine that runs in the place of an image.
+//! The environment of each scenario is a simulated cluster on this machine.
 
 use super::super::{CommandError, progress::send};
 use async_trait::async_trait;

@@ -1,7 +1,4 @@
 //! The flag `--target` and its companions, and the provider that runs scenarios on each target.
-//!
-//! A target is where the pods run: this machine, a Docker container or a Kubernetes cluster. Its
-//! provider creates a fresh environment there for each scenario.
 
 #[cfg(feature = "kube")]
 mod cluster;

@@ -1,7 +1,5 @@
 //! Prints, before `verify` starts anything, what follows from the manifests alone: the faults
 //! that the run is likely to find, and the obstacles that keep a part from being tested.
-//!
-//! A subject is one system or deployment under test.
 
 use crate::cli::output::print_error;
 use redis_conformance_images::{Programs, is_without_registries};

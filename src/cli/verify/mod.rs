@@ -1,12 +1,8 @@
 //! `verify`: tests manifests against guarantees and reports the result of each.
 //!
 //! This file has the flags, their validation and the selection of cases. `run` has the stages of a
-//! real run. The terms:
+//! real run. Two terms have a meaning of their own here:
 //!
-//! * A subject is a system or deployment under test, and a case is one Gherkin scenario on one
-//!   subject.
-//! * An event is a disruption, such as `pod-deleted`. A generic guarantee is one that is tested on
-//!   any manifests.
 //! * A comparison is a run that `gate` or `fix` has started to test one version of the manifests.
 //! * A mistake is an error in a feature file that `--dry-run` finds, such as an unknown step.
 

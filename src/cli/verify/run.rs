@@ -1,8 +1,5 @@
 //! The stages of `verify`, from its checked arguments to its exit code. Start at `VerifyArgs::run`.
 //!
-//! A subject is a system or deployment under test, and a case is one scenario on one subject. An
-//! event is a disruption, such as `pod-deleted`. A remark is a note in the report.
-//!
 //! Besides a user, two kinds of callers start `verify`, and they get messages instead of text:
 //! `gate` and `fix`, whose runs are called comparisons, and a `cargo test` program.
 

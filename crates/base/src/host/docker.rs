@@ -1,5 +1,4 @@
-//! Checks that Docker works, and that the kernel on which it runs has what kind and k3d need. A
-//! "target" is the environment that runs the manifests, which the user chooses with `--target`.
+//! Checks that Docker works, and that the kernel on which it runs has what kind and k3d need.
 
 use super::{
     Host, HostCheck, HostCheckStatus,

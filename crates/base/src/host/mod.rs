@@ -1,7 +1,5 @@
 //! Checks whether this machine can run a target, and names the command that fixes each failure. It
 //! changes nothing.
-//!
-//! A target is an environment that runs the manifests, such as local processes, Docker or kind.
 
 pub mod docker;
 pub mod id_ranges;

@@ -5,7 +5,6 @@
 //! (`search`), and tests each one with `verify` (`trial`). The user's files change only at the end,
 //! and only with `--write`.
 //!
-//! A rule detects one kind of fault in manifests, reports it as a finding, and may propose an edit.
 //! The user names either paths, or a system with `--manifests`. A system has guarantees of its own,
 //! which are tested too.
 

@@ -4,8 +4,7 @@
 //! Such deployments never run: the change is judged on their rendered objects.
 //!
 //! The judge is the guard (`rules::guard`), which rejects a change that weakens a setting or alters
-//! anything else. A migration step is an instruction to the user that protects existing data when
-//! the fix is rolled out.
+//! anything else.
 
 use super::tree::FileTree;
 use redis_conformance_manifest::{

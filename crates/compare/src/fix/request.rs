@@ -1,7 +1,4 @@
 //! The options of the `fix` command, and the limits that follow from them for each deployment.
-//!
-//! An event is a disruption that a run causes, such as `pod-deleted`. A migration is the list of
-//! manual steps that a fix needs so that its rollout does not endanger existing data.
 
 use redis_conformance_plan::config_file::{Config, PathLimits};
 use redis_conformance_scenario::selection::{EventChoice, Selection};

@@ -3,10 +3,6 @@
 //! Each deployment is first tested as it is. For each of its failures, the rule of that finding
 //! proposes a change. The change is then tested on every deployment that reads the edited files,
 //! and is kept if the finding is gone and nothing got worse.
-//!
-//! An event is a disruption, such as `pod-deleted`, and a trial is one run of `verify` on a copy of
-//! the files. The guard (`rules::guard`) rejects a change that weakens a setting or alters anything
-//! else. A migration is the manual steps that protect existing data when a fix is rolled out.
 
 use super::{
     outside::{OutsideDeployments, ProposedChange},

@@ -1,9 +1,6 @@
 //! Runs `verify` on a copy, and judges whether a change helped and whether its rollout is safe.
 //!
-//! Each such run of the `fix` command is a trial. An event is a disruption, such as `pod-deleted`,
-//! and a `Survival` is what one Redis kept of its data at one event. A finding is a fault that the
-//! run observed, or that was predicted from the manifests; a hint is a finding that is not shown as
-//! a warning by default.
+//! Each such run of the `fix` command is a trial.
 
 use redis_conformance_base::trust::Trust;
 use redis_conformance_manifest::applications::UseOrigin;

@@ -2,10 +2,6 @@
 //!
 //! Tools such as Flux and Argo CD delete an object when its release no longer has it, and can do so
 //! even if another release creates it again.
-//!
-//! A release is a chart or folder that such a tool applies. Its declaration is the object that
-//! describes it, such as a `HelmRelease` or an Argo CD `Application`; another release may apply
-//! that object in turn. A side is one of the two versions that `gate` compares.
 
 use super::{
     side::{ComparedSide, RenderedDeployment},

@@ -1,9 +1,8 @@
 //! Compares the scenarios that a fault of the base blocks on repaired copies of both versions.
 //!
-//! The base is the version before the change. A scenario is blocked if a fault that it is not about
-//! stops it, such as a Sentinel that does not start. It then fails alike in both versions, whatever
-//! the change does to its guarantee. So it runs again as in `verify`, which repairs such a fault in
-//! a copy.
+//! A scenario is blocked if a fault that it is not about stops it, such as a Sentinel that does not
+//! start. It then fails alike in both versions, whatever the change does to its guarantee. So it
+//! runs again as in `verify`, which repairs such a fault in a copy.
 
 use super::{
     results::SetResults, rules::ScenarioKey, set::ComparedSet, state::DeploymentState,

@@ -3,10 +3,6 @@
 //! With its default values alone, a change to a chart may go untested. So there are two kinds of
 //! variants: the chart with its optional Redis turned on, and the chart with an edited values file
 //! that no release names.
-//!
-//! `gate` compares two sides: the base, which is the version before a change, and the change
-//! itself. A set is one deployment in both versions, and its state is its rendered form in one
-//! version. A candidate is a path that may be a deployment.
 
 use super::{
     diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side,

@@ -5,9 +5,7 @@
 //! broken. It is then rewritten in the temporary copy of the base. The repository's other config
 //! files are reported if the change touches their systems.
 //!
-//! A system is a named deployment with guarantees, which its feature files state. The features of a
-//! built-in system come with this program. A system's key `start` lists the only workloads that may
-//! start beside Redis.
+//! A system's key `start` lists the only workloads that may start beside Redis.
 
 use super::{
     diff::{objects_in, overlaps_path},

@@ -1,7 +1,7 @@
 //! Finds the files and Kubernetes objects that a change alters, for `gate`.
 //!
-//! `versions` always holds two checkouts: the base, which is the version before the change, and
-//! then the change. Paths are relative to the top of the repository.
+//! `versions` always holds two checkouts: the base, and then the change. Paths are relative to the
+//! top of the repository.
 
 use super::version::VersionCheckout;
 use redis_conformance_manifest::{

@@ -1,10 +1,7 @@
 //! Lets `gate` find regressions among the scenarios that have ended, while the others still run.
 //!
-//! `gate` runs a set of manifests in two versions, called sides: before and after a change. The
-//! runs of both send each result as soon as they have it. A scenario can be judged when all its
-//! results have arrived from both.
-//!
-//! A Rule is a Gherkin `Rule`, which states one guarantee. A case is one scenario under one Rule.
+//! The runs of both sides send each result as soon as they have it. A scenario can be judged when
+//! all its results have arrived from both.
 
 use super::{
     results::SetResults,

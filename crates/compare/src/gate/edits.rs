@@ -1,7 +1,7 @@
 //! The first stage of `gate`: lists the edits of a change, and says which can have an effect.
 //!
-//! A set is one deployment or system in both versions. An edit has an effect if it changes an input
-//! of a run of that set. Nothing else decides whether a set runs.
+//! An edit has an effect on a set if it changes an input of a run of that set. Nothing else decides
+//! whether a set runs.
 
 use super::{
     diff::Diff, inputs::RunInput, rules::RuleVersions, set::ComparedSet, state::DeploymentState,

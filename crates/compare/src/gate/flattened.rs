@@ -1,9 +1,8 @@
 //! Recognises kustomizations that a change flattens: they go, and a simpler folder gives Redis the
 //! same objects.
 //!
-//! A set is one deployment in the two versions that `gate` compares, the base and the change. An
-//! overlay is a kustomization that builds on another one. An overlay that goes while its siblings
-//! stay is not flattened: it may be the only deployment of its cluster.
+//! An overlay is a kustomization that builds on another one. An overlay that goes while its
+//! siblings stay is not flattened: it may be the only deployment of its cluster.
 
 use super::{set::ComparedSet, side::ComparedSide, version::Side};
 use redis_conformance_manifest::{

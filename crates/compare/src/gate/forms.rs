@@ -1,12 +1,11 @@
 //! Renders the manifests of a system in each of its forms, so that `gate` can run the events
 //! (disruptions such as a deleted pod) on them.
 //!
-//! A system is a named deployment that has guarantees, written in Gherkin. A form is the system
-//! with its own values, or with the values of one of the variants that the config file declares for
-//! it.
+//! A form is the system with its own values, or with the values of one of the variants that the
+//! config file declares for it.
 //!
-//! A side is one of the two compared versions: the base or the change. A set holds one form in both
-//! versions. A selection holds the paths and flags with which the manifests are read.
+//! A set holds one form in both versions. A selection holds the paths and flags with which the
+//! manifests are read.
 
 use super::{
     gaps::CoverageGap,

@@ -1,11 +1,7 @@
 //! Tracks the gaps of a comparison: releases, resources and files that cannot be rendered or run.
 //!
-//! `gate` compares two versions, or sides, of each deployment: the base and the change. A release
-//! is a chart or a folder that a tool such as Flux or Argo CD applies.
-//!
-//! A gap that is the same in both versions is only a remark, which is a note in the report. A gap
-//! affects the exit code only if the change alters it. The change may then be undecided: `gate`
-//! cannot say whether it makes anything worse.
+//! A gap that is the same in both versions is only a remark. A gap affects the exit code only if
+//! the change alters it. The change may then be undecided.
 
 use super::{
     side::{ComparedSide, RenderedDeployment},

@@ -1,9 +1,5 @@
 //! Lists the files that the scenarios of a system can read. If a change edits one of these files,
 //! `gate` must run the scenarios.
-//!
-//! A system is a named deployment that has Gherkin scenarios; a [`Subject`] is such a system under
-//! test. Its tree is the folder of its manifests. A runbook is a `README.md` whose code blocks the
-//! steps can run. Built-in systems come with this program.
 
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
 use redis_conformance_manifest::{

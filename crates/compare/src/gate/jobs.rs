@@ -1,9 +1,6 @@
 //! Splits the work of `gate` on one set into jobs, so that the cheap ones give their answer first.
 //!
-//! A set is one deployment or system before and after the change. It is tested either with events,
-//! which are disruptions such as a deleted pod, or with the Gherkin scenarios of a system's Rules.
-//! A scenario is identified by its fingerprint, a hash of its steps. A [`Case`] is a scenario that
-//! is ready to run.
+//! A scenario is identified by its fingerprint, a hash of its steps.
 
 use super::{request::GateRequest, rules::RuleVersions, set::ComparedSet};
 use redis_conformance_observation::events::Event;

@@ -1,9 +1,7 @@
 //! Compares the results of the base with those of the change, and records what got better or worse.
 //!
-//! A set is one deployment or system in both versions. It is tested either with events, which are
-//! disruptions such as a deleted pod, or with a system's guarantees, which are Gherkin Rules.
-//! Besides the compared results, [`Changes`] collects remarks, which are notes for the reader, and
-//! the reasons why the change is undecided, that is, neither passed nor failed.
+//! Besides the compared results, [`Changes`] collects remarks and the reasons why the change is
+//! undecided.
 //!
 //! This module also applies the `accept` entries of the config file. An entry counts only in the
 //! change that adds it, so that it cannot hide a later regression.

@@ -1,7 +1,4 @@
 //! Reports the changed submodules and links that could not be copied out of git.
-//!
-//! The two sides are the versions before the change and after it. A change is undecided if `gate`
-//! cannot tell whether it is safe.
 
 use super::{diff::Diff, side::ComparedSide};
 use redis_conformance_base::products::mentions_redis;

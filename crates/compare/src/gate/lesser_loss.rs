@@ -1,6 +1,5 @@
 //! Turns a new error about lost writes into a warning, if the base lost more at the same event.
 //!
-//! The base is the version before the change, and an event is a disruption such as a deleted pod.
 //! A first claim, for example, lets two pods overlap on one volume. That is no regression, because
 //! each new pod of the base began empty.
 

@@ -1,13 +1,12 @@
 //! Runs the manifests as they were before a change and as they are after it, and reports what got
 //! worse.
 //!
-//! The version before the change is called the base. [`compare`] copies both versions out of git.
-//! [`test_versions`] then has four stages: it lists the edits (`edits.rs`), plans the runs
-//! (`plan.rs`), runs them (`schedule.rs`), and accounts for each edit (`account/`).
+//! [`compare`] copies both versions out of git. [`test_versions`] then has four stages: it lists
+//! the edits (`edits.rs`), plans the runs (`plan.rs`), runs them (`schedule.rs`), and accounts for
+//! each edit (`account/`).
 //!
-//! A system is a named deployment with guarantees, which are Gherkin Rules. A set is one deployment
-//! or system in both versions. The results go into [`Changes`], together with remarks (notes for
-//! the reader) and the reasons why the change is undecided (neither passed nor failed).
+//! The results go into [`Changes`], together with remarks and the reasons why the change is
+//! undecided.
 
 mod account;
 mod applications;

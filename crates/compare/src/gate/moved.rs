@@ -1,9 +1,5 @@
 //! Pairs the sets that a change removes with those that it adds.
 //!
-//! A set is one deployment in the two versions that `gate` compares, the base and the change. Its
-//! states are the rendered manifests of each version, and its gaps are the parts that cannot be
-//! rendered or run.
-//!
 //! A deployment whose files only moved still has its data, so it must be tested as an upgrade and
 //! not as a removal and a new installation.
 

@@ -1,8 +1,7 @@
 //! Chooses the optional events that a change gives reason to run.
 //!
-//! An event is a disruption that Redis must survive. Events such as `memory-full` normally run only
-//! when the user names them. `gate` also runs such an event if the change alters a setting that
-//! decides its outcome, for example the memory limit.
+//! Events such as `memory-full` normally run only when the user names them. `gate` also runs such
+//! an event if the change alters a setting that decides its outcome, for example the memory limit.
 
 use super::set::ComparedSet;
 use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, roles::Redis};

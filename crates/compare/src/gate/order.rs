@@ -1,7 +1,7 @@
 //! Puts the findings that the edit has caused before the others.
 //!
-//! The base is the version before the change. A finding comes from a rule, which knows a cause and
-//! its line, or from the failed step of a guarantee, which only shows an effect.
+//! A finding comes from a rule, which knows a cause and its line, or from the failed step of a
+//! guarantee, which only shows an effect.
 
 use redis_conformance_rules::category;
 use redis_conformance_verdicts::{

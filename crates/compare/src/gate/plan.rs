@@ -1,8 +1,6 @@
 //! The second stage of `gate`: plans the runs that test the edits, and the results that they owe.
 //!
-//! A set is one deployment or system in both versions. A job is a group of its events (disruptions
-//! such as a deleted pod) or Gherkin scenarios. A job runs on the base, on the change, and as an
-//! upgrade from one to the other.
+//! A job runs on the base, on the change, and as an upgrade from one to the other.
 
 use super::{
     jobs::GateJob,

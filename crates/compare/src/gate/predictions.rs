@@ -1,8 +1,7 @@
 //! Holds the findings that `check` has only after the change against the runs.
 //!
-//! A set is one deployment in both versions: the base and the change. A new error of `check` blocks
-//! the change unless a run refutes it, or has judged the same cause. A run that a fault of the base
-//! stops early does neither, so that fault cannot hide the new one.
+//! A new error of `check` blocks the change unless a run refutes it, or has judged the same cause.
+//! A run that a fault of the base stops early does neither, so that fault cannot hide the new one.
 
 use super::{
     judge::{ChangeJudge, accepted_reason, reported_for},

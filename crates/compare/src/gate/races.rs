@@ -2,10 +2,6 @@
 //!
 //! `gate` does this only if no other regression blocks the change. Each repeat runs both versions:
 //! the base and the change.
-//!
-//! A set is one deployment or system in both versions. A regression belongs either to an event,
-//! which is a disruption such as a deleted pod, or to a guarantee, which is a Gherkin Rule with
-//! scenarios. A job is a group of events or scenarios that run together.
 
 use super::{
     jobs::{GateJob, JobKind},

@@ -1,9 +1,8 @@
 //! Renders the two sides of `gate`, the base and the change, with only the releases that the change
 //! can affect.
 //!
-//! A release is a chart or a folder that a tool such as Flux or Argo CD applies. A release whose
-//! declaration and files are equal in both versions is not pulled, unless it is a neighbour: an
-//! unchanged release that is needed to see the effect of a changed object.
+//! A release whose declaration and files are equal in both versions is not pulled, unless it is a
+//! neighbour: an unchanged release that is needed to see the effect of a changed object.
 
 use super::{
     applied_objects::AppliedObjects,

@@ -1,10 +1,7 @@
 //! Recognises a change that only makes unreadable manifests or features readable again.
 //!
-//! `gate` compares the change with the base, the version before it. A broken base cannot be tested,
-//! so `gate` could never decide on the change that fixes it. A small repair is tested as a new
-//! deployment instead.
-//!
-//! A set is one deployment in both versions. Its gaps are the parts that cannot be rendered or run.
+//! A broken base cannot be tested, so `gate` could never decide on the change that fixes it. A
+//! small repair is tested as a new deployment instead.
 
 use super::{
     diff::Diff,

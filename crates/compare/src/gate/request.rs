@@ -1,7 +1,4 @@
 //! The options of one `gate` command, and the config file that they lead to.
-//!
-//! `gate` tests a git change by running the manifests before and after it. A system is a named
-//! deployment with guarantees, written in Gherkin.
 
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::{

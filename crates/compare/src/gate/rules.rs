@@ -1,8 +1,7 @@
 //! Follows each scenario of a system from the base, the version before a change, to the version
 //! after it. `gate` uses this to pair their results and to list the edited Rules.
 //!
-//! A system is a named deployment with guarantees, and a guarantee is a Gherkin Rule with an id. A
-//! draft is a Rule that has no steps yet. A scenario is recognised by the fingerprint of its
+//! A draft is a Rule that has no steps yet. A scenario is recognised by the fingerprint of its
 //! expanded steps, so it stays the same scenario if it moves or if its Rule is renamed.
 
 use super::version::Side;

@@ -1,8 +1,8 @@
 //! Finds the shell commands that the scenarios of a system run, and the files that these commands
 //! use. `gate` runs the scenarios again if a change edits one of those files.
 //!
-//! A system is a named deployment with Gherkin scenarios. A command is either written in a step, or
-//! is a procedure of the runbook: a code block with an id in a `README.md` near the manifests.
+//! A command is either written in a step, or is a procedure of the runbook: a code block with an id
+//! in a `README.md` near the manifests.
 
 use super::{
     recipes::has_recipes,

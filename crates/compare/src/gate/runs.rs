@@ -1,8 +1,5 @@
 //! Runs `verify` for one job of `gate` on both versions, unless the cache has the results.
 //!
-//! The versions are the base and the change. A set is one deployment or system in both versions,
-//! and a job is a group of its events (disruptions such as a deleted pod) or Gherkin scenarios.
-//!
 //! A job consists of up to four runs: the base, the change, the upgrade from one to the other, and
 //! the base's edited or removed scenarios on the changed manifests. Scenarios that a fault of the
 //! base blocks then run again, on repaired copies.

@@ -1,9 +1,6 @@
 //! The third stage of `gate`: runs the jobs, cheapest first, until all have ended or the answer is
 //! known.
 //!
-//! A set is one deployment or system before and after the change. A job is a group of its events
-//! (disruptions such as a deleted pod) or Gherkin scenarios, run on both versions.
-//!
 //! Jobs run in rounds, and the first round only checks files. Among sets whose events would give
 //! the same results only the first one runs, the leader; its followers get copies of the results.
 

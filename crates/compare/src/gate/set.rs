@@ -1,8 +1,7 @@
 //! The unit that the gate compares, called a set: one deployment or system in both versions.
 //!
-//! The versions are the base and the change; a [`Side`] names one of them. A system is a
-//! named deployment with guarantees, which are Gherkin Rules. It has one set for its guarantees,
-//! and further sets for its events, which are disruptions such as a deleted pod.
+//! The versions are the base and the change; a [`Side`] names one of them. A system has one set for
+//! its guarantees, and further sets for its events.
 
 use super::{
     diff::overlaps_path,

@@ -1,11 +1,7 @@
 //! Renders the two sides of `gate`, the base and the change, and builds the sets to compare.
 //!
-//! A set is one deployment or system before and after the change. A system is a named deployment
-//! with guarantees, written in Gherkin. A gap is a part that cannot be rendered or run. A release
-//! is a chart or a folder that a tool such as Flux applies.
-//!
 //! Everything that the files alone show is reported here; the runs come later. An edit that no run
-//! can test leaves the change undecided: neither passed nor failed.
+//! can test leaves the change undecided.
 
 use super::{
     charts,

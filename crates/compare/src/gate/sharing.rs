@@ -1,8 +1,7 @@
 //! Finds the deployments for which `gate` needs only one run, because they are equal in everything
 //! that an event can depend on.
 //!
-//! An event is a disruption that a run causes, such as a deleted pod. A set is one deployment in
-//! both versions: before the change (the base) and after it. There are two ways to share a run:
+//! There are two ways to share a run:
 //!
 //! * An overlay that changes nothing for Redis is a copy, and is moved to its original.
 //! * Among sets that differ only in details such as their namespace, one runs: the leader. The

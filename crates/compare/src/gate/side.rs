@@ -1,12 +1,7 @@
 //! Lists the deployments of one version, tracks the files that each is made from, and renders them.
 //!
-//! `gate` compares two versions of a repository, called sides: the base, which is the version
-//! before the change, and the change. A survey searches a version for candidates, which are folders
-//! or files that look like a deployment. Only the candidates that the change may touch are
-//! rendered.
-//!
-//! A system is a set of manifests with its own scenarios, declared under `systems:` in the config
-//! file. A release is a declaration of what a tool such as Flux or Argo CD installs.
+//! A survey searches a version for candidates, which are folders or files that look like a
+//! deployment. Only the candidates that the change may touch are rendered.
 //!
 //! The change is not trusted: it may use only those scripts, URLs and outside paths that the base
 //! uses too. Rendering the base records them in a [`Trust`], so the base is rendered first.

@@ -3,10 +3,7 @@
 //! The result has the digests by which `gate` compares two versions, and the arguments with which
 //! `verify` runs one of them.
 //!
-//! A plain deployment is tested only with events, which are built-in disruptions such as a deleted
-//! pod. A system is declared under `systems:` in the config file and also has guarantees: Gherkin
-//! scenarios of its own. A variant is an alternative form of the manifests, such as an overlay. The
-//! subject is the deployment or system that `verify` runs.
+//! A plain deployment is tested only with events. A system also has guarantees.
 
 use super::{
     digest::digest,

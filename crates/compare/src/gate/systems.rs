@@ -1,11 +1,7 @@
 //! Prepares the guarantees of each system for `gate` to compare, and checks that `verify` can run
 //! them.
 //!
-//! A system is an entry under `systems:` in the config file: manifests with their own feature
-//! files. A guarantee is a Gherkin `Rule` in those files. The two sides are the base, which is the
-//! version before the change, and the change. A set is what is compared between them. A system gets
-//! one set for its guarantees, and [`super::forms`] builds the sets for its events, which are the
-//! built-in disruptions.
+//! A system gets one set for its guarantees, and [`super::forms`] builds the sets for its events.
 
 use super::{
     diff::{Diff, overlaps_path},

@@ -2,8 +2,7 @@
 //! edits what they check. Such an edit is unguarded.
 //!
 //! A scenario counts only if it could run with a tool, with other wording, or without a fault that
-//! blocks it. A scenario that the target (the environment that runs the manifests) cannot run at
-//! all does not block the change.
+//! blocks it. A scenario that the target cannot run at all does not block the change.
 
 use super::{
     digest::digest,

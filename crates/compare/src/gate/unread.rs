@@ -3,9 +3,6 @@
 //! These are files that define a Redis outside any deployment, such as those of Terraform, and the
 //! sources of images that Compose builds. This check can only hold a change back, never let it
 //! pass.
-//!
-//! The two sides are the versions before the change (the base) and after it. A set is one
-//! deployment in both versions. A change is undecided if `gate` cannot tell whether it is safe.
 
 use super::{
     diff::Diff,

@@ -1,9 +1,8 @@
 //! Keeps the change that `gate` tests from running its own programs on this machine.
 //!
-//! The base is the version before the change, and is trusted. Unless the user passes
-//! `--trust-change`, the temporary copy of the change gets the base's version of each script, and
-//! of each setting of the config file that can affect this machine. The report lists the edits that
-//! were held back in this way.
+//! The base is trusted. Unless the user passes `--trust-change`, the temporary copy of the change
+//! gets the base's version of each script, and of each setting of the config file that can affect
+//! this machine. The report lists the edits that were held back in this way.
 
 use super::{
     configs::read_as_json,

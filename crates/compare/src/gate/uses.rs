@@ -1,8 +1,8 @@
 //! Decides whether `gate` judges each Redis as a cache, a queue or a store. This is called its use.
 //!
-//! The config file states the use under `uses`. The version before the change (the base) and the
-//! change are judged under the same use, so that a change cannot excuse its own data loss. That use
-//! is the one that the base states, or else the stricter one.
+//! The config file states the use under `uses`. The base and the change are judged under the same
+//! use, so that a change cannot excuse its own data loss. That use is the one that the base states,
+//! or else the stricter one.
 
 use super::set::ComparedSet;
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Roles};

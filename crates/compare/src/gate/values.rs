@@ -1,8 +1,7 @@
 //! Points a new finding of `gate` at the Helm value that the change edits, instead of at the
 //! unchanged template that uses the value.
 //!
-//! A finding is a reported problem with a location in the user's files. It is new if the version
-//! before the change does not have it.
+//! A finding is new if the base does not have it.
 
 use super::{
     set::ComparedSet,

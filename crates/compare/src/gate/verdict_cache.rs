@@ -1,8 +1,7 @@
 //! Caches verdicts on disk, keyed by the manifests, programs and images that produced them. A
 //! verdict is the results of one run of `verify`.
 //!
-//! `gate` compares a change with its base, the version before it. The version after one change is
-//! the base of the next, so the next `gate` need not run it again.
+//! The version after one change is the base of the next, so the next `gate` need not run it again.
 
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use redis_conformance_base::root::Under as _;

@@ -1,5 +1,4 @@
-//! Lays out the files of a stand-in and writes them as a tar layer. A *stand-in* is an image that
-//! is made from the programs of this machine.
+//! Lays out the files of a stand-in and writes them as a tar layer.
 //!
 //! The output is reproducible: entries are sorted and have no timestamps. Files of this machine
 //! with the same content are stored once.

@@ -1,7 +1,5 @@
 //! Writes a stand-in image to a file that is both an OCI image layout and a `docker load` archive.
 //!
-//! A *stand-in* is an image that is made from the programs of this machine, in place of a real one.
-//!
 //! Docker, `kind load image-archive`, `k3d image import` and `ctr images import` all accept the
 //! file, which helps where nothing can be pulled. The same programs always produce the same bytes.
 

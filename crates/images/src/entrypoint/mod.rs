@@ -1,9 +1,9 @@
 //! The official image's entry point and how its server differs from that of this machine: in
 //! protected mode, and in old versions.
 //!
-//! This code runs inside the container of a *stand-in*: an image that is built from this machine's
-//! `redis-server`, and runs in place of the official one. Marker files in the image say which
-//! version's behaviour to imitate.
+//! This code runs inside the container of a stand-in for the official image, which is built from
+//! this machine's `redis-server`. Marker files in the image say which version's behaviour to
+//! imitate.
 
 mod old_sentinel;
 mod since_8;

@@ -1,7 +1,5 @@
 //! Runs on an existing cluster that is shared with other users. The run only changes its own
 //! namespaces, or the one given with `--namespace`.
-//!
-//! A [`Source`] provides a run with its cluster, and releases the cluster afterwards.
 
 use super::rights;
 use crate::{

@@ -1,7 +1,7 @@
 //! Loads images into the nodes of a kind or k3d cluster.
 //!
-//! An image comes either from this machine's Docker, or is a stand-in that is assembled from
-//! programs on this machine. Both are written to an archive, which each node's containerd imports.
+//! An image either comes from this machine's Docker, or is a stand-in. Both are written to an
+//! archive, which each node's containerd imports.
 
 use super::{
     managed::{LoadedImages, ManagedCluster},

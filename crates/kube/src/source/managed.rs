@@ -1,8 +1,7 @@
 //! Creates and deletes clusters with kind or k3d. Their nodes are containers in this machine's
 //! Docker.
 //!
-//! Before a cluster is created, its deletion is recorded as pending in the run's journal. That is a
-//! file from which the command `clean` learns what to undo if the run is killed.
+//! Before a cluster is created, its deletion is recorded as pending in the run's journal.
 
 use super::tools::{
     ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,

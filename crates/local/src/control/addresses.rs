@@ -1,5 +1,4 @@
-//! Allocates the ClusterIPs and node ports of Services, so that no two Services share one. This is
-//! a part of the API server that this tool imitates for a cluster on this machine.
+//! Allocates the ClusterIPs and node ports of Services, so that no two Services share one.
 
 use super::{
     admission::invalid,

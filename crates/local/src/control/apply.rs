@@ -4,11 +4,11 @@
 //! objects are then adapted to this machine and sent to the API server.
 //!
 //! The result, [`Applied`], says how this run differs from a real cluster, for example which fields
-//! were ignored. Each difference is an *assumption*, which may weaken a verdict. A *remark* is a
-//! sentence for the report; `add_reported_assumption` records both.
+//! were ignored. Each difference is an assumption, and `add_reported_assumption` records it with a
+//! remark.
 //!
-//! A container runs its real image if that was pulled. Otherwise it may run a *stand-in*, a program
-//! of this machine that takes the image's place. [`Programs`] knows what runs for each image.
+//! A container runs its real image if that was pulled, and otherwise perhaps a stand-in.
+//! [`Programs`] knows what runs for each image.
 
 use super::{
     api, autoscaler,

@@ -4,7 +4,7 @@
 //! Its lifecycle (restart policy, dependencies and addresses) goes into an annotation of the pod,
 //! where the kubelet and the network read it.
 //!
-//! An [`Assumption`] records a difference between this run and real Docker. With
+//! An [`Assumption`] records each difference between this run and real Docker. With
 //! `VerdictEffect::Helps`, a pass may depend on that difference, and the report says so.
 
 use super::{

@@ -1,6 +1,5 @@
 //! Deletes objects as the API server does: a pod after its grace period, a claim when no pod uses
-//! it, and other objects at once. This is a part of the cluster that this tool imitates on this
-//! machine.
+//! it, and other objects at once.
 
 use super::{
     clock,

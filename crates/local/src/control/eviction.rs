@@ -1,5 +1,5 @@
 //! Evicts pods as the API server does: a pod is deleted gracefully unless a PodDisruptionBudget
-//! forbids it. This is a part of the cluster that this tool imitates on this machine.
+//! forbids it.
 
 use super::{
     controllers::disruption::{DisruptionCounts, budgets_selecting},

@@ -1,8 +1,5 @@
 //! Lists how the local target supports each field of a pod, and checks workloads against the list.
 //!
-//! The local target is the cluster that this tool imitates on this machine. An assumption is a
-//! record for the report of how such a run differs from a real cluster.
-//!
 //! A field is enforced, harmless to ignore, ignored with a recorded assumption, or refused. A field
 //! that is not in the tables is refused, so that nothing is ignored by accident.
 

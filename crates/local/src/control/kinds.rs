@@ -1,5 +1,5 @@
 //! Lists the kinds of objects that the local cluster knows, and whether each takes effect or is
-//! only stored. The local cluster is the one that this tool imitates on this machine.
+//! only stored.
 
 use super::json::text;
 use redis_conformance_target::InactiveReason;

@@ -1,8 +1,7 @@
 //! The control plane of the local target: API server, controllers and kubelets of one cluster,
 //! behind `trait Target`.
 //!
-//! A target is an environment in which a scenario runs its manifests. The local target imitates a
-//! Kubernetes cluster with processes on this machine.
+//! The local target imitates a Kubernetes cluster with processes on this machine.
 
 mod addresses;
 mod admission;

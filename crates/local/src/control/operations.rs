@@ -1,10 +1,9 @@
 //! Implements [`Target`] for the local cluster: the operations that steps perform on its objects,
 //! containers, network and nodes.
 //!
-//! The local cluster is imitated with processes on this machine. All of them run inside one helper
-//! process, which `local::node` also calls the node. A client pod is one from which this tool sends
-//! its commands to Redis. It runs on the observer, an extra node that no fault affects. `facts()`
-//! says which features work on this machine.
+//! All processes of the cluster run inside one helper process, which `local::node` also calls the
+//! node. A client pod runs on the observer, an extra node that no fault affects. `facts()` says
+//! which features work on this machine.
 
 use super::{
     super::{

@@ -1,8 +1,7 @@
 //! Derives the network's configuration from the objects of the cluster: the forwarding rules for
 //! ClusterIPs, as kube-proxy does, and the records for the DNS server.
 //!
-//! The cluster is the one that this tool imitates on this machine. Compose services run in it too,
-//! as pods, so this file also imitates their Docker host.
+//! Compose services run in the cluster too, as pods, so this file also imitates their Docker host.
 
 use super::{
     super::runtime::{Names, ServiceRule},

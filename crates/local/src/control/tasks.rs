@@ -1,8 +1,7 @@
 //! The background tasks that keep a cluster in step with its objects: one for the controllers, one
 //! for the network and disks, one for the kubelets and one for their clock.
 //!
-//! The cluster is the one that this tool imitates on this machine. A disk is the directory that
-//! holds the data of a PersistentVolume.
+//! A disk is the directory that holds the data of a PersistentVolume.
 
 use super::{
     cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, service_network,

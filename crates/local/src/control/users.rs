@@ -1,9 +1,9 @@
 //! Detects pods that need a user other than root.
 //!
-//! This concerns the local target, which runs pods on this machine in a user namespace. If the
-//! machine gives our account no further user ids (`/etc/subuid`), root is the only user in that
-//! namespace, and such a pod cannot run as it would in a cluster. The manifests are checked when
-//! they are applied, and the logs of the containers later.
+//! The local target runs pods in a user namespace. If the machine gives our account no further user
+//! ids (`/etc/subuid`), root is the only user in that namespace, and such a pod cannot run as it
+//! would in a cluster. The manifests are checked when they are applied, and the logs of the
+//! containers later.
 
 use super::{
     LocalTarget,

@@ -1,9 +1,8 @@
 //! Tests whether pods can run as processes on this machine. The host checks, such as those of
 //! `doctor`, report the result.
 //!
-//! A child process enters the node, the isolated process in which pods are started, as a real run
-//! does. It prints the features that work there as a JSON [`NamespaceTrial`], which the parent
-//! reads.
+//! A child process enters the node, as a real run does. It prints the features that work there as a
+//! JSON [`NamespaceTrial`], which the parent reads.
 
 use super::{super::runtime::facts, EnterError, KeeperTask, run_through_keeper};
 use redis_conformance_base::host::pods::NamespaceTrial;

@@ -1,7 +1,7 @@
 //! Enforces the memory limits of containers with cgroups, v1 or v2.
 //!
 //! The test run has one base cgroup. Each container with a memory limit gets a cgroup below it. The
-//! keeper, the process that cleans up after the run, removes the base.
+//! keeper removes the base after the run.
 
 use super::super::{run_directory::CGROUPS_FILE, this_node};
 use std::{

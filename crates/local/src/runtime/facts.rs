@@ -1,7 +1,7 @@
 //! Detects which optional features of running pods as local processes work on this machine, by
 //! trying them.
 //!
-//! The features are tried inside the node, the isolated process in which the pods are started.
+//! The features are tried inside the node.
 
 use super::{super::this_node, cgroup};
 use redis_conformance_base::host::{find_program, pods};

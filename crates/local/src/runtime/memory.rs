@@ -1,7 +1,6 @@
 //! Measures the memory of a container that has no cgroup, from the container's own `/proc`.
 //!
-//! This lets the run enforce a memory limit by polling. The node is the process that starts the
-//! containers and the commands that join them.
+//! This lets the run enforce a memory limit by polling.
 
 use redis_conformance_target::capacity::parse_memory_field;
 use std::{

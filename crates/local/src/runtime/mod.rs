@@ -1,8 +1,8 @@
 //! Namespaces, networks and processes of the local target; it knows no Kubernetes object.
 //!
-//! The local target runs pods as processes on this machine, and this is its container runtime. The
-//! module `control`, which does the work of Kubernetes, uses it through three types:
-//! one [`Network`] per cluster, one [`Sandbox`] per pod and one [`Running`] per container.
+//! This is the container runtime of that target. The module `control`, which does the work of
+//! Kubernetes, uses it through three types: one [`Network`] per cluster, one [`Sandbox`] per pod
+//! and one [`Running`] per container.
 
 mod activity;
 pub(super) mod blackhole;

@@ -1,7 +1,7 @@
 //! The instructions for the processes that start or join a container.
 //!
-//! The node, the process that starts the containers, writes them as JSON files into the container's
-//! directory. The new process reads them in the module `container`.
+//! The node writes them as JSON files into the container's directory. The new process reads them in
+//! the module `container`.
 
 use super::{ContainerSpec, Mount};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
 //! Lists the processes of a container from `/proc`, and freezes, thaws or kills them. This runs in
-//! the node, the process that starts the containers and sees all their processes.
+//! the node, which sees the processes of all containers.
 //!
 //! A container is identified by its PID namespace. The process states are those of `proc(5)`: `T`
 //! is stopped, `t` stopped by a tracer, `D` in uninterruptible sleep, `Z` a zombie and `X` dead.

@@ -1,8 +1,8 @@
 //! Starts a container's main process and manages it: waiting, signals, freezing and cleanup.
 //!
-//! This runs in the node, the isolated process that starts all containers. It prepares the
-//! container's directory and spawns the hidden subcommand `__init` (see `container`), which becomes
-//! the container's command. [`Running`] is the handle to that process.
+//! This runs in the node. It prepares the container's directory and spawns the hidden subcommand
+//! `__init` (see `container`), which becomes the container's command. [`Running`] is the handle to
+//! that process.
 
 use super::{
     super::{run_directory::remove_cgroup, this_node},

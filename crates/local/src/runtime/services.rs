@@ -1,5 +1,4 @@
-//! Translates Services into nftables rules, as kube-proxy does, and loads rules with `nft`. This is
-//! a part of the local target, which runs pods as processes on this machine.
+//! Translates Services into nftables rules, as kube-proxy does, and loads rules with `nft`.
 //!
 //! All Services share one table. It is replaced as a whole in one transaction, so that no packet
 //! meets half a change.

@@ -1,8 +1,7 @@
 //! Describes a container that may be a client of Redis: its settings, and whether it may have
 //! further settings that the manifests do not show.
 //!
-//! A setting is an environment variable, an argument or a line of a mounted file. A worker is an
-//! application that takes jobs from a queue.
+//! A setting is an environment variable, an argument or a line of a mounted file.
 
 use crate::{
     Container, ObjectIndex,

@@ -3,9 +3,7 @@
 //! A connection records two things: how a test client can connect in the same way (its [`Dial`]),
 //! and the [`ConnectionFault`] that the manifests show, if any.
 //!
-//! The set is all objects of the manifests. An entrance is a port of a Service at which a Redis, a
-//! Sentinel or a proxy answers. A `FactSource` says how certain a fact is: written in the files, or
-//! inferred under an assumption that its text states.
+//! An entrance is a port of a Service at which a Redis, a Sentinel or a proxy answers.
 
 use super::{
     client::{BundledSetting, ClientContainer},

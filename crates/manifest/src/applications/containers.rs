@@ -2,8 +2,7 @@
 //! and the hints at what they use Redis for (cache, queue or store).
 //!
 //! A setting is bundled if the container gets it with all other variables of an env file, ConfigMap
-//! or Secret, and so may not use it. A connection's `dial` says how a test client can connect in
-//! the same way.
+//! or Secret, and so may not use it.
 
 use super::{
     AppConnection, ApplicationAnalysis, ConnectionFaultKind,

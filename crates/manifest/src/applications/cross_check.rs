@@ -6,7 +6,7 @@
 //!
 //! A bundle is an env file, ConfigMap or Secret from which a container takes all variables. A
 //! program is a Dockerfile or an image. A fault is certain if its `FactSource` is `Written`, and a
-//! guess if it is inferred. A connection has a `dial` if a test can try it.
+//! guess if it is inferred.
 
 use super::{
     AppConnection, ConnectionFaultKind,

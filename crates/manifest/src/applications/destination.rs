@@ -3,9 +3,6 @@
 //!
 //! The services of a Compose project are converted to workloads and Services when it is loaded, so
 //! both kinds of lookup end at a Service.
-//!
-//! The set is all objects of the manifests. A `FactSource` says how certain a fact is: written in
-//! the files, or inferred under an assumption that its text states.
 
 use crate::{
     ClusterHost, FactSource, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,

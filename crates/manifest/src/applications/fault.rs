@@ -1,8 +1,8 @@
 //! The ways in which an application's connection to Redis can be misconfigured, and how certain
 //! the manifests make each of them.
 //!
-//! A `FactSource` says how one fact is known: observed, written in the files, inferred or assumed.
-//! `FactSources` has one for each fact about a client, such as its host, port and password.
+//! `FactSources` has a `FactSource` for each fact about a client, such as its host, port and
+//! password.
 
 use crate::{FactSource, Place, redis::roles::clients::configured::FactSources};
 use std::iter;

@@ -1,12 +1,10 @@
 //! Analyzes how the applications of a set use each Redis: their connections, the purpose of the
 //! Redis, and the restore of its backup.
 //!
-//! The set is all objects of the manifests. The analysis reads it as it is written, without the
-//! placeholders that a run adds for missing objects. A placeholder for a missing Secret would
-//! decide whether a password matches.
+//! The analysis reads the set as it is written, without the placeholders that a run adds for
+//! missing objects. A placeholder for a missing Secret would decide whether a password matches.
 //!
-//! The use of a Redis is cache, queue or store, and a purpose is a use with its evidence. A dial
-//! holds the parameters with which a test client repeats an application's connection.
+//! A purpose is a use with its evidence.
 
 mod client;
 mod connection;

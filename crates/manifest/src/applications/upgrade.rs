@@ -4,9 +4,8 @@
 //! A container reads its variables once, so a workload that is not restarted keeps the old values.
 //! An old client may therefore meet the new Redis, and a new client the old Redis.
 //!
-//! The [`Dial`] of a connection holds the parameters with which a test client makes the same
-//! connection: hosts, database, TLS and login. The login [`ClientLogin::TestCredentials`] means
-//! that the manifests do not show the credentials, so the test uses its own.
+//! The login [`ClientLogin::TestCredentials`] means that the manifests do not show the credentials,
+//! so the test uses its own.
 
 use super::{AppConnection, ApplicationAnalysis, ClientLogin, Dial, connection::Outdated};
 use crate::{

@@ -4,9 +4,7 @@
 //! A scan groups the files into candidates without rendering them. The candidates are then loaded,
 //! and those without a Redis, or with the same Redis as another, are set aside.
 //!
-//! A candidate is a group of files that are loaded together: a kustomization, a chart, a Compose
-//! project or plain manifests. A release is what a Flux, Argo CD or helmfile declaration installs.
-//! A candidate that such a release names is "declared".
+//! A candidate that a release names is "declared".
 
 mod candidate;
 mod duplicates;

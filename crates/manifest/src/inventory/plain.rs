@@ -1,7 +1,5 @@
 //! Groups the plain manifests of a directory tree into candidates.
 //!
-//! A candidate is a group of files that are loaded together as one possible deployment.
-//!
 //! Plain manifests have no kustomization or chart that says which files belong together. A folder
 //! becomes one candidate if its files can be applied together. Otherwise each file with a Redis
 //! becomes a candidate, together with the other files that this Redis needs.

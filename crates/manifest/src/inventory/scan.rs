@@ -3,8 +3,6 @@
 //! A candidate is something that may be a deployment: a kustomization, a chart, a Compose project
 //! or a group of plain files. A plain file has manifests that are applied as they are, without
 //! kustomize or Helm. Nothing is rendered here.
-//!
-//! A release is what a Flux, Argo CD or helmfile declaration installs.
 
 use super::{
     CandidateKind, DeploymentCandidate,

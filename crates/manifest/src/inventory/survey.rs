@@ -1,5 +1,4 @@
-//! Lists the candidates of one version of a repository without loading them. A candidate is a group
-//! of files that may deploy a Redis, such as a kustomization or a chart.
+//! Lists the candidates of one version of a repository without loading them.
 //!
 //! The command `gate`, which compares two versions, uses the list to load only the candidates that
 //! a change can affect.

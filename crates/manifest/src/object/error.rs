@@ -1,8 +1,7 @@
 //! The errors of loading a manifest set: the Kubernetes objects of a file, a folder, a
 //! kustomization, a Helm chart or a Compose file.
 //!
-//! Each message says what is wrong, where, and what to do. A [`Place`] is a file with a line and
-//! column.
+//! Each message says what is wrong, where, and what to do.
 
 use crate::Place;
 use std::{io::ErrorKind, path::PathBuf};

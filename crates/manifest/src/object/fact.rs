@@ -1,8 +1,7 @@
 //! Records how a fact about a deployment is known: observed, written in the files, inferred or
 //! assumed.
 //!
-//! A finding, that is a reported problem, rests on facts. The least certain of them limits the
-//! finding's severity.
+//! A finding rests on facts. The least certain of them limits the finding's severity.
 
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 

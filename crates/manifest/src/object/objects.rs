@@ -1,7 +1,7 @@
 //! Turns YAML documents into the objects that `kubectl apply` would send to the API server.
 //!
 //! Lists are unpacked, namespaces are filled in, and of several definitions of one object only one
-//! is kept. A remark, a note for the user with a location, records what was left out.
+//! is kept. A remark records what was left out.
 
 use super::{
     json::{controller, text},

@@ -1,7 +1,5 @@
 //! Finds the Redis in a set of objects: the role of each container, the objects that Redis needs,
 //! and stand-ins for the objects that the files lack.
-//!
-//! A stand-in is a made-up object, such as a Secret, that lets Redis start in a test.
 
 mod apply_namespace;
 mod deletion;

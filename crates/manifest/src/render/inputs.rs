@@ -1,8 +1,7 @@
 //! Finds every file that can change what a deployment renders.
 //!
 //! It follows kustomizations, charts and declared releases to any depth, and renders nothing. In
-//! doubt, a file counts as an input. A release is what a Flux, Argo CD or helmfile declaration, or
-//! a `helmCharts` entry of a kustomization, installs.
+//! doubt, a file counts as an input.
 
 use super::{
     kustomization::Kustomization,

@@ -5,8 +5,7 @@
 //! is an entry of `configMapGenerator` or `secretGenerator`. The fields are traced by comparing
 //! their rendered values with the source and the patches.
 //!
-//! A [`Place`] is a file with a line and a column. `Object::places` has one for each field, by the
-//! field's JSON pointer. Variables named `at` hold such pointers.
+//! `Object::places` has a [`Place`] for each field, by the field's JSON pointer.
 
 use super::kustomization::{Kustomization, Patch};
 use crate::{

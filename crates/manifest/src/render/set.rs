@@ -1,7 +1,4 @@
 //! The basic methods of [`ManifestSet`]: parsing it, looking up objects, and writing it as YAML.
-//!
-//! A remark is a note on something odd in the manifests, with its location. The evidence is the
-//! folder of files that a run leaves behind.
 
 use super::{helm, release::STAND_IN_PREFIX};
 use crate::{ManifestError, ManifestSet, Object, ObjectKey, RemarkKind, object::yaml};

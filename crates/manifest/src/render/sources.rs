@@ -1,6 +1,5 @@
 //! Finds the files that a manifest set is made from, and the releases that it declares, without
-//! rendering it. A release is what a Flux, Argo CD or helmfile declaration, or a `helmCharts` entry
-//! of a kustomization, installs.
+//! rendering it.
 
 use super::{
     compose, helm,

@@ -1,10 +1,5 @@
 //! Judges an observation: finds the symptoms, and decides the fate of the data.
 //!
-//! An *observation* is everything that a run recorded while it injected an *event*, such as
-//! `pod-deleted`. The *fate* says whether the data was kept or lost. A *shard* is one master with
-//! its data. A *view* is the result of one poll, and its *members* are the Redis and Sentinel
-//! containers.
-//!
 //! The checker is a pure function, so it can be tested with recorded observations. It reports only
 //! what went wrong and how much that matters. The module `rules` finds the causes later.
 

@@ -1,9 +1,8 @@
 //! Judges the writes made during an event: how long clients could not write, and whether the
 //! settings allow the writes that were lost.
 //!
-//! An event, such as `failover`, consists of one or more faults, such as a crash of the master.
-//! Meanwhile a client keeps writing to each shard, that is, to each master. The functions here read
-//! the [`EventObservation`] that was recorded, and add their results to the [`EventVerdict`].
+//! During the event a client keeps writing to each shard. The functions here read the
+//! [`EventObservation`] that was recorded, and add their results to the [`EventVerdict`].
 //!
 //! Some loss is by design. For example, replication is asynchronous, so a failover may lose the
 //! latest writes. Each such reason is an [`Allowance`]. A loss is an error only if it lasts longer

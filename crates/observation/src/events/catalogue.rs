@@ -1,8 +1,7 @@
 //! The static description of each event: its names, its help text, which deployments it applies to
 //! and what it destroys.
 //!
-//! An event is something that the tool does to a running Redis, to see what survives. [`EventSpec`]
-//! and [`EventTraits`] document all fields. These are the less obvious ones:
+//! [`EventSpec`] and [`EventTraits`] document all fields. These are the less obvious ones:
 //!
 //! - `compose_name` is the name that users of Docker Compose see. Without one, the event does not
 //!   run by default for a Compose file.

@@ -1,8 +1,6 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how
 //! registries are reached; unknown keys are errors.
 //!
-//! A system is a set of manifests together with the feature files that test it.
-//!
 //! `Config` is the whole file. Start at `Config::find`, which reads the named file, or else the one
 //! in the current folder. Without either, the configuration is empty. Paths in the file are
 //! relative to it. A file that cannot be used gives a `ConfigError`.

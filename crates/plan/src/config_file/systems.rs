@@ -1,9 +1,6 @@
 //! Reads the key `systems` of the config file.
 //!
-//! A system is a set of manifests together with the feature files that test it. An entry without
-//! `features` is for a built-in system, whose features come with this program. A variant is another
-//! form of a system's manifests that steps can name, and a document is a Markdown file that states
-//! the guarantees.
+//! An entry without `features` is for a built-in system, whose features come with this program.
 
 use super::{ConfigError, Exemption, SystemPaths, existing_path};
 use crate::built_in::BuiltIns;

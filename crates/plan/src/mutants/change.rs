@@ -1,5 +1,4 @@
-//! Small edits to rendered Kubernetes objects, from which mutants are built. A mutant is a
-//! deliberate mistake in the manifests, which the scenarios must notice.
+//! Small edits to rendered Kubernetes objects, from which mutants are built.
 //!
 //! An edit that returns a `bool` returns `false` if it found nothing to change. Edits take an
 //! `Option` of the object, so that the result of a lookup can be passed straight in.

@@ -1,9 +1,9 @@
 //! The mutants of the generic features, which hold the guarantees that apply to any Redis.
 //!
-//! A mutant is a deliberate mistake in the manifests. The `mutate` command makes it, and checks
-//! that the named `guarantee` then fails. In each entry, `what` describes the mistake for the
-//! report. `killer` is the failure that must "kill" the mutant, that is, detect it: a part of the
-//! text of the step that must fail, and a part of that step's message.
+//! The `mutate` command makes each mutant, and checks that the named `guarantee` then fails. In
+//! each entry, `what` describes the mistake for the report. `killer` is the failure that must
+//! "kill" the mutant, that is, detect it: a part of the text of the step that must fail, and a part
+//! of that step's message.
 //!
 //! The mutants edit the example manifests that ship with this tool, and rely on their names and
 //! layout. Most are tried on the system `mcp`. Those about failover and about eviction in a cache

@@ -1,9 +1,9 @@
 //! The "general mistakes" that the `mutate` command can make in a user's own manifests, such as
 //! turning persistence off.
 //!
-//! Each is a mutant: a deliberate change that the scenarios should notice. These apply to any
-//! manifests, because they find objects by their role and not by name. They name no guarantee and
-//! no expected failure, so every guarantee of a system gets the chance to detect them.
+//! They apply to any manifests, because they find objects by their role and not by name. They name
+//! no guarantee and no expected failure, so every guarantee of a system gets the chance to detect
+//! them.
 
 use super::{
     Change, Killer, Mutant,

@@ -1,9 +1,8 @@
 //! Defines mutants: changes to a manifest set under which a named guarantee must fail. This module
 //! also holds the mutants of the generic features, and the general mistakes for any system.
 //!
-//! The `mutate` command uses mutants to show that the scenarios notice a real mistake. The generic
-//! features hold the guarantees that apply to any Redis. A general mistake names no guarantee, and
-//! can be made in a user's own manifests.
+//! The `mutate` command uses mutants to show that the scenarios notice a real mistake. A general
+//! mistake names no guarantee, and can be made in a user's own manifests.
 //!
 //! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set
 //! still becomes ready and acknowledges writes.

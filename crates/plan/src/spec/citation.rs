@@ -1,8 +1,8 @@
 //! Reads the citation of a guarantee: the document and sections in which its promise is made.
 //!
-//! A guarantee is a Gherkin `Rule`. The free text below the Rule, its `reasoning`, cites the source
-//! as `Section "Backup"` or `Sections "Backup", "Restore"`. For the systems that ship with this
-//! tool, the text may also say where our steps or our example manifests differ from the document.
+//! The free text below the guarantee's Rule, its `reasoning`, cites the source as `Section
+//! "Backup"` or `Sections "Backup", "Restore"`. For the systems that ship with this tool, the text
+//! may also say where our steps or our example manifests differ from the document.
 
 use super::Guarantee;
 use redis_conformance_manifest::Place;

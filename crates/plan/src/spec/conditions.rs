@@ -1,9 +1,9 @@
 //! Chooses which scenarios of a built-in system apply to a folder of manifests, by their tags
 //! `@if:CONDITION` and `@unless:CONDITION`.
 //!
-//! A built-in system ships with this tool, but its scenarios can also run on the user's own folder,
-//! here called the "tree". The condition `reference` is true if the tree is the one that ships with
-//! the tool. `runbook:ID` is true if the tree's README marks a block of commands with that id.
+//! The scenarios of a built-in system can also run on the user's own tree. The condition
+//! `reference` is true if the tree is the one that ships with the tool. `runbook:ID` is true if the
+//! tree's README marks a block of commands with that id.
 
 use super::{Document, SpecError};
 use redis_conformance_base::root::{BaseFolder, Under as _};

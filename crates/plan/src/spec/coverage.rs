@@ -1,7 +1,7 @@
 //! Matches the guarantees of a system with the sections of its Markdown documents.
 //!
-//! A guarantee is a Gherkin `Rule`, whose text may cite the sections that make its promise. The
-//! result shows which sections no guarantee covers, and which citations lead nowhere.
+//! The text of a guarantee may cite the sections that make its promise. The result shows which
+//! sections no guarantee covers, and which citations lead nowhere.
 
 use super::{Citation, Markdown, System};
 use redis_conformance_manifest::Place;

@@ -1,8 +1,7 @@
 //! Replaces each use of a step definition by its steps, and remembers the lines that a step comes
 //! from.
 //!
-//! A definition is a Gherkin scenario with the tag `@step`, which gives a name to a list of other
-//! steps. It is either built in, or written by the user in a feature file. Definitions may use
+//! A definition is either built in, or written by the user in a feature file. Definitions may use
 //! other definitions, so their depth and size are limited.
 
 use super::{

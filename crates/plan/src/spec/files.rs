@@ -1,8 +1,7 @@
 //! Finds a system's feature files below a folder, and leaves out those of other Cucumber suites.
 //!
-//! A system is a set of manifests with the features that test them. Its files are recognised by
-//! their guarantees, which are `Rule`s with an id as a tag, such as `@SHOP-1`. The "family" of an
-//! id is its prefix, `SHOP`.
+//! The files are recognised by their guarantees, which are `Rule`s with an id as a tag, such as
+//! `@SHOP-1`. The "family" of an id is its prefix, `SHOP`.
 
 use super::{STEP_TAG, SpecError, is_guarantee_id, parse};
 use redis_conformance_base::root::{BaseFolder, Under as _};

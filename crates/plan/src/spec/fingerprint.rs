@@ -1,8 +1,8 @@
 //! Identifies a Gherkin scenario by what it does, so that two scenarios can be compared. Its name,
 //! its line and its Rule do not count.
 //!
-//! Its steps are "expanded": the Background comes first, and each use of a step that is defined in
-//! Gherkin is replaced by the steps of that definition.
+//! Its steps are "expanded": the Background comes first, and each use of a definition is replaced
+//! by its steps.
 
 use super::{DRAFT_TAG, Scenario, is_guarantee_id};
 use serde_json::json;

@@ -1,8 +1,7 @@
 //! Forgives harmless slips in how steps are written, and finds steps that would not run because
 //! Gherkin took them for a description.
 //!
-//! A step is "defined" if a step function in Rust matches it, or a [`Definition`], which is a step
-//! that is written in Gherkin.
+//! A step is "defined" if a step function in Rust or a [`Definition`] matches it.
 
 use super::{
     Property,

@@ -1,8 +1,7 @@
 //! Reads a user's Markdown document into sections, each with its heading and line.
 //!
-//! A guarantee is a `Rule` of a feature file. It can cite a section, such as `Backup`, as the
-//! source of its promise. A section is "covered" if a guarantee cites it or a section that contains
-//! it.
+//! A guarantee can cite a section, such as `Backup`, as the source of its promise. A section is
+//! "covered" if a guarantee cites it or a section that contains it.
 
 use anyhow::{Context as _, ensure};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag};

@@ -2,8 +2,7 @@
 //! fault".
 //!
 //! Code that must know what a step does before it runs asks for a property, and never reads the
-//! step's text. Two such users are the dry run, which checks features without starting anything,
-//! and the command `gate`, which compares a change with the version before it, called the base.
+//! step's text. Two such users are the dry run and the command `gate`.
 
 use cucumber::gherkin::{Step, StepType};
 use regex::Regex;

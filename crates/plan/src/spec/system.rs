@@ -1,8 +1,6 @@
 //! Resolves the name of a built-in system, or a path, to its features and manifests.
 //!
-//! A system is a deployment under test. Its features are the Gherkin files that state its
-//! guarantees. A built-in system comes with this program and has features of its own. Any other
-//! path gets the generic features, which apply to any Redis.
+//! A built-in system has features of its own. Any other path gets the generic features.
 
 use super::{Document, SpecError, conditions::Conditions};
 use crate::built_in::{BuiltIn, BuiltIns};

@@ -1,5 +1,4 @@
-//! Renders the findings that only the verbose report of `gate` shows. `gate` compares the manifests
-//! before and after a change, and a finding is an error or warning about them.
+//! Renders the findings that only the verbose report of `gate` shows.
 
 use crate::{
     diagnostic, shared,

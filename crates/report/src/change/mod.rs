@@ -1,10 +1,8 @@
 //! Renders the result of `gate`, which compares two versions of the manifests: as text for the
 //! terminal, as a Markdown comment on a merge request, and as JSON.
 //!
-//! The base is the version before the change. [`Changes`] is the whole comparison. A [`Change`] is
-//! one row of it: the result of an event (a built-in disruption) or of a guarantee (a Gherkin
-//! `Rule` of the user) in both versions. Its [`Turn`] says whether the result got better or worse.
-//! A finding is a problem with its location and fix. A remark does not affect the verdict.
+//! [`Changes`] is the whole comparison. A [`Change`] is one row of it: the result of an event or of
+//! a guarantee in both versions. Its [`Turn`] says whether the result got better or worse.
 
 mod left_out;
 mod overview;

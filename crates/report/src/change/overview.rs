@@ -1,8 +1,5 @@
 //! Writes the sentences about a `gate` comparison as a whole: the heading of its merge request
 //! comment, and the list of tests that did not run.
-//!
-//! A [`Change`] is the result of one guarantee or one event (a built-in disruption) before and
-//! after the change. Its [`Turn`] says whether it got better or worse.
 
 use super::tables::{describe_change, folder_list, row_label};
 use crate::style::plural;

@@ -1,11 +1,7 @@
 //! Arranges the results of a `gate` comparison in tables. Equal rows are merged, and so are equal
 //! tables.
 //!
-//! [`Changes`] is the whole comparison of the base, the old version of the manifests, with the new
-//! one. A [`Change`] is the result of one guarantee or one event (a built-in disruption) in both
-//! versions, and its [`Turn`] says whether it got better or worse. An event's result is its
-//! [`Fate`], and a guarantee's is its [`Standing`]. A system is the name under which manifests were
-//! tested.
+//! An event's result is its [`Fate`], and a guarantee's is its [`Standing`].
 
 use crate::{
     diagnostic::references_to,

@@ -1,8 +1,7 @@
 //! Gathers what a person would look at after a scenario has failed: pods, events, and logs of
 //! current and previous containers.
 //!
-//! They are read from the target, which is the cluster that ran the scenario, and stored in the
-//! scenario's evidence folder.
+//! They are read from the target, and stored in the scenario's evidence folder.
 
 use super::Evidence;
 use redis_conformance_target::{

@@ -1,11 +1,8 @@
 //! Renders the HTML report's list of what to fix: one card for each cause, with its fix in plain
 //! sentences and its evidence in a fold (a collapsed `<details>` element).
 //!
-//! Further down, the page has a row for each guarantee and for each event (a built-in disruption,
-//! such as a deleted pod). A card links to the rows that it affects.
-//!
-//! A finding is one error or warning at one location. A problem is one thing to fix: it groups the
-//! findings and the failed scenarios that have the same cause.
+//! Further down, the page has a row for each guarantee and for each event. A card links to the rows
+//! that it affects.
 
 use super::{
     row::PageRow,

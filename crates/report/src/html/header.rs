@@ -1,6 +1,4 @@
 //! Renders the top of the HTML report: what was tested, the verdict, and the bar of outcomes.
-//!
-//! A system is a named set of manifests that was tested.
 
 use super::{
     Page, document, svg,

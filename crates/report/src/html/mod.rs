@@ -1,7 +1,7 @@
 //! The report as one page for people. It loads nothing, and its script only adds the filter.
 //!
 //! The page has a header with the verdict, a card for each problem, and a row for each guarantee
-//! and each event (a built-in disruption). A row's mark is the symbol for its outcome.
+//! and each event. A row's mark is the symbol for its outcome.
 
 mod card;
 mod document;

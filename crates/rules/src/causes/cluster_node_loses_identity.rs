@@ -1,7 +1,4 @@
 //! Rule: a node of a Redis Cluster restarts without its `nodes.conf`.
-//!
-//! A *view* is the state of all servers at one moment of a test run, and a *member* is one server
-//! in a view.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::view::{HealthView, Member, RedisStatus};

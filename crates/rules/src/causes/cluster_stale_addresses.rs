@@ -1,7 +1,4 @@
 //! Rule: the nodes of a Redis Cluster look for each other at old addresses.
-//!
-//! A test run injects an *event*, such as the deletion of all pods. A *view* is the state of all
-//! servers at one moment of the run, and a *member* is one server in a view.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;

@@ -1,7 +1,4 @@
 //! Rule: the data directory is on no volume, so its files are lost with the container.
-//!
-//! A *claim* is a PersistentVolumeClaim. A StatefulSet makes one for each pod from a *claim
-//! template*.
 
 use super::rollout_waits_for_volume::starts_new_pod_first;
 use crate::{

@@ -1,9 +1,5 @@
 //! Rule: the data directory is on a volume that is deleted or left behind, such as an emptyDir or a
 //! hostPath.
-//!
-//! A test run injects an *event*, such as the deletion of a pod. A *view* is the state of all
-//! servers at one moment of the run, and a *member* is one server in a view. A *shard* is one
-//! master with its data.
 
 use super::data_on_no_volume::with_rollout_advice;
 use crate::{

@@ -1,8 +1,6 @@
 //! Rule: a master restarts without its data, and its replicas copy the empty data set.
 //!
-//! A test run injects an *event*, such as a killed container. A *view* is the state of all servers
-//! at one moment of the run, and a *member* is one server in a view. The `run_id` of a member
-//! identifies its process, and the `uid` its pod.
+//! The `run_id` of a member identifies its process, and the `uid` its pod.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

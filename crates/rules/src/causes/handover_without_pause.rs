@@ -1,7 +1,4 @@
 //! Rule: a terminating pod asks the Sentinels for a failover while its Redis still takes writes.
-//!
-//! An *observation* is the record of a test run, which injects an *event* such as the deletion of a
-//! pod. A *shard* is one master with its data.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

@@ -1,8 +1,6 @@
 //! Rule: a `preStop` or `postStart` hook fails.
 //!
-//! A *sign* is evidence from a test run that need not mean that the run failed. Here it is the
-//! Kubernetes event about the hook. A *stand-in* is the set of local programs that ran in place of
-//! an image.
+//! The rule explains a sign: the Kubernetes event about the hook.
 
 use crate::{
     CauseRule, ImageStandIn, ManifestFacts,

@@ -1,7 +1,5 @@
 //! Rule: an image change was not tested, because the same local program ran in place of both
 //! images.
-//!
-//! A program of this machine that a test run uses in place of an image is called a *stand-in*.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::result::SymptomKind;

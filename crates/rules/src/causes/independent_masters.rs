@@ -1,7 +1,6 @@
 //! Rule: masters that do not know each other share a Service or a claim.
 //!
-//! An *observation* is the record of a test run. It has one *shard* for each master, with that
-//! master's settings and storage.
+//! The observation has one shard for each master, with that master's settings and storage.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Object, roles::Volume};

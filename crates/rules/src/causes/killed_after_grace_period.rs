@@ -1,6 +1,4 @@
 //! Rule: a container does not stop within its grace period, and is killed.
-//!
-//! A *sign* is evidence from a test run, such as this kill, that need not mean that the run failed.
 
 use crate::{
     CauseRule, ManifestFacts,

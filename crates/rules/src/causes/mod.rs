@@ -4,8 +4,7 @@
 //! fields that they fill. `check` and `predict` read only the manifests, `confirm` explains a
 //! symptom of a test run, and `repair` returns the edits that fix the cause.
 //!
-//! A *symptom* is something that went wrong in a run, such as lost writes. A rule that applies
-//! returns an [`Explanation`]: the cause, the line to edit and the fix.
+//! A rule that applies returns an [`Explanation`]: the cause, the line to edit and the fix.
 
 mod acl_blocks_transaction_replay;
 mod append_only_file_ignored;

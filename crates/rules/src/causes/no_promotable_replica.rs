@@ -1,7 +1,4 @@
 //! Rule: the Sentinels find no replica to promote.
-//!
-//! A *view* is the state of all servers at one moment of a test run. Its *monitors* are the reports
-//! of each Sentinel on each master that it watches.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;

@@ -1,6 +1,4 @@
 //! Rule: the Service of a Kubernetes operator does not follow the Redis master.
-//!
-//! A *view* is the state of all servers at one moment of a test run.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::view::ProblemKind;

@@ -1,9 +1,4 @@
 //! Rule: an operator makes the old master the master again, without the data.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen.
-//!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::{

@@ -2,9 +2,6 @@
 //!
 //! The rule covers three cases: Redis outgrows the limit when it is full, a container is killed for
 //! any other use of memory, or the limit is misspelt as `512m` for `512Mi`.
-//!
-//! `confirm` explains a symptom that a test run has seen, `predict` finds the risk in the manifests
-//! alone, and `repair` returns the edits that remove the cause.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{Edit, FactSource, applications::Use};

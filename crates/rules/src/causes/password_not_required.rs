@@ -1,9 +1,4 @@
 //! Rule: Redis has a password, but also serves clients that do not send it.
-//!
-//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
-//! shows without any symptom, and `check` finds the risk in the manifests alone.
-//!
-//! A [`FactSource`] says how certain a finding is.
 
 use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{

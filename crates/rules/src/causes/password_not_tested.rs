@@ -1,7 +1,4 @@
 //! Rule: Redis has a password, but did not answer when the run tried to connect without it.
-//!
-//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
-//! shows without any symptom.
 
 use crate::{
     Category, CauseRule, ManifestFacts, explanation::Explanation, severity::FindingImpact,

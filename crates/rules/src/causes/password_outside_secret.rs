@@ -1,7 +1,4 @@
 //! Rule: the Redis password is written in the workload or a ConfigMap instead of a Secret.
-//!
-//! This is one of the rules that name the cause of a failure. `check` finds the risk in the
-//! manifests alone.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{Object, json::every_text, roles::Password};

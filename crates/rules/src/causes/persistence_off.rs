@@ -1,8 +1,5 @@
 //! Rule: Redis writes nothing to disk.
 //!
-//! `confirm` explains a symptom that a test run has seen, `check` finds the risk in the manifests
-//! alone, and `repair` returns the edits that remove the cause.
-//!
 //! This file also has the advice and the repair that turn on the append-only file. Other rules
 //! share them.
 

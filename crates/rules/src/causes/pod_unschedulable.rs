@@ -1,9 +1,4 @@
 //! Rule: the scheduler finds no node for a pod.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen.
-//!
-//! A member is a Redis or Sentinel container in a run.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::view::ProblemKind;

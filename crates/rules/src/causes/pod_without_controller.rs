@@ -1,9 +1,4 @@
 //! Rule: Redis runs in a bare Pod, which no controller replaces.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `check` finds the risk in the manifests alone.
-//!
-//! The event is the disruption that a run tests.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

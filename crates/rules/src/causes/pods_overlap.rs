@@ -1,11 +1,4 @@
 //! Rule: the new Redis pod starts before the old one has stopped, and misses its last writes.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run. A hint is a finding of low severity.
 
 use super::rollout_waits_for_volume;
 use crate::{

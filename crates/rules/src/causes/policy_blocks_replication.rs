@@ -1,9 +1,4 @@
 //! Rule: a NetworkPolicy blocks the traffic between the Redis pods, or between the Sentinels.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `check` finds the risk in the manifests alone.
-//!
-//! A [`FactSource`] says how certain a finding is.
 
 use crate::{
     CauseRule, ManifestFacts, context::SymptomContext, draft::FindingDraft,

@@ -1,7 +1,4 @@
 //! Rule: a probe or a Compose healthcheck does not have the password of Redis.
-//!
-//! This is one of the rules that name the cause of a failure. `predict` finds the risk in the
-//! manifests alone.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::roles::ScriptCommand;

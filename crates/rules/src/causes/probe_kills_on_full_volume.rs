@@ -1,8 +1,4 @@
 //! Rule: the liveness probe restarts Redis while its volume is full.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::Edit;

@@ -1,9 +1,4 @@
 //! Rule: Redis or Sentinel is in protected mode, and refuses connections from other hosts.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `check` finds the risk in the manifests alone.
-//!
-//! A member is a Redis or Sentinel container in a run.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::view::ProblemKind;

@@ -1,10 +1,4 @@
 //! Rule: a server answers, but its readiness probe or Compose healthcheck fails.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `inspect` reports what a test run shows without any symptom.
-//!
-//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::{observation::EventObservation, view::ProblemKind};

@@ -1,10 +1,4 @@
 //! Rule: a Service sends clients to a Redis that is still loading its data.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A hint is a finding of low severity.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

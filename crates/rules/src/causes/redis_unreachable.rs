@@ -1,10 +1,4 @@
 //! Rule: no Service leads to Redis, so other pods cannot reach it.
-//!
-//! This is one of the rules that name the cause of a failure. It gets each loose end: a part of the
-//! manifests that lacks its counterpart.
-//!
-//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes. A
-//! hint is a finding of low severity.
 
 use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{

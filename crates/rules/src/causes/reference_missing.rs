@@ -1,9 +1,4 @@
 //! Rule: a pod refers to an object or a key that is not in the manifests.
-//!
-//! This is one of the rules that name the cause of a failure. It gets each loose end: a part of the
-//! manifests that lacks its counterpart.
-//!
-//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{FactSource, LooseEnd};

@@ -1,9 +1,4 @@
 //! Rule: a replica cannot connect to its master.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen.
-//!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::{

@@ -1,10 +1,4 @@
 //! Rule: a replica cannot log in to its master, because `masterauth` is missing or wrong.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{

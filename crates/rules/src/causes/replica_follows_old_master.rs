@@ -1,10 +1,4 @@
 //! Rule: a replica still follows the old master, which a failover has made a replica itself.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `repair` returns the edits that remove the cause.
-//!
-//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation, start_script};
 use redis_conformance_observation::{observation::EventObservation, view::ProblemKind};

@@ -1,7 +1,4 @@
 //! Rule: the scheduler may put all pods of a replicated Redis on one node.
-//!
-//! This is one of the rules that name the cause of a failure. `check` finds the risk in the
-//! manifests alone.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::selector;

@@ -1,7 +1,4 @@
 //! Rule: an upgrade keeps the data, but rolling it back does not.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::result::SymptomKind;

@@ -1,12 +1,4 @@
 //! Rule: a replicated Redis ends up with more than one master, which splits the data.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `predict` finds the risk in the manifests alone, and `repair` returns the
-//! edits that remove the cause.
-//!
-//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
-//! about its master.
 
 use crate::{
     CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, start_script,

@@ -1,11 +1,4 @@
 //! Rule: a Sentinel lacks the password of the master, or of the other Sentinels.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A [`Member`] is a running Redis or Sentinel container, and a [`Server`] is that container as the
-//! manifests describe it. A `monitor` is what one running Sentinel reports about its master.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

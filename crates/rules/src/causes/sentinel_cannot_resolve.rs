@@ -1,11 +1,4 @@
 //! Rule: a Sentinel monitors a host name without `resolve-hostnames`, and exits.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A monitor in the manifests is a `sentinel monitor` line. A [`FactSource`] says how certain a
-//! finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

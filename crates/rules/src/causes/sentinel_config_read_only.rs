@@ -1,8 +1,4 @@
 //! Rule: a Sentinel exits because its config file is mounted read-only.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

@@ -1,12 +1,4 @@
 //! Rule: the address in `sentinel monitor` does not lead to the master, or not only to the master.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `check` finds the risk in the manifests alone.
-//!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
-//! monitor in a view is what one Sentinel reports about its master. A monitor in the manifests is a
-//! `sentinel monitor` line. A [`FactSource`] says how certain a finding is; its text, if any, is
-//! what the finding assumes.
 
 use super::replica_cannot_connect::is_address_of_removed_pod;
 use crate::{

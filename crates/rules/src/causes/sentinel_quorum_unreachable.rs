@@ -1,13 +1,4 @@
 //! Rule: too few Sentinels are left to agree on a failover.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen. `predict` and `check` find risks in the manifests alone: those of `predict`
-//! are reported after a test run too, and those of `check` only by the command `check`. `repair`
-//! returns the edits that remove the cause.
-//!
-//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
-//! about its master. A monitor in the manifests is a `sentinel monitor` line.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

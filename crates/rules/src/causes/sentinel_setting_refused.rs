@@ -2,12 +2,6 @@
 //!
 //! Start scripts often fill in parts of the config. A mistake is reported only if the wrong words
 //! are written literally in the manifests, so that no script can correct them.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

@@ -1,11 +1,4 @@
 //! Rule: several Sentinels have the same id, so they ignore each other.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
-//! monitor in a view is what one Sentinel reports about its master.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,

@@ -1,9 +1,4 @@
 //! Rule: `daemonize yes` puts Redis or Sentinel in the background, which ends its container.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `check` finds the risk in the manifests alone.
-//!
-//! A member is a Redis or Sentinel container in a run.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

@@ -1,12 +1,4 @@
 //! Rule: a Service selects both the master and its replicas, so some writes get `READONLY`.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen. `predict` and `check` find risks in the manifests alone: those of `predict`
-//! are reported after a test run too, and those of `check` only by the command `check`. `repair`
-//! returns the edits that remove the cause.
-//!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
-//! [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{

@@ -1,11 +1,5 @@
 //! Rule: a server takes its port from a variable such as `REDIS_PORT`, which Kubernetes sets to the
 //! URL of a Service.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A [`FactSource`] says how certain a finding is.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::{

@@ -1,7 +1,4 @@
 //! Rule: Redis runs with a different value for a setting than the manifests declare.
-//!
-//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
-//! shows without any symptom.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{

@@ -1,11 +1,4 @@
 //! Rule: Redis is the child of a shell, never gets SIGTERM, and is killed without saving.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `explain_sign` explains a side effect of a run, such as a killed container,
-//! `check` finds the risk in the manifests alone, and `repair` returns the edits that remove the
-//! cause.
-//!
-//! The event is the disruption that a run tests. A hint is a finding of low severity.
 
 use crate::{
     Category, CauseRule, ManifestFacts,

@@ -1,10 +1,4 @@
 //! Rule: without the append-only file, a killed Redis loses the writes since its last snapshot.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! The event is the disruption that a run tests.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,

@@ -1,11 +1,6 @@
 //! Rule: two masters were writable at once, but a setting limits for how long.
 //!
 //! This is only a hint. Without such a limit, `split-brain-writes` reports the same observation.
-//!
-//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
-//! shows without any symptom.
-//!
-//! The event is the disruption that a run tests. A hint is a finding of low severity.
 
 use super::split_brain_writes::{SplitBrainLimit, blame_master_setting, split_brain_limit};
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};

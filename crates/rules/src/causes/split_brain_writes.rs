@@ -1,11 +1,4 @@
 //! Rule: the old master keeps taking writes after a replica was promoted (split brain).
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `inspect` reports what a test run shows without any symptom, `check` finds
-//! the risk in the manifests alone, and `repair` returns the edits that remove the cause.
-//!
-//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run. A shard is the run's record of one master.
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,

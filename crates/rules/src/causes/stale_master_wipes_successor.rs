@@ -3,12 +3,6 @@
 //!
 //! The *successor* is the Redis that the Sentinels promoted. The *stale master* is the old master,
 //! which has returned and has not been demoted yet.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, and `repair` returns the edits that remove the cause.
-//!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
-//! monitor in a view is what one Sentinel reports about its master.
 
 use crate::{Category, CauseRule, context::SymptomContext, explanation::Explanation, start_script};
 use redis_conformance_observation::view::{HealthView, Member};

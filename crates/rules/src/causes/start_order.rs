@@ -1,10 +1,4 @@
 //! Rule: a Sentinel, replica or Job works only if it starts after Redis is up.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use super::{cluster_not_formed, container_does_not_start};
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};

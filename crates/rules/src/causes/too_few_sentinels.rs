@@ -1,7 +1,4 @@
 //! Rule: there are fewer than three Sentinels, so the loss of one prevents a failover.
-//!
-//! This is one of the rules that name the cause of a failure. It has only a `check`, which finds
-//! the risk in the manifests alone.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 

@@ -1,8 +1,6 @@
 //! Rule: a container restarted, and the injected fault was not the reason.
 //!
-//! This is one of the rules that name the cause of a failure. It explains a [`Sign`]: something
-//! suspicious that a test run has seen and that the injected fault does not explain. Here the sign
-//! is a restart. A *hint* is a finding of low severity.
+//! The rule explains a [`Sign`]: the restart.
 
 use crate::{
     CauseRule, ManifestFacts,

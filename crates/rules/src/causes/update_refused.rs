@@ -1,7 +1,7 @@
 //! Rule: the API server refuses to update an existing object, usually for an immutable field.
 //!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen while it upgraded a deployment from the old manifests to the new ones.
+//! `confirm` explains a symptom that a test run has seen while it upgraded a deployment from the
+//! old manifests to the new ones.
 
 use crate::{CauseRule, context::SymptomContext, explanation::Explanation};
 use redis_conformance_observation::{observation::RefusedUpdate, result::SymptomKind};

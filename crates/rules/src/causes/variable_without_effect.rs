@@ -1,11 +1,8 @@
 //! Rule: an environment variable is meant to configure Redis, but has no effect.
 //!
-//! This is one of the rules that name the cause of a failure. It finds two cases, both in the
-//! manifests alone. `predict` finds variables of other images, such as `REDIS_PASSWORD`, which the
-//! official image ignores. `check` finds settings such as `requirepass ${PASSWORD}` in which
-//! nothing expands the variable.
-//!
-//! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
+//! The rule finds two cases, both in the manifests alone. `predict` finds variables of other
+//! images, such as `REDIS_PASSWORD`, which the official image ignores. `check` finds settings such
+//! as `requirepass ${PASSWORD}` in which nothing expands the variable.
 
 use crate::{CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_manifest::{

@@ -1,7 +1,7 @@
 //! Rule: after an upgrade, Redis mounts a different volume and no longer sees its data.
 //!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen while it upgraded a deployment from the old manifests to the new ones.
+//! `confirm` explains a symptom that a test run has seen while it upgraded a deployment from the
+//! old manifests to the new ones.
 //!
 //! A [`ShardRecord`] describes one master before or after the upgrade. Its `persistence.source`
 //! names the storage that outlives the pod, such as `claim data-redis-0`.

@@ -1,8 +1,6 @@
 //! Rule: Kubernetes recorded a `Warning` event that no other rule explains.
 //!
-//! This is one of the rules that name the cause of a failure. It explains a [`Sign`]: something
-//! suspicious that a test run has seen and that the injected fault does not explain. A *hint* is a
-//! finding of low severity.
+//! The rule explains a [`Sign`].
 
 use crate::{
     CauseRule, ManifestFacts,

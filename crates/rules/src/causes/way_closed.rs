@@ -1,8 +1,8 @@
 //! Rule: a change removes a Service, a port or a network permission that clients may still use.
 //!
-//! This is one of the rules that name the cause of a failure. The `gate` command detects this cause
-//! by comparing the old and the new manifests. So this file has only the rule's texts, and takes
-//! all functions from the default rule, where they find nothing.
+//! The `gate` command detects this cause by comparing the old and the new manifests. So this file
+//! has only the rule's texts, and takes all functions from the default rule, where they find
+//! nothing.
 
 use crate::CauseRule;
 use redis_conformance_verdicts::rule_ids;

@@ -1,8 +1,6 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
 //!
-//! A *finding* is a problem as the report shows it, and a *set* is the objects of one deployment.
-//! [`Roles`] lists the containers of a set that run Redis or Sentinel. A *loose end* is a part of a
-//! Redis that lacks its counterpart, such as a Secret that no file has.
+//! [`Roles`] lists the containers of a set that run Redis or Sentinel.
 //!
 //! The questions are methods of [`ManifestFacts`]. In their docs, "this Redis" is the Redis under
 //! test.

@@ -2,8 +2,7 @@
 //! it. The command `check` prints that line.
 //!
 //! The outlook comes from the manifests alone. Anything that only a run can show is reported as
-//! unknown, with the reason. An *event* is a fault that a run would inject, such as a kill. `facts`
-//! describes the manifests from the view of the one Redis.
+//! unknown, with the reason. `facts` describes the manifests from the view of the one Redis.
 
 use crate::{
     Category, CauseRule, ManifestFacts,

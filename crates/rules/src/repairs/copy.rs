@@ -1,8 +1,6 @@
 //! Repairs a copy of the manifests in memory, so that a run can go on after a fault that keeps them
 //! from starting.
 //!
-//! A *finding* is a problem that a rule reports, and its *repair* is the edits that the rule
-//! proposes. The *guard* rejects a repair that weakens the Redis or changes anything else.
 //! [`LineShift`] maps the lines of a repaired copy back to those of the user's files.
 
 use super::{concerned_redis, guard, repair_edits_of_rule};

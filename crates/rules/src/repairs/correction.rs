@@ -3,8 +3,8 @@
 //! with `no`.
 //!
 //! If a rule knows why the value is not in force, that rule's advice comes first. Otherwise the
-//! advice is to set the value, provided that this edit passes the *guard*. The guard rejects an
-//! edit that weakens the Redis, and lists the risks of any other edit.
+//! advice is to set the value, provided that this edit passes the guard. The guard rejects an edit
+//! that weakens the Redis, and lists the risks of any other edit.
 
 use super::{
     correction_edits::{

@@ -2,8 +2,8 @@
 //! can be checked before it is shown.
 //!
 //! A *correction* is a value that a step of a feature file expected for a setting or a field, and
-//! did not find. A [`Finding`] carries the corrections in its fix. A *set* is the objects of one
-//! deployment, and `facts` describes a set from the view of the Redis under test.
+//! did not find. A [`Finding`] carries the corrections in its fix. `facts` describes a set from the
+//! view of the Redis under test.
 
 use super::concerned_redis;
 use crate::ManifestFacts;

@@ -1,11 +1,10 @@
 //! Turns a finding into edits, and has the edits that several rules share.
 //!
-//! A *finding* is a problem that a rule reports, and a *repair* is the list of edits that the rule
-//! proposes for it. The `fix` command writes repairs to files. Other commands only apply them in
-//! memory, to work out their advice.
+//! The `fix` command writes repairs to files. Other commands only apply them in memory, to work out
+//! their advice.
 //!
 //! The shared edits are methods of [`ManifestFacts`], which describes the manifests from the view
-//! of one Redis. A *server* is a container that runs Redis or Sentinel.
+//! of one Redis.
 
 mod additions;
 mod candidates;

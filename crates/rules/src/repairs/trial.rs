@@ -1,8 +1,7 @@
 //! Tries advice out before it is shown, to find what else it would break.
 //!
-//! A *finding* is a problem that a rule reports, and its *advice* is the change that the report
-//! recommends. A *trial* makes that change in memory and runs the rules again. Nothing is rendered
-//! again.
+//! The *advice* of a finding is the change that the report recommends. A *trial* makes that change
+//! in memory and runs the rules again. Nothing is rendered again.
 //!
 //! A *site* is one Redis of one deployment. The advice is tried first on the site of its finding,
 //! and then on each other site that reads a changed line, as Kustomize overlays of one base do.

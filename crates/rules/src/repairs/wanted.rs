@@ -1,13 +1,12 @@
 //! Describes the goal of a repair, and checks whether a Helm chart with other values achieves that
 //! goal and nothing else.
 //!
-//! A *repair* is the list of edits that a rule proposes for a problem that it has found. It edits
-//! rendered objects, but the user of a chart can only change its values. So the repair is reduced
-//! to a list of wanted results ([`Want`]), and the chart may write them in any way. The module
-//! `values` searches for values that give these results.
+//! A repair edits rendered objects, but the user of a chart can only change its values. So the
+//! repair is reduced to a list of wanted results ([`Want`]), and the chart may write them in any
+//! way. The module `values` searches for values that give these results.
 //!
-//! A *server* is a container that runs Redis or Sentinel. A *setting* is a line of its
-//! configuration, and a *field* is a part of a Kubernetes object.
+//! A *setting* is a line of a server's configuration, and a *field* is a part of a Kubernetes
+//! object.
 
 use super::additions::{Addition, AdditionKind};
 use redis_conformance_manifest::{

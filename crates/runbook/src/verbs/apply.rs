@@ -1,6 +1,6 @@
 //! Implements `kubectl apply -k` and `apply -f` for the built-in `kubectl` that runbooks call.
 //!
-//! It applies the objects to the target, the environment in which the scenario's pods run.
+//! It applies the objects to the target.
 
 use super::{
     CallError, ToolCall,

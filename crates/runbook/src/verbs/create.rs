@@ -2,7 +2,7 @@
 //! call.
 //!
 //! The real `kubectl` generates the manifests, without a cluster. The objects are then created on
-//! the target, the environment in which the scenario's pods run.
+//! the target.
 
 use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
 use redis_conformance_manifest::{ManifestSet, Object, Place, Workload, kubectl};

@@ -1,8 +1,7 @@
 //! The errors of the built-in tools, which replace `kubectl` and `docker` in the shell commands of
 //! a runbook. They have the messages and exit codes of the real `kubectl`.
 //!
-//! The target is the environment in which the scenario's pods run. It takes the place of the API
-//! server.
+//! The target takes the place of the API server.
 
 use redis_conformance_base::wait::TimedOut;
 use redis_conformance_target::TargetError;

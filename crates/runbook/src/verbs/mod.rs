@@ -1,8 +1,7 @@
 //! Implements the verbs of the built-in `kubectl` and the other built-in tools, one verb per file.
 //!
-//! A runbook is a block of shell commands in a scenario. Its calls of `kubectl`, `docker` and
-//! `helm` do not start the real programs but end up here. The caller is the process that made the
-//! call, and the target is the cluster that the scenario runs on.
+//! A runbook's calls of `kubectl`, `docker` and `helm` do not start the real programs but end up
+//! here. The caller is the process that made the call.
 //!
 //! Each verb prints what the real tool would print. A verb uses only the `Target` trait, so it
 //! behaves the same on every target.

@@ -1,7 +1,6 @@
 //! Estimates how long a [`Case`], one scenario on one system, takes on a cluster.
 //!
-//! The estimate uses the tags, the steps and the manifests, and does not depend on the machine. An
-//! *event* is a disruption that a step injects, such as the deletion of a pod.
+//! The estimate uses the tags, the steps and the manifests, and does not depend on the machine.
 
 use super::Case;
 use cucumber::gherkin::{Step, StepType};

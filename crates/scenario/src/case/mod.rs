@@ -2,12 +2,6 @@
 //!
 //! A [`Case`] is one Gherkin scenario of one system under test. Its [`Subject`] holds the system's
 //! manifests, and a [`Provider`] creates the environment to which they are deployed.
-//!
-//! * A *guarantee* is a `Rule` of a feature file, which its scenarios test.
-//! * A *generic* feature applies to any manifests. Its scenarios inject *events*: disruptions such
-//!   as the deletion of a pod.
-//! * A *mutant* is a deliberate change to the system, under which a guarantee must fail.
-//! * A *remark* is a sentence that the report shows beside the results.
 
 mod demand;
 mod estimate;

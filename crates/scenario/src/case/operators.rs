@@ -3,8 +3,8 @@
 //!
 //! The manifests of such a Redis have no StatefulSet or Deployment to analyze. The objects that the
 //! operator created are added to them, and count as manifests for the rest of the run. The
-//! [`Subject`] is the system under test. It holds the manifests, and a list of the Redis resources
-//! that are [`Untested`] because nothing runs them.
+//! [`Subject`] holds the manifests, and a list of the Redis resources that are [`Untested`] because
+//! nothing runs them.
 
 use super::{Provider, Subject};
 use redis_conformance_base::{

@@ -1,5 +1,5 @@
 //! Removes passwords from the names of cases, before a report, a folder or a namespace is named
-//! after them. A [`Case`] is one Gherkin scenario on one system under test.
+//! after them.
 
 use super::Case;
 use redis_conformance_base::redact::Redactor;

@@ -1,5 +1,4 @@
-//! Chooses the Redis servers on which an event runs, when several form one replication set. An
-//! *event* is a disruption that a scenario injects, such as the deletion of a pod.
+//! Chooses the Redis servers on which an event runs, when several form one replication set.
 //!
 //! A *set* is a master with its replicas, or the shards of a Cluster, spread over several
 //! workloads. Members that are configured alike need only one run of an event. The member that is

@@ -1,6 +1,6 @@
-//! Assigns environments to cases, and decides the order in which the cases begin. A [`Case`] is one
-//! scenario on one system under test. Its environment, a [`Target`], is where its manifests are
-//! deployed: a cluster, or namespaces on a shared cluster.
+//! Assigns environments to cases, and decides the order in which the cases begin. A case's
+//! environment, a [`Target`], is where its manifests are deployed: a cluster, or namespaces on a
+//! shared cluster.
 //!
 //! Most cases get an environment of their own ([`Manner::Changes`]). Cases tagged `@shared` do not
 //! change their deployment ([`Manner::Looks`]), so they use one together; it is removed when the

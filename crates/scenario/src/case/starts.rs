@@ -1,8 +1,8 @@
 //! Records the attempts of a run to start the manifests of one system.
 //!
 //! Once a start is certain to fail, other scenarios need not wait for their own start to fail too.
-//! A rule may explain the failure with a [`Finding`], and know a *repair*: edits that remove the
-//! fault. The scenarios then run again, in a further *round*, on a repaired copy of the manifests.
+//! A rule may explain the failure with a [`Finding`], and know a repair. The scenarios then run
+//! again, in a further *round*, on a repaired copy of the manifests.
 
 use redis_conformance_manifest::{ManifestSet, Place};
 use redis_conformance_rules as rules;

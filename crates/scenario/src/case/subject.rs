@@ -3,9 +3,7 @@
 //! All scenarios of a system share one subject. It renders each path at most once per run, caches
 //! the analysis of the manifests, and collects what scenarios learn about them.
 //!
-//! A *variant* is another version of the manifests, such as an overlay, that a scenario can ask for
-//! by name. The *supplied* objects are those that the user adds with `--with`, such as Secrets. The
-//! *tree* of a system is the folder with its manifests.
+//! The *supplied* objects are those that the user adds with `--with`, such as Secrets.
 
 use super::{sets::SetRepresentatives, shown_use::ShownUse, starts::StartHistory};
 use redis_conformance_base::{redact::Redactor, root::Under as _};

@@ -1,5 +1,4 @@
-//! Starts the `verify` command for a fixture, and forwards the fixture's requests to it. A
-//! *fixture* gives a user's Rust test a running deployment of the manifests.
+//! Starts the `verify` command for a fixture, and forwards the fixture's requests to it.
 //!
 //! A thread writes each request to the child's standard input and waits for the reply. The child
 //! exits when its standard input is closed, so it also exits if the test is killed.

@@ -1,8 +1,7 @@
 //! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`,
 //! `fix`, test programs and fixtures.
 //!
-//! A test program is a user's test binary that runs scenarios. A fixture gives a user's Rust test a
-//! running deployment.
+//! A test program is a user's test binary that runs scenarios.
 //!
 //! The request is one command-line argument, so it is passed on when the command is run again
 //! inside the node or a container. The reply is one line of JSON on standard output for each

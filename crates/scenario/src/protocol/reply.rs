@@ -3,7 +3,7 @@
 //!
 //! That process may be a test program, or a fixture, through which a user's test drives a running
 //! deployment. It may also be a command that runs a comparison: it tests the manifests before and
-//! after a change. A remark is a note on the whole run for the reader of the report.
+//! after a change.
 
 use super::{DecodeError, conversation::ReplyResult, decode, encode};
 use redis_conformance_manifest::Remark;

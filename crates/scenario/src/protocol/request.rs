@@ -2,9 +2,7 @@
 //! child process.
 //!
 //! It is JSON in one hidden flag, and holds what the ordinary flags cannot express. A comparison
-//! tests two versions of the manifests, before and after a change, in one run each. A system is a
-//! named set of manifests with its own feature files, and an event is a disruption such as a
-//! deleted pod.
+//! tests two versions of the manifests, before and after a change, in one run each.
 
 use super::{DecodeError, decode, encode};
 use redis_conformance_plan::config_file::Use;

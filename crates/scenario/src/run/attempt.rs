@@ -5,9 +5,8 @@
 //! manifests in which a known fault is repaired. A retry can excuse a slow time, but it never hides
 //! lost writes.
 //!
-//! A *job* is a Redis or Sentinel pod, and the limit on jobs decides how many cases run at once. An
-//! *event* is a built-in fault, such as a deleted pod. A result's field `survival` holds what was
-//! measured during the event.
+//! A *job* is a Redis or Sentinel pod, and the limit on jobs decides how many cases run at once. A
+//! result's field `survival` holds what was measured during its event.
 
 use super::{Round, end::ScenarioEnd, load::Throttle};
 use crate::{

@@ -1,9 +1,8 @@
 //! Binds each step of a Gherkin scenario to the function that implements it.
 //!
 //! It also reports the steps that are undefined or ambiguous, and the user's definitions that hide
-//! a built-in step. A definition is a step that the user defines in a feature file as a list of
-//! other steps. So one step can have several lines: the line in the scenario, then one in each
-//! definition that leads to the step.
+//! a built-in step. With definitions, one step can have several lines: the line in the scenario,
+//! then one in each definition that leads to the step.
 
 use crate::{
     case::Case,

@@ -3,9 +3,8 @@
 //! A scenario is blocked if another fault stopped it before it could test its own guarantee. For
 //! example, manifests that do not deploy block every scenario that needs a running Redis.
 //!
-//! A case is one scenario on one set of manifests. A variant is a changed version of the manifests,
-//! such as an overlay, and a mutant is a deliberate mistake in them. A repaired fault is one that
-//! the run has fixed in a copy of the manifests in order to get further.
+//! A repaired fault is one that the run has fixed in a copy of the manifests in order to get
+//! further.
 
 use super::side_checks::ScenarioDepth;
 use crate::case::{Case, DEPLOYS_TAG, METRICS_TAG};

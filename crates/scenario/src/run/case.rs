@@ -1,9 +1,7 @@
 //! Runs one attempt of one case (a scenario on one set of manifests), from start to result.
 //!
 //! The stages are: run the steps, decide whether to retry, collect the evidence, tear down the
-//! deployment and write the result. As in Cucumber, the `World` is the state that the steps share;
-//! it owns the deployment. A mutant is a deliberate mistake in the manifests. An assumption is a
-//! way in which the run differed from production.
+//! deployment and write the result. The `World` owns the deployment.
 
 use super::{
     NOTHING_TO_CHANGE, Round, Runner,

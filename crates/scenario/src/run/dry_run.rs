@@ -2,10 +2,6 @@
 //!
 //! Examples are an undefined step, and a step that names an object, a file or a variant that does
 //! not exist.
-//!
-//! A subject is one set of manifests under test, and a case is one scenario on it. A variant is a
-//! changed version of the manifests: an overlay, or one that this program derives by editing them.
-//! A definition is a step that the user has defined as a list of other steps.
 
 use super::{
     binding::{NeededObjects, format_problem, needed_objects, shadowing_definition_errors},

@@ -3,8 +3,7 @@
 //! Running the steps creates the record, and each later stage may change it. At the end it is
 //! copied into the scenario's result. `case.rs` has those stages.
 //!
-//! A definition is a step that the user has defined as a list of other steps. A step's index counts
-//! the steps after all definitions are expanded.
+//! A step's index counts the steps after all definitions are expanded.
 
 use super::final_checks::QualifiedPass;
 use crate::steps::{Circumstance, Failure};

@@ -5,8 +5,8 @@
 //! built-in example. The other tries *general mistakes*, which can be made in any manifests.
 //!
 //! Both have the same three stages: a *baseline* on the unchanged manifests, a cheap first round,
-//! and a second round for whatever is still undecided. A *case* is one scenario to run, and the
-//! *fate* of a change says whether a scenario noticed it.
+//! and a second round for whatever is still undecided. The *fate* of a change says whether a
+//! scenario noticed it.
 
 use crate::case::Case;
 use redis_conformance_report::Purpose;

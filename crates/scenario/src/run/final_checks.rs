@@ -1,8 +1,7 @@
 //! Decides whether a scenario really passes after all its steps have passed.
 //!
 //! Each step checks one narrow thing. The checks here are about the whole run. They may add
-//! warnings, qualify the pass (limit what it proves) or withdraw it. An assumption is a way in
-//! which the run differed from production.
+//! warnings, qualify the pass (limit what it proves) or withdraw it.
 
 use crate::{
     case::{Case, DEPLOYS_TAG, ExporterCrash},

@@ -1,9 +1,6 @@
 //! Predicts problems from the manifest files, before anything starts.
 //!
 //! The predictions only inform the user. They decide no verdict and no exit code.
-//!
-//! A subject is the set of manifests under test. A stand-in is a program on this machine that runs
-//! in place of a container image.
 
 use crate::{
     case::Subject,

@@ -3,7 +3,7 @@
 //! This implements `--keep`, but prints nothing. It also holds the deployments of interrupted
 //! scenarios until the report is written.
 //!
-//! A scenario's `World` owns its deployment. A scenario is broken if the test itself failed.
+//! A scenario's `World` owns its deployment.
 
 use crate::{
     case::Case,

@@ -1,14 +1,13 @@
 //! The experiment that tests whether a system's scenarios notice general mistakes.
 //!
-//! A general mistake, such as turning persistence off, can be made in any manifests. The first
-//! round checks whether Redis starts with each mistake, and whether the mistake takes effect. The
-//! second round runs every scenario under each mistake that is still undecided, and the targeted
-//! mutants, which each change the value that one check looks at.
+//! The first round checks whether Redis starts with each mistake, and whether the mistake takes
+//! effect. The second round runs every scenario under each mistake that is still undecided, and the
+//! targeted mutants, which each change the value that one check looks at.
 //!
-//! The baseline is the run of the unchanged manifests, and it is green if it passes. A reaction is
-//! how one guarantee behaved under one mistake. The fate of a mistake sums up all reactions: it is
-//! killed if a guarantee is violated, it survives if all hold, and it is stillborn if it only keeps
-//! Redis from starting or guarantees from being tested.
+//! The baseline is green if it passes. A reaction is how one guarantee behaved under one mistake.
+//! The fate of a mistake sums up all reactions: it is killed if a guarantee is violated, it
+//! survives if all hold, and it is stillborn if it only keeps Redis from starting or guarantees
+//! from being tested.
 
 use super::{
     NOTHING_TO_CHANGE,

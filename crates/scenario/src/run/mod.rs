@@ -1,10 +1,6 @@
 //! Runs cases: a scenario of a system, perhaps under a mutant, each in a world of its own; it
 //! judges only whether a mutant was noticed.
 //!
-//! A system is a deployment under test. A mutant is a deliberate mistake in its manifests, and a
-//! world is the state that the steps of one scenario share. An environment is where the pods of a
-//! scenario run.
-//!
 //! Cases run concurrently, in rounds: a case that must be retried runs again in a later round. The
 //! weight of a case is the number of jobs, that is Redis and Sentinel pods, that it counts for.
 //!

@@ -1,9 +1,8 @@
 //! Finds the guarantees for which only side checks could run.
 //!
-//! A guarantee is a Gherkin Rule with one or more scenarios. A side check is a scenario that does
-//! less than the guarantee's main one, such as reading the manifests instead of killing Redis. If
-//! the target (the local runtime or a cluster) cannot run the main scenario, the guarantee counts
-//! as not tested, even if its side checks pass.
+//! A side check is a scenario that does less than the guarantee's main one, such as reading the
+//! manifests instead of killing Redis. If the target cannot run the main scenario, the guarantee
+//! counts as not tested, even if its side checks pass.
 
 use crate::case::{Case, METRICS_TAG, VARIANT_TAG};
 use cucumber::gherkin::StepType;

@@ -1,9 +1,7 @@
 //! Runs the steps of one Gherkin scenario in order, until one fails.
 //!
-//! Each step is announced in the progress display and in the timeline of the evidence, the files
-//! that a run keeps for diagnosis. The [`World`] is the state that the steps share. A definition is
-//! a step that a feature file composes from other steps. A recommendation is a check whose failure
-//! is only a warning.
+//! Each step is announced in the progress display and in the timeline of the evidence. A
+//! recommendation is a check whose failure is only a warning.
 
 use super::{Runner, binding, end::ScenarioEnd};
 use crate::{

@@ -1,8 +1,6 @@
 //! Creates a targeted mutant for each Redis setting and manifest field that a scenario checks.
 //!
-//! A mutant is a deliberate change to the manifests, with which the command `mutate` tests whether
-//! the scenarios notice it. A targeted mutant changes the checked value to one that the check (a
-//! `Then` step) must reject.
+//! A targeted mutant changes the checked value to one that the check (a `Then` step) must reject.
 //!
 //! This module also classifies what a scenario checks. That decides which of the general mutants,
 //! such as those that lose data, the scenario should notice.

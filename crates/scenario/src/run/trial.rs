@@ -1,10 +1,8 @@
 //! Tests whether the scenarios notice one built-in mutant, for the command `mutate`. This file
 //! chooses the scenarios that must notice the mutant, and judges their results.
 //!
-//! A *mutant* is a deliberate mistake in the manifests. Its field `killer` names the step that must
-//! fail and the expected message. The mutant is *killed* if a scenario fails in that way; that is
-//! one of its possible [`Fate`]s. The *baseline* is the same scenarios on the unchanged manifests,
-//! and a *subject* is a system under test.
+//! The mutant's field `killer` names the step that must fail and the expected message. The mutant
+//! is *killed* if a scenario fails in that way; that is one of its possible [`Fate`]s.
 
 use super::experiment::{Experiment, ExperimentResults};
 use crate::case::{Case, Subject};

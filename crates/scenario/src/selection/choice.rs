@@ -1,5 +1,4 @@
-//! The user's choice of events with `--event`. An event is a disruption that Redis must survive,
-//! such as a deleted pod.
+//! The user's choice of events with `--event`.
 
 use redis_conformance_verdicts::survival::Event;
 use std::fmt;

@@ -1,8 +1,6 @@
 //! Finds the container images that a run of a [`Selection`] needs, without running it.
 //!
-//! A subject is a deployment under test, and a case is one scenario on one subject. A generic
-//! scenario applies to any manifests. An application is a workload beside Redis, such as one of its
-//! clients.
+//! An application is a workload beside Redis, such as one of its clients.
 
 use super::{ChartSettings, Selection};
 use crate::{

@@ -1,8 +1,5 @@
 //! Lists the files and folders that a run reads for a [`Selection`], the user's choice of what to
 //! test, without running it.
-//!
-//! The tree of some manifests is the folder that holds them together with the kustomize bases that
-//! they build on.
 
 use super::Selection;
 use redis_conformance_base::root::{BaseFolder, Under as _};

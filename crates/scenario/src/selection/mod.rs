@@ -1,10 +1,8 @@
 //! The user's choice of what to test and where: systems or paths, values, guarantees and the
 //! target.
 //!
-//! The user names either a path to manifests, or a *system*: a named deployment that is built in or
-//! is defined in the config file. A system has its own *guarantees*, which are Gherkin Rules. The
-//! *target* is where the manifests run, such as this machine or a cluster. A *subject* is one
-//! deployment under test.
+//! The user names either a path to manifests, or a system that is built in or is defined in the
+//! config file.
 //!
 //! This module does not parse the command line. It validates a [`Selection`], turns it into the
 //! subjects that run, and turns it back into arguments, so that a run can be repeated.

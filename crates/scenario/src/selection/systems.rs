@@ -1,7 +1,6 @@
 //! Merges the settings that the config file has for a system into a [`Selection`], the user's
 //! choice of what to test.
 //!
-//! A system is a named deployment, and a variant is the same system with other manifests or values.
 //! A system's keys, such as `values` and `set`, mean the same as the flags of those names. After
 //! the merge, the system's manifests are read like any path on the command line.
 

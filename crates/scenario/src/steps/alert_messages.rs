@@ -1,7 +1,6 @@
 //! Builds the failures and messages of the Gherkin steps about Prometheus alerts.
 //!
-//! An [`AlertMistake`] describes one problem in the user's alert rules. In a [`Failure`],
-//! `violated` means that the manifests are wrong, and `broken` that the step could not decide.
+//! An [`AlertMistake`] describes one problem in the user's alert rules.
 
 use crate::steps::Failure;
 use redis_conformance_monitoring::{AlertMistake, PromtoolError, Selector};

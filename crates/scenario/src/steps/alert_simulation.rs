@@ -4,9 +4,7 @@
 //! in `monitoring.rs` and `stated_metrics.rs` build a simulation, and check which alerts fire
 //! during it.
 //!
-//! The [`ScenarioStage`] holds the manifests of the current scenario. An [`Assumption`] is a
-//! difference between the test and production. A failure that such a difference explains counts as
-//! skipped.
+//! A failure that an [`Assumption`] explains counts as skipped.
 
 use crate::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};

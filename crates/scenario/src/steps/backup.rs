@@ -3,9 +3,6 @@
 //! With few keys, a snapshot finishes at once, so snapshots are slowed down while a backup runs.
 //! And a restarted Redis may load its own old snapshot instead of the backup, so that snapshot is
 //! replaced after the scenario deletes the data.
-//!
-//! A [`Property`] says what a Gherkin step does, such as checking a restore. A caveat is a note
-//! beside a passed check, which says that the check has proven less than its text claims.
 
 use crate::steps::{
     StepResult, World,

@@ -1,8 +1,5 @@
 //! Remembers which runbook procedure ran last, so that a later failure can name it. Also turns the
 //! common errors of runbook commands into short reasons.
-//!
-//! A procedure is a list of commands from the user's runbook, such as those of a restore, that a
-//! Gherkin step runs against the test deployment.
 
 use crate::steps::World;
 use cucumber::gherkin::StepType;

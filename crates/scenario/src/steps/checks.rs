@@ -1,8 +1,4 @@
 //! Gherkin steps that check the answer to one Redis command, or that one rule has no finding.
-//!
-//! A rule detects one known cause of failure, such as `snapshot-only`, in the manifests or in what
-//! happened during the run. A finding is its report. In a [`Failure`], `violated` means that the
-//! deployment is wrong, and `broken` that the step could not decide.
 
 use crate::steps::{
     Failure, StepResult, World,

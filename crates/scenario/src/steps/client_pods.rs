@@ -1,7 +1,4 @@
 //! Starts and reuses the client pods that send requests to applications, one for each namespace.
-//!
-//! A client pod runs an agent, a small program that sends requests on behalf of the steps. The
-//! [`Target`] is the cluster or machine on which the pods run.
 
 use crate::steps::{StepResult, World, stage::admission::admit_clients};
 use redis_conformance_target::Target;

@@ -3,11 +3,7 @@
 //! The clients record each write in a [`Ledger`]. After the fault, the acknowledged writes are read
 //! back from the masters, and a [`Comparison`] counts those that were kept and lost.
 //!
-//! The [`SurvivalRun`] drives the deployment: it writes, injects faults and polls the servers. A
-//! lasting fault is one that has not been healed. An event is a predefined disruption, such as a
-//! deleted pod, which starts clients of its own. A bound is the time span of writes that a scenario
-//! allows a fault to lose. In a [`Failure`], `violated` means that the deployment is wrong, and
-//! `broken` that the step could not decide.
+//! A bound is the time span of writes that a scenario allows a fault to lose.
 
 use crate::steps::{
     Failure, Premise, StepResult, World, backup, blame,

@@ -1,8 +1,7 @@
 //! Follows the logs of containers while a scenario runs.
 //!
 //! A deleted pod takes its log with it. A negative check, such as that a log does not contain some
-//! text, must cover that log too, so it is copied while the pod still exists. The [`Target`] is the
-//! cluster or machine on which the pods run.
+//! text, must cover that log too, so it is copied while the pod still exists.
 
 use crate::steps::{
     StepResult, World,

@@ -2,11 +2,6 @@
 //!
 //! Only a violation is a verdict on the manifests. A step creates a [`Failure`] with a message, and
 //! then adds what the report needs: a title, locations in the manifests and a fix.
-//!
-//! A guarantee is the promise that a scenario checks, and the target is the cluster or machine on
-//! which the pods run. A [`Place`] is a file and line in the manifests. A rule detects one known
-//! cause of failure, and reports it as a [`Finding`]. An [`Assumption`] is a difference between the
-//! run and production.
 
 use redis_conformance_base::{assumption::Assumption, wait::TimedOut};
 use redis_conformance_manifest::{ManifestError, Place};

@@ -1,8 +1,7 @@
 //! Finds the function that implements a Gherkin step, and calls it.
 //!
 //! There are three sources: functions under `#[given]`, `#[when]` and `#[then]`, built-in steps
-//! that are defined in Gherkin, and steps that the user's program registers in Rust. A step that is
-//! defined in Gherkin, a [`Definition`], stands for a list of other steps.
+//! that are defined in Gherkin, and steps that the user's program registers in Rust.
 
 use super::{
     Failure, RustStep, StepResult, World,

@@ -3,8 +3,7 @@
 //! The keys may expire, or a script or CronJob in the manifests may delete them in bulk. Such code
 //! is not run here: it is recognised by searching commands and mounted files.
 //!
-//! A caveat is a note beside a passed check, which says that the check has proven less than its
-//! text claims. [`Roles`] says which containers are Redis servers, Sentinels or clients.
+//! [`Roles`] says which containers are Redis servers, Sentinels or clients.
 
 use crate::steps::{StepResult, World, caveat};
 use redis_conformance_manifest::{

@@ -2,8 +2,7 @@
 //! uses only the operations and capabilities that a target offers.
 //!
 //! A step is an async function under `#[given]`, `#[when]` or `#[then]`. It receives the [`World`]
-//! of its scenario, and returns a [`Failure`] if it does not pass. The target is the cluster or
-//! machine on which the pods run.
+//! of its scenario, and returns a [`Failure`] if it does not pass.
 
 mod access;
 pub mod advice;

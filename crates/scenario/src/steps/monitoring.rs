@@ -5,12 +5,8 @@
 //! with `promtool` on simulated metrics. The steps that state their own metrics are in
 //! `stated_metrics.rs`.
 //!
-//! The [`ScenarioStage`] holds the manifests of the current scenario. In a [`Failure`], `violated`
-//! means that the manifests are wrong, `broken` that the step could not decide, and `absent` that
-//! the manifests have nothing to check.
-//!
-//! This program ships with example deployments, the [`BuiltIns`]. The "cache client" is an
-//! application in such a deployment that publishes metrics of its own, such as its hit rate.
+//! The "cache client" is an application of one of the [`BuiltIns`] that publishes metrics of its
+//! own, such as its hit rate.
 
 use crate::steps::{
     Failure, Premise, StepResult, World,

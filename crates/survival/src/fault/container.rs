@@ -1,8 +1,8 @@
 //! Stops and starts the container of a Compose service. Events, the fault steps of scenarios and
 //! runbook procedures all use these functions.
 //!
-//! The [`Target`] is the environment that runs the manifests. It runs a Compose service as a pod.
-//! An [`Order`] overrides the restart policy of a container, and sends no signal.
+//! The [`Target`] runs a Compose service as a pod. An [`Order`] overrides the restart policy of a
+//! container, and sends no signal.
 
 use super::{FaultError, PROOF_TIMEOUT, kill_container, terminate_container};
 use redis_conformance_base::wait::{Look, Until};

@@ -1,8 +1,7 @@
 //! Breaks things on purpose through the target's verbs, with proof that each fault happened; it
 //! judges no guarantee.
 //!
-//! The [`Target`] is the environment that runs the manifests, such as a cluster, and its verbs are
-//! its methods, such as `delete` and `stop_node`. A function here calls one of them, and then polls
+//! A function here calls a verb of the [`Target`], such as `delete` or `stop_node`, and then polls
 //! until the effect is visible. If the effect does not show in time, the function fails with
 //! [`FaultError::Unproved`]. Whether Redis survived the fault is decided elsewhere.
 //!

@@ -1,6 +1,6 @@
 //! Injects the event `container-killed`: the Redis container gets SIGKILL and restarts in its pod.
 //!
-//! The victims are the servers that the event hits, usually the master of the workload under test.
+//! The victim is usually the master of the workload under test.
 
 use crate::{
     Result,

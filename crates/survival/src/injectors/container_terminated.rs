@@ -1,6 +1,6 @@
 //! Injects the event `container-terminated`: the Redis container gets SIGTERM and restarts.
 //!
-//! The victims are the servers that the event hits, usually the master of the workload under test.
+//! The victim is usually the master of the workload under test.
 
 use crate::{
     Result, fault,

@@ -4,8 +4,8 @@
 //! PersistentVolumeClaim. It then takes all free space away, records how Redis and its probes
 //! react, and gives the space back.
 //!
-//! The data budget limits the memory and disk space that the tests may use on this machine. If the
-//! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
+//! If the full data set exceeds the data budget, a smaller sample is written and the measurements
+//! are scaled up.
 
 use crate::{
     Result, SurvivalError,

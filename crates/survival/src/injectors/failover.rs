@@ -1,8 +1,5 @@
 //! Injects the event `failover`: the master crashes twice, and then a master freezes. A replica
 //! should take over each time.
-//!
-//! A [`Member`] is one Redis or Sentinel container. A [`HealthView`] shows all members and their
-//! roles at one moment.
 
 use super::NO_STEADY_PERIOD_MS;
 use crate::{

@@ -1,7 +1,5 @@
 //! Injects the event `master-isolated`: the master is cut off from its replicas and Sentinels while
 //! clients still reach it.
-//!
-//! A [`HealthView`] shows the state of all Redis and Sentinel containers at one moment.
 
 use crate::{Result, SurvivalError, run::SurvivalRun};
 use redis_conformance_base::wait::Poll;

@@ -3,8 +3,8 @@
 //! The event fills the master to `maxmemory` or to its container's memory limit, and records how
 //! Redis reacts. If Redis survives, it then has to save while keys are overwritten.
 //!
-//! The data budget limits the memory and disk space that the tests may use on this machine. If a
-//! full Redis would exceed it, the event lowers `maxmemory` and writes a smaller sample.
+//! If a full Redis would exceed the data budget, the event lowers `maxmemory` and writes a smaller
+//! sample.
 
 use crate::{
     Result, SurvivalError,

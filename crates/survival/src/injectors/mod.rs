@@ -1,8 +1,8 @@
 //! One file for each event. It injects the faults, with proof that they happened, and heals what
 //! does not heal by itself.
 //!
-//! An event is a kind of failure, such as `pod-deleted`. A fault is one action within an event,
-//! such as the deletion of one pod. Most events consist of a single fault.
+//! A fault is one action within an event, such as the deletion of one pod. Most events consist of a
+//! single fault.
 
 mod all_pods_deleted;
 mod container_killed;

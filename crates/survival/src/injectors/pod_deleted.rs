@@ -1,6 +1,6 @@
 //! Injects the event `pod-deleted`: a Redis pod is deleted gracefully, as by `kubectl delete pod`.
 //!
-//! The victims are the servers that the event hits, usually the master of the workload under test.
+//! The victim is usually the master of the workload under test.
 
 use crate::{
     Result,

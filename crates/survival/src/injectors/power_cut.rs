@@ -1,9 +1,8 @@
 //! Injects the event `power-cut`: all nodes of the deployment lose power while clients write.
 //!
 //! Killing a process does not lose its unsynced writes, because they stay in the page cache. So the
-//! target, which is the environment that runs the pods, watches the `fsync` calls on each data
-//! volume. It drops the unsynced data once the processes have exited. A [`Disk`] is the state of
-//! one watched volume.
+//! target watches the `fsync` calls on each data volume. It drops the unsynced data once the
+//! processes have exited. A [`Disk`] is the state of one watched volume.
 
 use crate::{Result, SurvivalError, run::SurvivalRun};
 use futures::future::{select_all, try_join_all};

@@ -3,8 +3,8 @@
 //! The event measures the CPU time of saving and of loading that data, so that the checks can
 //! compare these times with the pod's grace period and with its probes.
 //!
-//! The data budget limits the memory and disk space that the tests may use on this machine. If the
-//! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
+//! If the full data set exceeds the data budget, a smaller sample is written and the measurements
+//! are scaled up.
 
 use crate::{
     Result, SurvivalError,

@@ -1,8 +1,5 @@
 //! Injects the event `rollout`, as `kubectl rollout restart` does. It restarts the workload of
 //! Redis first, and then the workloads that run only Sentinels.
-//!
-//! A [`Member`] is one running Redis or Sentinel container. A server is such a container as the
-//! manifests declare it.
 
 use super::NO_STEADY_PERIOD_MS;
 use crate::{Result, fault, fault::Deletion, run::SurvivalRun};

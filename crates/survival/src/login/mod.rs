@@ -5,9 +5,8 @@
 //! from this tool's config file, the manifests, the Secrets and the container. It tries them
 //! against a running pod, and remembers the one that works.
 //!
-//! A server is a Redis or Sentinel container as the manifests declare it, so it may have several
-//! pods. During an upgrade, its old pods may still need the login of the previous manifests. That
-//! is called the earlier login.
+//! A server may have several pods. During an upgrade, its old pods may still need the login of the
+//! previous manifests. That is called the earlier login.
 
 mod container;
 mod credentials;

@@ -1,11 +1,9 @@
 //! Runs one client per shard that writes before, during and after the event.
 //!
-//! An event is the failure that the run injects, and a shard is one master with its data. The
-//! clients follow a [`LiveRoute`] to the master, such as a Service or the Sentinels. A `Ledger`
-//! lists their writes, each with its answer.
+//! The clients follow a [`LiveRoute`] to the master, such as a Service or the Sentinels.
 //!
-//! When the clients stop, their writes are summarised in the observation: the run's record, from
-//! which outages and losses are computed.
+//! When the clients stop, their writes are summarised in the observation, from which outages and
+//! losses are computed.
 
 use super::{
     NO_STEADY_TIME, SurvivalRun,

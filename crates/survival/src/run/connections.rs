@@ -4,9 +4,8 @@
 //! instead. Where network policies apply, that client runs in a pod with the application's labels.
 //!
 //! An `AppConnection` is a connection that the manifests give an application. Its `Dial` holds the
-//! parameters with which the test client repeats it. Each attempt is added to the observation,
-//! which is the run's record. Attempts are made before and after the event, the disruption that the
-//! run tests.
+//! parameters with which the test client repeats it. Each attempt is added to the observation.
+//! Attempts are made before and after the event.
 
 use super::SurvivalRun;
 use crate::Result;

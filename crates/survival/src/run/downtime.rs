@@ -1,8 +1,7 @@
 //! Injects two faults that are hard on clients: Redis is down for a while, or restarts without its
 //! data.
 //!
-//! A member is one running Redis or Sentinel container. `SurvivalError::Untested` means that this
-//! deployment cannot be tested with the fault.
+//! `SurvivalError::Untested` means that this deployment cannot be tested with the fault.
 
 use super::{NO_STEADY_TIME, RedisFaultKind, SurvivalRun};
 use crate::{

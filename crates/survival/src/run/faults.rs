@@ -1,9 +1,5 @@
 //! The parts that all events share: choosing victims, recording a fault, and waiting for the
 //! deployment to react.
-//!
-//! An event is a kind of failure, such as `pod-deleted`, and consists of one or more injected
-//! faults. A `Member` is one running Redis or Sentinel container, and a `HealthView` is the state
-//! of all members at one poll. The observation is the run's record.
 
 use super::SurvivalRun;
 use crate::{Result, deadline::Timeouts, fault, fault::Deletion};

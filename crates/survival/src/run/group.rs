@@ -5,9 +5,7 @@
 //! therefore starts with every candidate ([`peers`]), and drops the unrelated ones once the pods
 //! are up.
 //!
-//! A server is a Redis or Sentinel container of the manifests, and a member is one running instance
-//! of a server. A `HealthView` is the state of all members at one poll. The first server of a
-//! deployment is the Redis under test.
+//! The first server of a deployment is the Redis under test.
 
 use super::{SurvivalPlan, SurvivalRun, probes::field_or};
 use crate::{

@@ -4,8 +4,7 @@
 //! A killed container or a deleted pod comes back without help. A frozen process, a cut link or a
 //! stopped node does not, so the run keeps each as a [`LastingFault`] until it is healed.
 //!
-//! A victim is a `Member`: one running Redis or Sentinel container. A link is one direction of the
-//! network between two pods.
+//! A link is one direction of the network between two pods.
 
 use super::SurvivalRun;
 use crate::{

@@ -1,8 +1,7 @@
 //! Collects container logs and Kubernetes warnings. Logs are streamed during the run, because the
 //! log of a pod disappears when the pod is deleted.
 //!
-//! A `Member` is one running Redis or Sentinel container, and a `HealthView` is the state of all
-//! members at one poll. A log is marked `before_event` if it began before the first injected fault.
+//! A log is marked `before_event` if it began before the first injected fault.
 
 use super::SurvivalRun;
 use crate::{Result, deployment::LiveDeployment};

@@ -1,11 +1,6 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover,
 //! read back.
 //!
-//! An event is a kind of failure, such as `pod-deleted`, and consists of one or more injected
-//! faults. The observation is the record from which the verdict is computed later. A member is one
-//! running Redis or Sentinel container, and a view is the state of all members at one poll. A shard
-//! is one master with the data that the run writes to it.
-//!
 //! This file defines [`SurvivalRun`], its stages, and the polling loop that every wait is built on.
 //! The child modules add the methods for each kind of fault and measurement.
 

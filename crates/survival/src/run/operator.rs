@@ -1,8 +1,7 @@
 //! The parts of a run that differ for a Redis that a Kubernetes operator manages. The operator
 //! links the servers, moves the master's label, and replaces the pods.
 //!
-//! A server is a Redis or Sentinel container. The operator creates its workload for a custom
-//! resource. A `HealthView` is the state of all running servers at one poll.
+//! It creates the workload of a server for a custom resource.
 
 use super::{SurvivalPlan, SurvivalRun};
 use crate::Result;

@@ -4,9 +4,7 @@
 //! An administrator who applies the manifests in order never sees such a failure. The run records
 //! it as an [`EarlyStart`] and goes on to test the deployment.
 //!
-//! A run tests one deployment, and records what it sees in its observation. `observation.before` is
-//! the state of the deployment before any fault. A view is the result of one poll, and its members
-//! are the Redis and Sentinel containers of the pods.
+//! `observation.before` is the state of the deployment before any fault.
 
 use super::{SurvivalRun, logs};
 use crate::{Result, SurvivalError, deadline::WaitProgress, deployment::DeployedServer};

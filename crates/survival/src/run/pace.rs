@@ -1,11 +1,8 @@
 //! Shortens a run: skips the waits that cannot change its result, and ends a wait early once the
 //! evidence has decided it.
 //!
-//! A run tests one deployment against one event, which is a disruption such as a deleted pod. The
-//! target is the cluster that it runs on. A target that implements the kubelet itself can shorten
-//! some of the kubelet's waits. A view is the result of one poll of all Redis and Sentinel
-//! containers, and a monitor is what one Sentinel reports about one master. `--real-time` turns the
-//! skipping off.
+//! A target that implements the kubelet itself can shorten some of the kubelet's waits.
+//! `--real-time` turns the skipping off.
 
 use super::{SurvivalRun, logs, route::LiveRoute};
 use crate::{Result, SurvivalError, deadline::WaitProgress};

@@ -1,8 +1,8 @@
 //! Runs the probes of a Redis container as the kubelet would, to learn whether they pass while
 //! Redis is in a certain state, such as loading its data.
 //!
-//! A [`Member`] is a Redis or Sentinel container of a pod. A [`Probe`] is the result for one probe:
-//! whether it passes, and for how long it may fail before the kubelet acts.
+//! A [`Probe`] is the result for one probe: whether it passes, and for how long it may fail before
+//! the kubelet acts.
 
 use super::SurvivalRun;
 use crate::Result;

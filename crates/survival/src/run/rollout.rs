@@ -1,7 +1,6 @@
 //! Waits for controllers to replace pods, and explains a rollout that does not finish.
 //!
-//! A [`Member`] is a Redis or Sentinel container of a pod. A view is the result of one poll of all
-//! members, and a member answers if it replied to that poll.
+//! A member answers if it replied to the poll.
 
 use super::SurvivalRun;
 use crate::{Result, deadline::WaitProgress};

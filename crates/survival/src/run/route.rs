@@ -1,10 +1,8 @@
 //! Chooses how the run's clients connect to Redis: the same way as the applications in the
 //! manifests. Also checks whether the Services for writers lead to replicas.
 //!
-//! A run tests one deployment against one event, such as a deleted pod, while its clients write. A
-//! shard is one master with its replicas, and the first master is that of the first shard. A view
-//! is the result of one poll, and its members are the Redis and Sentinel containers of the pods. A
-//! login is an [`Endpoint`] that is used for its credentials and TLS settings.
+//! The first master is that of the first shard. A login is an [`Endpoint`] that is used for its
+//! credentials and TLS settings.
 
 use super::{SurvivalRun, shards::LiveShard};
 use crate::{Result, deployment::POLL_TIMEOUTS};

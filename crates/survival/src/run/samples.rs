@@ -2,8 +2,7 @@
 //! applications commonly use, and one key that expires. After the event, checks that they are still
 //! there.
 //!
-//! The event is the disruption that the run tests, such as a deleted pod. A shard is one master
-//! with its replicas, and each shard gets its own sample keys.
+//! Each shard gets its own sample keys.
 
 use super::SurvivalRun;
 use crate::Result;

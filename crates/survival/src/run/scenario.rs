@@ -3,11 +3,7 @@
 //! They wait for the deployment, optionally with the scenario's own time limit, and record the
 //! roles of the servers over time.
 //!
-//! A run tests one deployment and records what it sees in its observation, in which `before` and
-//! `after` are the settled states around the faults. A view is the result of one poll, and its
-//! members are the Redis and Sentinel containers of the pods. A shard is one master with its
-//! replicas. A lasting fault, such as a stopped pod, stays until a step heals it. A symptom is
-//! something that went wrong, for which the rules later look for a cause.
+//! In the observation, `before` and `after` are the settled states around the faults.
 
 use super::{SurvivalPlan, SurvivalRun, group};
 use crate::{Result, deadline::WaitProgress};

@@ -1,8 +1,7 @@
 //! Finds the set-up workloads of a Redis Cluster, and reads how their attempts have ended.
 //!
 //! A set-up workload is a Job or Compose service that forms the cluster, for example with
-//! `redis-cli --cluster create`. In this file, "cluster" always means a Redis Cluster, and the
-//! target is the environment in which the manifests run.
+//! `redis-cli --cluster create`. In this file, "cluster" always means a Redis Cluster.
 
 use super::logs;
 use crate::Result;

@@ -1,12 +1,11 @@
 //! Finds the shards of a deployment, writes test data to them, and reads the data back.
 //!
-//! A shard is one master with its replicas. For each shard, the run records the settings and data
-//! files of the master, the writes before the event, and how many of them are left afterwards.
+//! For each shard, the run records the settings and data files of the master, the writes before the
+//! event, and how many of them are left afterwards.
 //!
-//! The event is the disruption that the run tests, such as a deleted pod. A view is the result of
-//! one poll, and its members are the Redis and Sentinel containers of the pods. A [`Workload`] here
-//! is what a client writes, a [`Place`] is a database with a key pattern, and a [`Ledger`] lists
-//! each write with its outcome. Samples are a few extra keys of other types than strings.
+//! A [`Workload`] here is what a client writes, a [`Place`] is a database with a key pattern, and a
+//! [`Ledger`] lists each write with its outcome. Samples are a few extra keys of other types than
+//! strings.
 
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
 use crate::{Result, SurvivalError, replies};

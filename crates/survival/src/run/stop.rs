@@ -5,11 +5,9 @@
 //! prevents that. A Compose container is simply stopped. This file also reports where Docker may
 //! behave differently from the run once containers were stopped.
 //!
-//! A [`Member`] is a Redis or Sentinel container of a pod, and the victims are the members that a
-//! fault hits. The target is the cluster that runs the pods, and a Compose service runs there as a
-//! pod too. An [`Order`] tells the target what to do with a container once it has exited. An
-//! [`Assumption`] is a difference between the run and production. With [`VerdictEffect::Helps`] a
-//! pass may depend on it, and with [`VerdictEffect::Hinders`] it can explain a failure.
+//! A Compose service runs on the target as a pod too. An [`Order`] tells the target what to do with
+//! a container once it has exited. A pass may depend on an [`Assumption`] with
+//! [`VerdictEffect::Helps`], and one with [`VerdictEffect::Hinders`] can explain a failure.
 
 use super::{
     SurvivalRun,

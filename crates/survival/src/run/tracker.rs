@@ -3,10 +3,6 @@
 //! An action is a scenario step, such as a command or a procedure, whose effect is not known in
 //! advance. The tracker watches the latest action. If the polls show that it has hit Redis, the
 //! action is recorded as a fault.
-//!
-//! A run tests one deployment, and records its faults and polls in its observation. A view is the
-//! result of one poll. A shard is one master with its replicas. A lasting fault, such as a stopped
-//! pod, stays until a step heals it.
 
 use super::{SurvivalRun, WaitGoal};
 use crate::Result;

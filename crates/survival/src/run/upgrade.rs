@@ -3,10 +3,8 @@
 //! Each version of the manifests has a [`SurvivalRun`] of its own. The shards, with their data and
 //! their clients, pass from one run to the next.
 //!
-//! A plan holds one version of the manifests. A shard is one master with its replicas. A run
-//! records what it sees in its observation. A view is the result of one poll, and its members are
-//! the Redis and Sentinel containers of the pods. A stand-in is a Redis of this machine that runs
-//! in place of an image. An open login is a way into Redis that needs no password.
+//! A plan holds one version of the manifests. An open login is a way into Redis that needs no
+//! password.
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
 use crate::{Result, SurvivalError, deadline::WaitProgress, fault::Deletion};

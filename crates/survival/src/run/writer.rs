@@ -1,7 +1,7 @@
 //! Tracks the client that writes to one shard, and the earlier clients that it has replaced.
 //!
-//! A shard is one master with its replicas. A [`Writing`] is the handle of a running client. When a
-//! client stops, it returns a [`Ledger`], which lists each of its writes with the outcome.
+//! A [`Writing`] is the handle of a running client. When a client stops, it returns a [`Ledger`],
+//! which lists each of its writes with the outcome.
 
 use crate::{Result, SurvivalError};
 use futures::future::join_all;

@@ -1,8 +1,7 @@
 //! A message bus on Redis streams, without persistence.
 //!
-//! This is one of the built-in systems: example deployments that ship with this tool. Its
-//! application is the dispatcher, which runs jobs. The ids of its guarantees begin with `BUS-`, and
-//! its mutants are deliberate mistakes that those guarantees must detect.
+//! This is one of the built-in systems. Its application is the dispatcher, which runs jobs. The ids
+//! of its guarantees begin with `BUS-`.
 
 mod dispatcher;
 mod mutants;

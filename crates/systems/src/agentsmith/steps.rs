@@ -3,9 +3,6 @@
 //! The dispatcher is the workload that accepts jobs over HTTP and keeps one Redis stream for each.
 //! The steps use the HTTP API of the example server in `dispatcher/`, which this tool runs in the
 //! place of the dispatcher's image.
-//!
-//! A step returns `Failure::violated` if a guarantee is broken, `Failure::broken` if it cannot
-//! decide, and `Failure::absent` if the manifests lack the thing to check.
 
 use cucumber::{given, then, when};
 use redis_conformance_base::{

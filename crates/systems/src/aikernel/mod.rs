@@ -1,8 +1,6 @@
 //! A distributed cache with replicas and Sentinels.
 //!
-//! This is one of the built-in systems: example deployments that ship with this tool. The ids of
-//! its guarantees begin with `HA-`, and its mutants are deliberate mistakes that those guarantees
-//! must detect.
+//! This is one of the built-in systems. The ids of its guarantees begin with `HA-`.
 
 mod cache_client;
 mod mutants;

@@ -1,9 +1,7 @@
 //! The mutants for the guarantees of `aikernel/distributed-cache`.
 //!
-//! A mutant is a deliberate mistake in the manifests that must make one guarantee fail, which shows
-//! that the guarantee's scenario can detect it. `what` describes the mistake for the report.
-//! `killer` is the failure that must detect it: a part of the step's text, and a part of its
-//! message.
+//! `what` describes the mistake for the report. `killer` is the failure that must detect it: a part
+//! of the step's text, and a part of its message.
 //!
 //! `Change::Objects` edits the manifests with a function, which returns `false` if it finds nothing
 //! to change. `Change::Instead` applies another overlay, or the base for `.`. `Change::Runbook`

@@ -1,12 +1,8 @@
 //! MCP servers that keep their tenants in one Redis with a volume claim.
 //!
-//! This is a built-in system: example manifests, and Gherkin features with the guarantees that its
-//! design documents make. An MCP (Model Context Protocol) server offers tools to AI assistants. A
-//! tenant is a customer that is registered with a server, together with its own database, object
+//! This is a built-in system. An MCP (Model Context Protocol) server offers tools to AI assistants.
+//! A tenant is a customer that is registered with a server, together with its own database, object
 //! store or template.
-//!
-//! The example servers are small programs that run in place of the images in the manifests. A
-//! mutant is a deliberate mistake in the manifests, which a guarantee must notice.
 
 mod mutants;
 mod object_store;

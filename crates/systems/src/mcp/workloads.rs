@@ -1,9 +1,9 @@
 //! Finds the MCP (Model Context Protocol) servers in the manifests, and reads their Redis settings
 //! from their environment.
 //!
-//! The servers share one Redis, in which each has its own database number and stores its tenants
-//! (customers). This tool has built-in scenarios for such a system, which follow that system's
-//! design documents. A server or value is "documented" if those list it.
+//! The servers share one Redis, in which each has its own database number and stores its tenants.
+//! This tool has built-in scenarios for such a system, which follow that system's design documents.
+//! A server or value is "documented" if those list it.
 
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 use redis_conformance_scenario::steps::{

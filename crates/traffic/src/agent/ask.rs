@@ -1,5 +1,4 @@
-//! Sends a command from a feature file to Redis. This is part of the agent, the program that runs
-//! in a client pod.
+//! Sends a command from a feature file to Redis. This is part of the agent.
 //!
 //! The reply can keep its RESP 3 types, and a command with a cursor is repeated for all pages. A
 //! connection can stay open as a named *session*, so that a later command follows an earlier write

@@ -3,8 +3,7 @@
 //! The difference matters when writes are checked later. A command that never left cannot have run,
 //! while one that was sent without a reply may have.
 //!
-//! This is part of the *agent*, the program that runs in a client pod. The *driver* is the main
-//! program, which sends requests to the agent.
+//! This is part of the agent.
 
 use super::{
     resp,

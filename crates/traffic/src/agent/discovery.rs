@@ -1,5 +1,5 @@
 //! Finds the master through Sentinels or cluster redirects, and connects to it. This is part of the
-//! agent, the program that runs in a client pod.
+//! agent.
 //!
 //! Several servers are asked concurrently, so that one that is gone causes no wait. Nothing here
 //! sends a write. A parameter named `login` is an address that supplies the credentials and the TLS

@@ -1,5 +1,5 @@
-//! Writes or counts batches of keys as fast as Redis accepts them. This is part of the agent, the
-//! program that runs in a client pod, and serves the tests that fill Redis up to a limit.
+//! Writes or counts batches of keys as fast as Redis accepts them. This is part of the agent, and
+//! serves the tests that fill Redis up to a limit.
 //!
 //! A batch is one `MSET` or `EXISTS`. The command is encoded only once, and each batch patches its
 //! number into the keys.

@@ -1,8 +1,8 @@
 //! Simulates a slow client, which sends commands and never reads their replies.
 //!
 //! The replies stay in the server's output buffer, and so in its memory, until the request is
-//! stopped. A second connection watches the size of that buffer. This is part of the agent, the
-//! program that runs in a client pod and reports its results as *records* to a `RecordSink`.
+//! stopped. A second connection watches the size of that buffer. This is part of the agent, and
+//! reports its records to a `RecordSink`.
 
 use super::{
     connection::{ExchangeError, RedisConnection},

@@ -1,8 +1,7 @@
 //! Sends the HTTP requests of scenario steps to servers in the cluster.
 //!
 //! Each request has its own connection. TLS and redirects are not supported. This is part of the
-//! *agent*, the program that runs in a client pod. It reports each result as a *record* to the
-//! *driver*, the main program.
+//! agent.
 
 use super::wire::{Bytes, HttpCall, RecordBody};
 use anyhow::{Context as _, anyhow, ensure};

@@ -2,8 +2,8 @@
 //! change.
 //!
 //! Each server is polled by its own task on its own connection. For a Sentinel, a second task
-//! reports the events that it publishes. This is part of the agent, the program that runs in a
-//! client pod and reports its results as *records* to a `RecordSink`.
+//! reports the events that it publishes. This is part of the agent, and reports its records to a
+//! `RecordSink`.
 
 use super::{
     AgentClock,

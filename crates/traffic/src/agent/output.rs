@@ -1,8 +1,6 @@
 //! Writes the agent's records to standard output, in order, from a dedicated thread.
 //!
-//! The *agent* is the program that runs in a client pod. It answers each request of the *driver*,
-//! the main program, with *records*: one line of JSON each. The output is buffered, and flushed
-//! whenever no further record is waiting.
+//! The output is buffered, and flushed whenever no further record is waiting.
 
 use super::wire::{AgentRecord, RecordBody};
 use std::{

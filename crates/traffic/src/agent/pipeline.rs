@@ -1,9 +1,9 @@
 //! Sends one command for each number in a range, and counts the replies in a `Tally`. For example,
 //! `SET key:{} {value}` for the numbers 0 to 999 writes a thousand keys.
 //!
-//! The agent, the program that runs in a client pod, uses this to write or read many keys quickly.
-//! Several connections take batches of numbers from a shared counter, and pipeline each batch. A
-//! `Pipeline` holds the settings, and its `load` is the command with the range.
+//! The agent uses this to write or read many keys quickly. Several connections take batches of
+//! numbers from a shared counter, and pipeline each batch. A `Pipeline` holds the settings, and its
+//! `load` is the command with the range.
 
 use super::{
     connection::{ExchangeError, RedisConnection},

@@ -2,8 +2,7 @@
 //! list of all writes that were sent.
 //!
 //! A stream is read with its consumer groups and their pending entries. This module only reports
-//! the values and does not check them. It is part of the *agent*, the program that runs in a client
-//! pod and sends its results as *records* to the *driver*, the main program.
+//! the values and does not check them. It is part of the agent.
 
 use super::{
     connection::{ExchangeError, RedisConnection, is_unavailable},

@@ -1,6 +1,5 @@
 //! Relays the bytes of a connection between the *driver*, which is the main program, and a Redis
-//! server. This is part of the *agent*, the program that runs in a client pod. The server's bytes
-//! go to the driver as *records*.
+//! server. This is part of the agent. The server's bytes go to the driver as records.
 //!
 //! The agent sends no commands of its own on that connection, so the driver's client must log in by
 //! itself.

@@ -1,9 +1,8 @@
 //! Runs a *workload*: a series of writes to Redis by concurrent writers, until it is stopped or
 //! reaches its count.
 //!
-//! This is a part of the *agent*, the program in the test's client pod. The agent reports each
-//! write as a *record* to the *driver*, the process that runs the test. The result of a write is
-//! its [`Fate`]: acknowledged, refused or unknown.
+//! This is a part of the agent. The agent reports each write as a record to the driver. The result
+//! of a write is its [`Fate`]: acknowledged, refused or unknown.
 //!
 //! Each writer has its own keys and uses the workload's key patterns (its *places*) in turn. It
 //! sends one write at a time, and reports the result before it sends the next.

@@ -1,10 +1,8 @@
 //! Applies the `accept:` entries of the config file to a comparison, and suggests the entries that
 //! would let a change pass. Both get their ids from one function, so that they agree.
 //!
-//! The command `gate` compares two versions of the manifests. A [`Change`] is the result of one
-//! event (an injected fault) or one guarantee in both versions, and its [`Turn`] says whether it
-//! got better or worse. A result is *open* if its effect on the data is unknown. A *remark* is a
-//! note in the report.
+//! A [`Change`] is the result of one event or one guarantee in both versions. A result is *open* if
+//! its effect on the data is unknown.
 
 use super::{Change, Changes, Found, Turn};
 use crate::finding::{Basis, Severity};

@@ -1,7 +1,7 @@
 //! The account of a change: one list that says what became of each of its edits.
 //!
-//! `gate` compares two versions of the manifests: the base and the change. It passes only if no
-//! edit of the list is untested, and it says that nothing has changed only if none has an effect.
+//! `gate` passes only if no edit of the list is untested, and it says that nothing has changed only
+//! if none has an effect.
 
 use super::{Change, Changes, Turn};
 use serde::Serialize;

@@ -1,9 +1,5 @@
 //! Records the tests that a comparison did not run, could not run, or ran once for several
 //! deployments.
-//!
-//! The command `gate` compares two versions of the manifests: the *base* and the *change*. It tests
-//! *guarantees* (promises about the deployment) and *events* (injected faults) in both. The
-//! [`Turn`] of a result says whether it got better or worse.
 
 use super::{Changes, Found, Turn};
 use crate::ScenarioResult;

@@ -1,9 +1,6 @@
 //! Records how a change edits a team's guarantees and their exemptions.
 //!
-//! `gate` compares two versions of the manifests: the base and the change. A guarantee is a Gherkin
-//! Rule with its scenarios. An exemption is an entry of the config file that excuses a system from
-//! one guarantee. A remark is a note in the report, and a `Turn` says whether a result got better
-//! or worse.
+//! An exemption is an entry of the config file that excuses a system from one guarantee.
 
 use super::{Change, Changes, Found, Turn};
 use crate::Standing;

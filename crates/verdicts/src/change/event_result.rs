@@ -1,10 +1,8 @@
 //! The result of each event on each Redis, reduced to the facts that a comparison needs, and the
 //! rules by which two such results are compared.
 //!
-//! `gate` compares two versions of the manifests: the base (`old`) and the change (`new`). An event
-//! is a disruption, such as a deleted pod. Its `Fate` says what became of the acknowledged writes,
-//! and its findings are the problems that it showed. [`Found`] wraps the fate in one version. A
-//! [`Turn`] says how the two versions compare, and turns sort with the worst first.
+//! [`Found`] wraps the fate in one version. A [`Turn`] says how the two versions compare, and turns
+//! sort with the worst first.
 
 use super::{Change, Found, Turn};
 use crate::{

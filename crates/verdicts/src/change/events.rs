@@ -1,9 +1,6 @@
 //! Compares the base with the change, event by event, and judges the upgrade from one to the other.
 //!
-//! The base (`before`, `old`) and the change (`after`, `new`) are two versions of the manifests. An
-//! event is a disruption, such as a deleted pod. An upgrade applies the change to a running base. A
-//! `Verdict` holds the results of one run, and a `Turn` says whether a result got better or worse.
-//! A remark is a note in the report.
+//! An upgrade applies the change to a running base.
 
 use super::{
     Change, Changes, Found, Turn,

@@ -1,9 +1,8 @@
 //! Decides the exit code of `gate`, and writes its reason.
 //!
-//! `gate` compares two versions of the manifests: the base and the change. Each [`Change`] holds
-//! the results of one event (a disruption, such as a deleted pod) or one guarantee (a Gherkin Rule)
-//! in both versions. Its [`Turn`] says whether the result got better or worse, and its subject is
-//! the Redis workload or the guarantee.
+//! Each [`Change`] holds the results of one event or one guarantee in both versions. Its [`Turn`]
+//! says whether the result got better or worse, and its subject is the Redis workload or the
+//! guarantee.
 
 use super::{AccountedEdit, Change, Changes, Found, Turn};
 use crate::{Ending, Exit, finding::Severity, survival::Fate};

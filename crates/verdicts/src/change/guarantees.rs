@@ -1,10 +1,5 @@
 //! Compares guarantees scenario by scenario. The worst scenario decides for its guarantee.
 //!
-//! `gate` compares two versions of the manifests: the base (`before`, `old`) and the change
-//! (`after`, `new`). A guarantee is a Gherkin Rule, and its [`Standing`] is its status after a run.
-//! A [`Turn`] says whether a result got better or worse. A scenario is blocked if it failed by a
-//! fault that its guarantee is not about.
-//!
 //! A fault is bypassed if a scenario passed only because it ran without a crashing container, and
 //! no other scenario reports that crash. The guarantee then counts as violated.
 

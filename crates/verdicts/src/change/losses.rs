@@ -1,7 +1,7 @@
 //! Records the findings about things that applying a change takes away, such as a route to Redis.
 //!
-//! `gate` compares two versions of the manifests: the base and the change. It predicts these losses
-//! by comparing the files, and not by running them, so they have no result in the base.
+//! `gate` predicts these losses by comparing the files, and not by running them, so they have no
+//! result in the base.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{

@@ -1,9 +1,7 @@
 //! Compares the verdicts on two versions of the manifests: the base and the change.
 //!
-//! `gate` collects one [`Change`] for each event and each guarantee. An event is a disruption, such
-//! as a deleted pod, and a guarantee is a Gherkin Rule. The [`Turn`] of a [`Change`] says whether
-//! the result got better or worse, and the turns together decide the exit code. A finding is a
-//! problem of the manifests that explains a result.
+//! `gate` collects one [`Change`] for each event and each guarantee. The [`Turn`] of a [`Change`]
+//! says whether the result got better or worse, and the turns together decide the exit code.
 
 mod accept;
 mod account;

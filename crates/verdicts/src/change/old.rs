@@ -1,7 +1,6 @@
 //! Tracks the old findings: the problems that the manifests already had before the change.
 //!
-//! `gate` compares the change with the base, which is the earlier version of the manifests. Reports
-//! for humans show the new findings, and only give the number of most old ones.
+//! Reports for humans show the new findings, and only give the number of most old ones.
 
 use super::{Changes, Turn};
 use crate::{

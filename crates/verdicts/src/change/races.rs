@@ -1,8 +1,7 @@
 //! Finds the regressions that a race may have caused. Such a regression counts only if it repeats.
 //!
-//! `gate` compares two versions of the manifests. Each [`Change`] holds both results of one event
-//! (a disruption, such as a deleted pod) or one guarantee (a Gherkin Rule). A regression is a
-//! result with the turn `Worse`. Its subject is the Redis workload or the guarantee.
+//! Each [`Change`] holds both results of one event or one guarantee. A regression is a result with
+//! the turn `Worse`. Its subject is the Redis workload or the guarantee.
 
 use super::{Change, Changes, Found, Turn};
 use crate::rule_ids;

@@ -1,8 +1,8 @@
 //! The last stage of `gate`: holds the results against the plan, and records what became of each
 //! edit that has an effect.
 //!
-//! A set is one deployment or system in both versions. Its edits are tested only if its runs gave
-//! every result that the plan expects. The exit code follows from [`Changes::account`].
+//! The edits of a set are tested only if its runs gave every result that the plan expects. The exit
+//! code follows from [`Changes::account`].
 
 use super::{
     jobs::GateJob,

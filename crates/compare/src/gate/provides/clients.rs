@@ -1,8 +1,8 @@
 //! Finds the clients in the repository that reach a Redis before a change (in the base), and no
 //! longer do after it.
 //!
-//! Each such client becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files
-//! alone, without a run. A route is a port of a Service that leads to Redis.
+//! Each such client becomes a [`PredictedLoss`]. A route is a port of a Service that leads to
+//! Redis.
 
 use super::{
     routes::{ComparedRedis, routes_to},

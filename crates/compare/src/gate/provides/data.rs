@@ -1,9 +1,8 @@
 //! Finds the data that a change leaves behind, or that a deployment tool deletes even if the
 //! objects stay equal.
 //!
-//! Each case becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone,
-//! without a run. The base is the version before the change. A claim is a PersistentVolumeClaim or
-//! a Compose volume, written as text such as `claim shop/redis-data`.
+//! Each case becomes a [`PredictedLoss`]. A claim is a PersistentVolumeClaim or a Compose volume,
+//! written as text such as `claim shop/redis-data`.
 
 use super::view::DeploymentPair;
 use crate::gate::{

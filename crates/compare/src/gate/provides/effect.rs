@@ -1,7 +1,6 @@
 //! Finds changes that do not take effect, or that keep Redis from coming back by itself.
 //!
-//! Each becomes a [`PredictedLoss`]: a finding of `gate` that comes from comparing the files before
-//! and after the change, without a run.
+//! Each becomes a [`PredictedLoss`].
 
 use super::view::{DeploymentPair, DeploymentView};
 use crate::gate::{loss::PredictedLoss, state::DeploymentState};

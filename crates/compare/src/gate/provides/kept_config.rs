@@ -2,7 +2,7 @@
 //! writes the config file to the volume only if that file is absent.
 //!
 //! Each event begins with an empty volume, and so runs with the new setting. The finding is a
-//! [`PredictedLoss`]: it comes from the files alone.
+//! [`PredictedLoss`].
 
 use super::view::DeploymentPair;
 use crate::gate::loss::PredictedLoss;

@@ -1,8 +1,8 @@
 //! Compares what both versions provide: the data of each Redis, the objects that pods refer to, the
 //! ways to Redis, and a change's effect.
 //!
-//! These checks of `gate` read only the files. The base is the version before the change. Each
-//! thing that the base provides and the change takes away becomes a [`PredictedLoss`].
+//! These checks of `gate` read only the files. Each thing that the base provides and the change
+//! takes away becomes a [`PredictedLoss`].
 
 mod clients;
 mod data;

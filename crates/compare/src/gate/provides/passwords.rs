@@ -1,7 +1,7 @@
 //! Finds the clients of which no run can show that they log in with a first or changed password,
 //! because the files do not hold their address.
 //!
-//! Each becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone.
+//! Each becomes a [`PredictedLoss`].
 
 use super::routes::ComparedRedis;
 use crate::gate::loss::PredictedLoss;

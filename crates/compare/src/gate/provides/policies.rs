@@ -1,8 +1,7 @@
 //! Finds the changes of network policies that may shut clients out of a Redis.
 //!
-//! Each becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone, without a
-//! run. A plugin policy is a custom resource of a network plugin, such as a CiliumNetworkPolicy. No
-//! run enforces those, so a change that depends on one stays untested.
+//! Each becomes a [`PredictedLoss`]. A plugin policy is a custom resource of a network plugin, such
+//! as a CiliumNetworkPolicy. No run enforces those, so a change that depends on one stays untested.
 
 use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
 use crate::gate::loss::PredictedLoss;

@@ -1,8 +1,7 @@
 //! Finds the objects and keys that Redis or its clients refer to, and that the change takes away.
 //!
-//! This is one of the checks of `gate` that read only the files. `gate` compares two versions of a
-//! repository: the base (`old`) and the change (`new`). A server is a Redis or a Sentinel. Each
-//! result is a [`PredictedLoss`]: something that the base provides and the change does not.
+//! This is one of the checks of `gate` that read only the files. Each result is a
+//! [`PredictedLoss`].
 //!
 //! A test run can miss these losses, because it generates a substitute for any object that no file
 //! defines.

@@ -1,8 +1,7 @@
 //! Finds the routes to a Redis that the change closes, or that lead to other data after it.
 //!
-//! This is one of the checks of `gate` that read only the files. `gate` compares two versions of a
-//! repository: the base (`old`) and the change (`new`). Each result is a [`PredictedLoss`]:
-//! something that the base provides and the change does not.
+//! This is one of the checks of `gate` that read only the files. Each result is a
+//! [`PredictedLoss`].
 //!
 //! A route is a port of a Service, or a port that Compose publishes. The clients of a route need
 //! not be in the repository. [`super::clients`] checks the clients that are, and

@@ -1,8 +1,7 @@
 //! Indexes both versions of a deployment, and matches each old Redis with the new one that it
 //! becomes.
 //!
-//! `gate` compares two versions of a repository: the base (`old`) and the change (`new`). The
-//! checks in the parent module use these views to find what the change takes away.
+//! The checks in the parent module use these views to find what the change takes away.
 
 use crate::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState};
 use redis_conformance_manifest::{

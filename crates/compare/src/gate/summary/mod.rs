@@ -3,10 +3,7 @@
 //! The report of `gate` begins with these lines. An edit that several deployments share, as
 //! overlays do, gets one line that lists them all.
 //!
-//! A "side" is one of the two compared versions of the repository. Each array of two holds the base
-//! first and the change second. A "set" is the manifests under one name, in both versions. It is
-//! either a plain deployment or a "system": manifests that are tested against guarantees written in
-//! Gherkin.
+//! Each array of two holds the base first and the change second.
 
 mod fields;
 mod objects;

@@ -1,5 +1,4 @@
-//! Refuses updates that change an immutable field. The local target runs pods on this machine
-//! without a cluster, so it has its own API server, which makes these checks.
+//! Refuses updates that change an immutable field.
 //!
 //! Several checks repeat the same call of `invalid` on purpose. The test in the module
 //! `differential` tells refusals apart by the source line of that call, and checks that the real

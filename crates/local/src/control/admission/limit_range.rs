@@ -1,8 +1,5 @@
 //! Applies the LimitRanges of a namespace to its pods and claims, as the LimitRanger admission
 //! plugin does.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own API server,
-//! which makes these checks. Objects are JSON values in a [`ClusterStore`].
 
 use super::super::{
     json::{self, list, map, text},

@@ -2,9 +2,6 @@
 //!
 //! The rules for a single object are in `crates/manifest/src/object/refusal/`, and those for updates are
 //! in `change`. The other modules enforce the policies of a namespace.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own API server,
-//! which makes these checks.
 
 mod change;
 pub(super) mod limit_range;

@@ -1,7 +1,4 @@
 //! Refuses pods that do not meet the Pod Security level that their namespace enforces.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own API server,
-//! which makes these checks. Objects are JSON values in a [`ClusterStore`].
 
 use super::{
     super::{

@@ -1,8 +1,5 @@
 //! Enforces the ResourceQuotas of a namespace.
 //!
-//! The local target runs pods on this machine without a cluster, so it has its own API server,
-//! which makes these checks. Objects are JSON values in a [`ClusterStore`].
-//!
 //! Only the objects that the run has applied are counted. The same namespace on a real cluster may
 //! hold more, and so may refuse an object that is accepted here.
 

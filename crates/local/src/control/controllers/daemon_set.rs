@@ -1,8 +1,4 @@
 //! The DaemonSet controller: runs one pod on each node that accepts it.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
-//! over that store.
 
 use super::{
     super::{

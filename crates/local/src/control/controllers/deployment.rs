@@ -2,10 +2,6 @@
 //!
 //! The "new" ReplicaSet has the current template, and all others are "old". Each round moves the
 //! pods one step from the old ones to the new one, by the strategy `RollingUpdate` or `Recreate`.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
-//! over that store.
 
 use super::{
     super::{

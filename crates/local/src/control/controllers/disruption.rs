@@ -1,9 +1,6 @@
 //! The disruption controller: keeps the status of PodDisruptionBudgets up to date.
 //!
 //! The status says how many of the selected pods are healthy, and how many may be evicted.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store.
 
 use super::{
     super::{

@@ -2,9 +2,6 @@
 //!
 //! A Service with a selector gets both from the pods that it selects. For any other Service,
 //! Endpoints that were written by hand are mirrored into EndpointSlices.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own versions of
-//! these controllers. Objects are JSON values in a store.
 
 use super::{
     super::{

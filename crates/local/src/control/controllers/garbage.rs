@@ -1,8 +1,5 @@
 //! The garbage collector: deletes objects whose owners are gone, and empties and removes
 //! namespaces that are being deleted.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store.
 
 use super::{
     super::{

@@ -5,8 +5,7 @@
 //! another round with [`ControllerContext::requeue_after`].
 //!
 //! The local target runs pods on this machine without a cluster, so it has its own versions of the
-//! controllers of Kubernetes. The *store* holds the objects of that simulated cluster as JSON
-//! values.
+//! controllers of Kubernetes.
 
 mod claims;
 mod daemon_set;

@@ -1,7 +1,6 @@
 //! Matches nodes against the node affinity of a pod or a PersistentVolume.
 //!
-//! The local target runs pods on this machine without a cluster, so it has its own scheduler and
-//! volume controller. Both use these functions.
+//! The scheduler and the volume controller both use these functions.
 
 use super::super::json::{labels, list};
 use redis_conformance_manifest::selector;

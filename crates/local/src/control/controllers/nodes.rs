@@ -1,9 +1,5 @@
 //! The node lifecycle controller: marks and taints nodes that have stopped posting their status,
 //! and evicts pods whose tolerations have run out.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
-//! over that store.
 
 use super::{
     super::{

@@ -1,8 +1,4 @@
 //! The ReplicaSet controller: creates and deletes pods until `spec.replicas` of them are active.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
-//! over that store.
 
 use super::{
     super::{

@@ -1,9 +1,7 @@
 //! The arithmetic of a Deployment's rollout: how far the new ReplicaSet may grow and the old ones
 //! may shrink in one step.
 //!
-//! The local target runs pods on this machine without a cluster, so it has its own Deployment
-//! controller, which uses these functions. The *new* ReplicaSet has the current pod template, and
-//! all others are *old*.
+//! The *new* ReplicaSet has the current pod template, and all others are *old*.
 
 use serde_json::Value;
 

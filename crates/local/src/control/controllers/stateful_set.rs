@@ -3,10 +3,6 @@
 //!
 //! Pods are *ordered*, that is, created and deleted one at a time, unless `podManagementPolicy` is
 //! `Parallel`. Each version of the pod template is kept in a ControllerRevision.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
-//! over that store.
 
 use super::{
     super::{

@@ -1,7 +1,7 @@
 //! Sends the same creations and updates to our API server and to the real one, and compares the
 //! answers and the defaults.
 //!
-//! Our API server is that of the local target, which simulates a cluster on this machine.
+//! Our API server is that of the local target.
 //!
 //! The real one's answers are recorded in `fixtures/apiserver/answers.tsv`. To record them again,
 //! and to try another seed:

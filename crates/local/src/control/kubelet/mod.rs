@@ -1,7 +1,6 @@
 //! The kubelets of all nodes: a worker for each pod that is bound to a node with power.
 //!
-//! They belong to the local target, which imitates a Kubernetes cluster with processes on this
-//! machine. A test can cut the power of a simulated node.
+//! A test can cut the power of a simulated node.
 //!
 //! A worker is a task that prepares the volumes of its pod, runs and probes the containers, and
 //! writes the pod's status to the store, which holds the objects of the cluster.

@@ -1,8 +1,8 @@
 //! Translates a container's manifest into the specification from which the runtime of the local
 //! target starts its process: user, command, environment, mounts and root file system.
 //!
-//! An image is either the real one, pulled from a registry and unpacked, or a "stand-in" that is
-//! made of this machine's programs. `image.unpacked` is `None` for a stand-in.
+//! An image is either the real one, pulled from a registry and unpacked, or a stand-in.
+//! `image.unpacked` is `None` for a stand-in.
 
 use super::{
     super::{

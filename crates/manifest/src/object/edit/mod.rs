@@ -1,9 +1,8 @@
 //! Changes the text of a manifest in place, so that comments, order and line ends stay. This is how
 //! suggested fixes are applied to the user's files.
 //!
-//! An [`Edit`] describes a change at a [`Place`], that is a file, line and column. It is turned
-//! into splices, each of which replaces one byte range of the text. The rest of the file is not
-//! touched.
+//! An [`Edit`] describes a change at a [`Place`]. It is turned into splices, each of which replaces
+//! one byte range of the text. The rest of the file is not touched.
 //!
 //! "Flow" and "block" are YAML's two styles: `{a: 1}` on one line, and one indented entry per line.
 

@@ -2,7 +2,7 @@
 //! that a fix can change one value and leave the rest of the file as it is.
 //!
 //! YAML has two styles: "flow" is `{a: 1}` on one line, and "block" has one indented entry per
-//! line. A [`Place`] is a file with a line and a column.
+//! line.
 
 use crate::{
     Place,

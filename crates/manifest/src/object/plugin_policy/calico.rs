@@ -1,8 +1,5 @@
 //! Evaluates Calico's `NetworkPolicy` and `GlobalNetworkPolicy`.
 //!
-//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
-//! "or".
-//!
 //! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
 
 use super::{

@@ -1,7 +1,4 @@
 //! Evaluates a Calico selector, such as `app == 'redis' && !has(canary)`.
-//!
-//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
-//! "or".
 
 use super::labels::{LabelValue, Match};
 

@@ -1,7 +1,6 @@
 //! Evaluates `CiliumNetworkPolicy` and `CiliumClusterwideNetworkPolicy`.
 //!
-//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
-//! "or". The peer is the pod at the other end of a connection.
+//! The peer is the pod at the other end of a connection.
 //!
 //! In all functions, `policy_namespace` is `None` for a cluster-wide policy. The JSON helpers
 //! `list`, `map` and `text` take a pointer, and the empty pointer means the value itself.

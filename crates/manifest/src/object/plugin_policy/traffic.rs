@@ -1,8 +1,5 @@
 //! Describes a connection from the view of one of its two pods, and the effect of network policies
 //! on it.
-//!
-//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
-//! "or".
 
 use super::labels::{Match, PolicyPod};
 use serde_json::Value;

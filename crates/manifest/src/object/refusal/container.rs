@@ -1,7 +1,6 @@
 //! Validates one container: its name, image, ports, environment, resources, probes and mounts.
 //!
-//! Each failed check adds a refusal to `report`: the message with which the API server would reject
-//! the object. Variables that are named `at`, or end in `_at`, hold JSON pointers into the object.
+//! Each failed check adds a refusal to `report`.
 //!
 //! `report` has two kinds of methods that add refusals:
 //!

@@ -1,7 +1,6 @@
 //! Validates names and labels, and the keys of ConfigMaps and Secrets.
 //!
-//! Each failed check adds a refusal to `report`: the message with which the API server would reject
-//! the object. Names that are or end in `at` hold JSON pointers into the object.
+//! Each failed check adds a refusal to `report`.
 
 use super::words::{self, RefusalCollector};
 use crate::object::pointer;

@@ -1,6 +1,5 @@
 //! Predicts why an API server would refuse an object, with the server's own messages as far as we
-//! know them. The local target, this program's built-in substitute for a cluster, validates objects
-//! with these rules too.
+//! know them. The local target validates objects with these rules too.
 //!
 //! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not
 //! known here). The other way round is a bug: the rules follow those of Kubernetes 1.34, and

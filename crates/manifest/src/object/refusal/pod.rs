@@ -1,7 +1,6 @@
 //! Validates a pod spec: its volumes, containers, DNS policy, security context and affinity.
 //!
-//! Each failed check adds a refusal to `report`: the message with which the API server would reject
-//! the object. Names that are or end in `at` hold JSON pointers into the object.
+//! Each failed check adds a refusal to `report`.
 
 use super::{
     container,

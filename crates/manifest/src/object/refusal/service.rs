@@ -1,7 +1,6 @@
 //! Validates a Service: its type, its address and its ports.
 //!
-//! Each failed check adds a refusal to `report`: the message with which the API server would reject
-//! the object. Names that are or end in `at` hold JSON pointers into the object.
+//! Each failed check adds a refusal to `report`.
 
 use super::words::{self, RefusalCollector};
 use serde_json::{Value, json};

@@ -1,6 +1,5 @@
 //! Records which line of our source code produced each refusal, so that a test can find the rules
-//! that no real API server has confirmed. A refusal is a predicted rejection of an object by the
-//! API server, and its site is the line that produced it.
+//! that no real API server has confirmed. That line is the refusal's site.
 
 use super::Refusal;
 use std::{cell::RefCell, panic::Location};

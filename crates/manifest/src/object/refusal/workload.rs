@@ -1,8 +1,7 @@
 //! Validates Deployments, StatefulSets and other workloads: their selector, update strategy and pod
 //! template.
 //!
-//! Each failed check adds a refusal to `report`: the message with which the API server would reject
-//! the object. Names that are or end in `at` hold JSON pointers into the object.
+//! Each failed check adds a refusal to `report`.
 
 use super::{metadata, pod, words::RefusalCollector};
 use crate::{Workload, object::selector};

@@ -1,5 +1,4 @@
-//! Finds the objects that the scenarios of a system do not need. A system is a named deployment
-//! with its own Gherkin scenarios.
+//! Finds the objects that the scenarios of a system do not need.
 //!
 //! These scenarios also run applications and the shell procedures of runbooks, so they keep more
 //! objects than Redis itself needs.

@@ -1,8 +1,7 @@
 //! Decides whether a container runs Redis, Sentinel or something else, and with which arguments.
 //!
 //! It applies the image's entry point to the container's `command` and `args`, and then follows the
-//! scripts that these call. Nothing is executed. A `Guard` limits how much text is read and
-//! expanded, and a `Place` is a location in the manifests.
+//! scripts that these call. Nothing is executed.
 
 use super::{
     REDIS_PORT, SENTINEL_PORT, Unknown,

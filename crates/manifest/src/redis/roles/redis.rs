@@ -3,7 +3,7 @@
 //!
 //! All of it is read from the manifests, and nothing runs. A part of a value that only the running
 //! container knows, such as `$HOSTNAME`, is marked as unresolved. An `Unknown` says why a setting
-//! cannot be known, and a `Place` is a location in the manifests.
+//! cannot be known.
 
 use super::{
     Config, ContainerId, InspectedContainer, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT,

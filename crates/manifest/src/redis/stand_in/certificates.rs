@@ -1,9 +1,8 @@
 //! Finds the TLS certificates and keys that servers read from Secrets or ConfigMaps, and generates
 //! the missing ones where a generated certificate would work.
 //!
-//! A stand-in is an object that is made for a test run, because the manifests expect it from their
-//! own cluster. Here that is a Secret or ConfigMap with a generated certificate. A server is a
-//! container that runs Redis or Sentinel, and an entry is one key of a Secret or ConfigMap.
+//! The stand-in is a Secret or ConfigMap with a generated certificate. An entry is one key of a
+//! Secret or ConfigMap.
 
 use super::{references::WorkloadReference, values::words, x509};
 use crate::{

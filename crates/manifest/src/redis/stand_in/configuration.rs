@@ -1,9 +1,7 @@
 //! Creates the Secrets and ConfigMaps that containers refer to and that are in no file.
 //!
-//! Such an object is called a stand-in. Its values are invented for the test run. The draft is the
-//! copy of the manifests that is being adapted to the test cluster. A remark is a note to the user
-//! about such an edit. A [`SecretGenerator`] is a custom resource, such as an ExternalSecret, from
-//! which an operator would create a Secret.
+//! The values of these stand-ins are invented for the test run. A [`SecretGenerator`] is a custom
+//! resource, such as an ExternalSecret, from which an operator would create a Secret.
 
 use super::{
     StandInDraft, certificates, format_places,

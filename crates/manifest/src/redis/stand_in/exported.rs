@@ -2,9 +2,6 @@
 //!
 //! The output of `kubectl get -o yaml` has values that the cluster assigned, such as the address of
 //! a Service or the volume of a claim. Another cluster cannot honor them.
-//!
-//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
-//! note to the user about such an edit.
 
 use super::{StandInDraft, format_places};
 use crate::{

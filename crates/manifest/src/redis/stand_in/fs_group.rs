@@ -3,8 +3,7 @@
 //! It can write to the volumes of kind, which are world-writable, but not to a cloud disk, which is
 //! owned by root.
 //!
-//! The warning is a remark: a note to the user that is collected on the draft, the copy of the
-//! manifests that is being adapted to the test cluster.
+//! The warning is a remark on the draft.
 
 use super::{
     DISK, StandInDraft, format_places, object_key, provisioners, provisioners::StorageBehavior,

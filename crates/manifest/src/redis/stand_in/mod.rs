@@ -2,8 +2,8 @@
 //! start on another one.
 //!
 //! Such things are Secrets, storage classes, node labels or NFS shares that no file describes. This
-//! module only edits the manifest set and explains each edit in a remark, which is a note to the
-//! user. It does not talk to a cluster and applies nothing.
+//! module only edits the manifest set and explains each edit in a remark. It does not talk to a
+//! cluster and applies nothing.
 
 pub(crate) mod certificates;
 pub(crate) mod configuration;

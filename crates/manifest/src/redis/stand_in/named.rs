@@ -1,8 +1,5 @@
 //! Creates the Namespaces, ServiceAccounts and PriorityClasses that only have to exist for pods to
 //! start. It also removes RuntimeClasses from pods, and runs ReplicationControllers as ReplicaSets.
-//!
-//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
-//! note to the user about such an edit.
 
 use super::{StandInDraft, format_places};
 use crate::{

@@ -2,9 +2,6 @@
 //!
 //! An unknown node name is replaced with that of a real node. A label that no node has is removed
 //! from selectors, and replaced with the host name where it is a topology key.
-//!
-//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
-//! note to the user about such an edit.
 
 use super::{StandInDraft, format_places};
 use crate::{

@@ -4,9 +4,6 @@
 //! It creates the claims and storage classes that are in no file, meaning that the manifests name
 //! them and do not define them. A class whose provisioner the cluster lacks gets the one that
 //! behaves most like it.
-//!
-//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
-//! note to the user about such an edit.
 
 use super::{
     DISK, LOCAL_PATH, StandInDraft, Surroundings, format_places, object_key,

@@ -1,8 +1,7 @@
 //! Invents the values of stand-in Secrets and ConfigMaps. An entry gets the address of the set's
 //! own Redis if its name asks for one, and otherwise a random word.
 //!
-//! A stand-in is an object that is made for a test run, because the manifests expect it from their
-//! own cluster. An entry is one key of such a Secret or ConfigMap.
+//! An entry is one key of such a Secret or ConfigMap.
 
 use crate::{ManifestSet, ObjectKey, Roles, redis::roles::ServicePort};
 use redis_conformance_base::{

@@ -1,8 +1,5 @@
 //! Replaces the volumes whose data is outside this cluster with empty ones: cloud disks, NFS
 //! exports, and directories that must exist on a node.
-//!
-//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
-//! note to the user about such an edit.
 
 use super::{
     DISK, StandInDraft, format_places, provisioners, provisioners::StorageBehavior,

@@ -4,8 +4,7 @@
 //! The certificates are written directly in DER, in which each value is a tag, a length and its
 //! content.
 //!
-//! The certificates go into stand-ins: Secrets that are made for a test run, because the manifests
-//! need them and do not contain them.
+//! The certificates go into stand-ins for Secrets.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::{

@@ -8,8 +8,7 @@
 //! `--replicaof 192.168.1.10 6380`. No file says that this is the host. If no container has the
 //! address and the project publishes port 6380, we assume that it is; see [`AssumedHost`].
 //!
-//! A run is a test in which each service is a Kubernetes Deployment. A server is a Redis or a
-//! Sentinel, and `Project::model` is the merged Compose file as JSON.
+//! A run is a test in which each service is a Kubernetes Deployment.
 
 use super::{Project, port::ComposePort, service::replicas};
 use crate::{

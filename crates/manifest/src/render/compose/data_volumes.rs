@@ -4,8 +4,7 @@
 //! data directory of each server is known. It adds the volumes that the file does not list, gives
 //! new volumes their owner, and makes folders of the project writable.
 //!
-//! Each Compose service is a Deployment by then. A claim is a PersistentVolumeClaim, and variables
-//! whose names end in `at` hold JSON pointers.
+//! Each Compose service is a Deployment by then.
 
 use super::{
     SERVICE_LABEL,

@@ -2,8 +2,7 @@
 //! machines can reach its port, and whether it starts after a reboot.
 //!
 //! The service has already been converted to a Deployment. Facts that a Deployment has no field for
-//! become extra keys, such as [`OPEN_PORT`], in its map of locations (`Object::places`). A remark
-//! is a note for the user with its location.
+//! become extra keys, such as [`OPEN_PORT`], in its map of locations (`Object::places`).
 
 use super::{
     NO_RESTART, OPEN_LISTENER, OPEN_PORT, Project, Remarks, data_volumes, port::ComposePort,

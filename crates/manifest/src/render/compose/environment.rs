@@ -1,11 +1,11 @@
 //! Collects the variables of a Compose project and of its services, from the process and from env
 //! files.
 //!
-//! Env files are often missing from a checkout. A missing file is replaced by made-up values
-//! ("stand-ins"), which come from a sample such as `.env.example` if there is one.
+//! Env files are often missing from a checkout. A missing file is replaced by stand-ins, which come
+//! from a sample such as `.env.example` if there is one.
 //!
 //! `Trust` limits which files and variables may be read, and `Guard` limits how large the expanded
-//! input may grow. A remark is a message for the user that is no error.
+//! input may grow.
 
 use super::{
     STAND_IN_PASSWORD,

@@ -3,8 +3,8 @@
 //!
 //! A run tests each service as a Kubernetes Deployment, and its verdicts say what passed or failed.
 //! A field that the run ignores, such as `cpus`, is recorded in that Deployment. Reports show it as
-//! an [`Assumption`], which is a way in which the run differs from production. Its `VerdictTopic`
-//! says which verdicts it concerns, and its `VerdictEffect` how ignoring it could change them:
+//! an [`Assumption`]. Its `VerdictTopic` says which verdicts it concerns, and its `VerdictEffect`
+//! how ignoring it could change them:
 //!
 //! - `None`: not at all.
 //! - `Helps`: a pass may depend on it, and the report says so.

@@ -5,8 +5,7 @@
 //! converts the services. Facts that no Kubernetes field can express are stored in annotations, or
 //! under special keys of `Object::places`, the map from JSON pointers to source lines.
 //!
-//! A stand-in is a made-up value for an unset variable or a missing file. An obstacle is a reason
-//! why a Redis cannot be tested here. A remark is a message for the user that is no error.
+//! An obstacle is a reason why a Redis cannot be tested here.
 
 mod addresses;
 mod application;

@@ -1,8 +1,7 @@
 //! Recognizes Compose files, and finds the files that belong to one project.
 //!
 //! Paths are relative to a [`BaseFolder`], and `path.under(root)` gives the path to open. A
-//! [`Trust`] holds that folder, and limits which files may be read. A project's `model` is its
-//! files merged into one JSON value.
+//! [`Trust`] holds that folder, and limits which files may be read.
 
 use super::{
     Project,

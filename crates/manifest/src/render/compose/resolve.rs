@@ -4,9 +4,8 @@
 //! its fields are rewritten in their long forms. Then `include` and `extends` are resolved, and the
 //! result is merged over the earlier documents.
 //!
-//! A checkout often lacks the `.env` file. Unset variables then get *stand-ins*, which are made-up
-//! values, or the values in a *sample* such as `.env.example`. [`Trust`] limits which files may be
-//! read.
+//! A checkout often lacks the `.env` file. Unset variables then get stand-ins, or the values in a
+//! *sample* such as `.env.example`. [`Trust`] limits which files may be read.
 
 use super::{
     Project, canonical,

@@ -1,8 +1,7 @@
 //! Converts a Compose service into a Deployment.
 //!
 //! Each value that is written into the Deployment keeps the location of the Compose field that it
-//! comes from, so that findings point to the user's file. A remark is a message for the user about
-//! a field that does not work as written.
+//! comes from, so that findings point to the user's file.
 
 use super::{
     Project, Remarks, SERVICE_LABEL,

@@ -2,9 +2,6 @@
 //!
 //! Named volumes and host folders for data become claims. Anonymous volumes become `emptyDir`
 //! volumes. Other files of the host are copied into ConfigMaps or Secrets.
-//!
-//! A `model` is the merged Compose project as JSON. A remark is a message for the user about a
-//! mount that does not work as written.
 
 use super::{
     BOUND_PATH_ANNOTATION, STAND_IN_PASSWORD, VOLUME_ANNOTATION, annotate,

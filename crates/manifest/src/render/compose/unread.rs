@@ -1,8 +1,7 @@
 //! Removes the Compose services that cannot be read in full, so that no diagnostic rule judges an
 //! incomplete service.
 //!
-//! A removed service that may be a Redis is reported as untested. Any other gets a remark, which is
-//! a message for the user.
+//! A removed service that may be a Redis is reported as untested. Any other gets a remark.
 
 use super::{Project, Remarks, command::SplitCommand, service::memory_limit, unset::VariableUsage};
 use crate::{

@@ -1,9 +1,8 @@
 //! Chooses stand-in values for the Compose variables that a checkout does not set, and records
 //! where they are used.
 //!
-//! A stand-in is a made-up value with which the deployment can start, such as `6379` for `${PORT}`.
-//! It never decides which data a Redis keeps. The model is the Compose files merged into one JSON
-//! value.
+//! A stand-in lets the deployment start, as `6379` does for `${PORT}`. It never decides which data
+//! a Redis keeps.
 
 use super::{
     Project,

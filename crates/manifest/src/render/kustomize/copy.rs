@@ -3,7 +3,7 @@
 //!
 //! This serves builds that kustomize cannot run on the user's files as they are: those with
 //! `helmCharts`, with missing secret files, or with changes or wider file access from Flux or Argo
-//! CD. A [`Trust`] says which files the run may read.
+//! CD.
 
 use super::{KustomizeBuild, RENDERED_CHARTS, secrets};
 use crate::{

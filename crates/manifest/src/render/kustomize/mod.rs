@@ -2,9 +2,6 @@
 //!
 //! This module does not interpret the kustomization. It builds a temporary wrapper or a copy that
 //! asks for origin annotations, so that each object can be traced to its source file.
-//!
-//! A [`Trust`] says which files the run may read, and holds the folder to which paths are relative.
-//! A remark is a note for the user with a location.
 
 mod copy;
 pub(super) mod secrets;

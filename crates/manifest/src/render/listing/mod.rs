@@ -1,7 +1,6 @@
 //! Reads a kustomization that only lists releases and other objects without pods.
 //!
-//! This is a fast path that does not start kustomize. A release is an object that installs a chart
-//! or a folder, such as a Flux HelmRelease or an Argo CD Application.
+//! This is a fast path that does not start kustomize.
 //!
 //! A GitOps repository has hundreds of such kustomizations, and starting kustomize for each takes
 //! most of a run. In any doubt the functions here return `None`. Kustomize then builds the

@@ -1,11 +1,9 @@
 //! Follows the releases that a manifest set declares, into their folders and charts.
 //!
-//! A release is something that a GitOps tool installs: a Helm chart or a folder of manifests. A
-//! Flux Kustomization or an Argo CD Application may name a folder whose objects declare further
+//! A Flux Kustomization or an Argo CD Application may name a folder whose objects declare further
 //! releases, and a chart may render such declarations too. A nested loader reads each level.
 //!
-//! A [`Guard`] stops cycles and limits the size of what is read. A remark is a note for the user
-//! with a location.
+//! A [`Guard`] stops cycles and limits the size of what is read.
 
 use super::{Loader, PlanObjects};
 use crate::{

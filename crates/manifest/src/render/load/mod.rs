@@ -4,8 +4,7 @@
 //! Argo CD do. The submodule `declared` follows these declarations. Here, to "install" a release
 //! only means to render it and take its objects. Nothing is sent to a cluster.
 //!
-//! A plan lists the kustomizations, charts and plain files to read below a path. A remark is a note
-//! for the user with a location.
+//! A plan lists the kustomizations, charts and plain files to read below a path.
 
 mod declared;
 

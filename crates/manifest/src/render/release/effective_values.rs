@@ -1,7 +1,7 @@
 //! The effective values of a Helm release: what they are, where they are written, and where new
 //! ones go.
 //!
-//! Values are addressed by JSON pointers. A [`Place`] is a file with a line and column.
+//! Values are addressed by JSON pointers.
 //!
 //! A problem in an object that a chart renders is fixed by changing the chart's values. This file
 //! turns such changes into edits of the user's files, or into YAML that the user can paste.

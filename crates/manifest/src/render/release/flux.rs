@@ -1,9 +1,8 @@
 //! Reads a Flux `HelmRelease` or `Kustomization`, and works out the chart or the folder that it
 //! installs.
 //!
-//! Such an object is called the declaration of a release. The errors here are messages that say why
-//! a declaration cannot be rendered. They call the declaration "it", because the report puts its
-//! name in front of them.
+//! The errors here are messages that say why a declaration cannot be rendered. They call the
+//! declaration "it", because the report puts its name in front of them.
 
 use super::{
     AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,

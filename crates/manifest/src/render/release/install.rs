@@ -1,12 +1,8 @@
 //! Renders the releases of a manifest set, and remembers which objects each one gave and which
 //! releases could not be rendered.
 //!
-//! A release is a Helm chart with its values, or a folder that Flux or Argo CD applies. Its
-//! declaration is the object or entry that describes it, such as a `HelmRelease`. A stand-in is a
-//! made-up value for something that a chart requires and no file sets.
-//!
 //! A release that cannot be rendered does not stop the run. It is reported as untested if it may
-//! have a Redis. Otherwise it is left out with a remark, a note in the report.
+//! have a Redis. Otherwise it is left out with a remark.
 
 use super::{
     AppliedFolder, ChartOptions, Installs, OwnedObjects, Release, ReleaseDeclaration,

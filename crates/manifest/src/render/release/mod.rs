@@ -5,8 +5,7 @@
 //! is a chart with its values. [`Releases`] renders them with `helm template` and keeps the
 //! results.
 //!
-//! A declaration is the object or entry that describes a release, such as a Flux `HelmRelease`. A
-//! chart that only the command line names is undeclared.
+//! A chart that only the command line names is undeclared.
 
 mod argo;
 mod budget;

@@ -1,8 +1,5 @@
 //! Works out which release applies an object, and when Helm, Flux or Argo CD deletes it.
 //!
-//! A release is a chart or a folder that one of these tools applies. Its declaration is the object
-//! or entry that describes it, such as a `HelmRelease`.
-//!
 //! The `gate` command uses this to find out whether a change deletes an object that holds data. A
 //! tool deletes an object when its release is uninstalled, or when the release no longer has it
 //! (pruning). Each tool has annotations that protect an object from this.

@@ -3,7 +3,7 @@
 //! The output is brought closer to a real installation: hooks are ordered or left out, random texts
 //! are made stable, post-renderers are applied, and objects get the namespace of the release.
 //!
-//! If the chart requires a value that nothing sets, it gets a stand-in: a made-up value.
+//! If the chart requires a value that nothing sets, it gets a stand-in.
 
 use super::{
     Release,

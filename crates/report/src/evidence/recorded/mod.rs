@@ -1,8 +1,7 @@
 //! Wraps a target and records each call, its result and its duration in the evidence, so that steps
 //! need not log anything.
 //!
-//! A target is the environment that runs the manifests, and a verb is one of its methods. The
-//! evidence is a scenario's folder of records, and its timeline has one JSON line for each call.
+//! The timeline of the evidence has one JSON line for each call.
 //!
 //! The wrapper also enforces the scenario's access level, its [`Manner`]: a scenario only reads
 //! (`Looks`), changes its own deployment (`Changes`), or affects the whole cluster (`Disturbs`).

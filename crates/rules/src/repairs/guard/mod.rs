@@ -1,9 +1,7 @@
 //! Judges a repair by the rendered objects before and after it: nothing is weakened, and nothing
 //! else changes.
 //!
-//! A *repair* is the list of edits that a rule proposes for a *finding*, a problem that it has
-//! found. The *subject* of a finding is the object that it is about, such as a StatefulSet. A
-//! *server* is a container that runs Redis or Sentinel.
+//! The *subject* of a finding is the object that it is about, such as a StatefulSet.
 //!
 //! This module is called the *guard*. It either rejects a repair and gives the reason, or accepts
 //! it and lists the risks to existing data and the steps to take before the rollout. Each function

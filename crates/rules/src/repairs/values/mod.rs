@@ -1,8 +1,7 @@
 //! Finds the values with which a chart renders the repair of a finding. Reports print them, and
 //! `fix` writes them.
 //!
-//! A *finding* is a problem that a rule has found, and its *repair* is the list of edits that the
-//! rule proposes. The user of a Helm chart cannot edit its objects, and needs values instead.
+//! The user of a Helm chart cannot edit its objects, and needs values instead.
 //!
 //! The search applies the repair to the rendered objects to learn which results are wanted. Each
 //! such result is a [`Want`]. The search then renders the chart with guessed values, until the

@@ -1,8 +1,7 @@
 //! Finds the environment variables that a code block of a runbook sets for `docker compose up`.
 //!
-//! A runbook is a document of procedures that a scenario executes. The scenario has already read
-//! its Compose project without these variables, so they have no effect. The report states that as
-//! an assumption: a known difference between the test and a real deployment.
+//! The scenario has already read its Compose project without these variables, so they have no
+//! effect. The report states that as an assumption.
 
 use super::super::ToolCall;
 use redis_conformance_base::{assumption::Assumption, root::Under as _};

@@ -3,10 +3,6 @@
 //! They check that Redis refuses clients without the password, that other users of the container
 //! cannot read the password, and that Redis still starts if the password contains special
 //! characters.
-//!
-//! A step ends with `Failure::violated` if the manifests break the guarantee, with `broken` if it
-//! could not decide, and with `skipped` if it leaves the check out. A `Place` is a location in a
-//! file, and a caveat is a limitation that the report shows beside a passed scenario.
 
 use crate::steps::{
     Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,

@@ -1,8 +1,6 @@
 //! Steps that give Redis a certificate, turn TLS on, and check that no server answers without TLS.
 //!
-//! A runbook is a Markdown file, such as the README, whose `bash` blocks a scenario can run. The
-//! steps here run their own `openssl` scripts in the same way, as a `Block`. The evidence is the
-//! folder in which a scenario keeps its logs and files for the report.
+//! The steps run their own `openssl` scripts like the blocks of a runbook, as a `Block`.
 
 use crate::steps::{
     Failure, StepResult, World,

@@ -1,8 +1,5 @@
 //! Looks for the cause when an application fails a step: a workload that the application needs does
 //! not run, or Redis has lost its keys.
-//!
-//! A violation is a failure that counts against the manifests. Other failures mean that the step
-//! was skipped or could not decide.
 
 use crate::steps::{
     Circumstance, Failure, StepResult, World, needs_applications,

@@ -1,5 +1,5 @@
 //! Adds a caveat to a passing scenario if a killed application keeps files that a new pod would not
-//! have. A caveat is a limitation that the report shows beside the pass.
+//! have.
 //!
 //! The step that kills a workload calls this before the kill.
 

@@ -1,7 +1,4 @@
 //! Steps that start, restart or kill any workload, and prove that its processes are new afterwards.
-//!
-//! `declare!` states the properties of a step. `Names(1, "workload")` says that its first argument
-//! is the name of a workload.
 
 use super::temporary_files;
 use crate::steps::{

@@ -1,9 +1,5 @@
 //! Steps that evict Redis pods, and check what a PodDisruptionBudget (a *budget*) allows.
 //!
-//! The *target* is the cluster in which the scenario runs. The *run* ([`SurvivalRun`]) polls Redis
-//! there and injects faults. `declare!` states the properties of a step, so that other code can
-//! tell what the step does before it runs.
-//!
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step, in which `{1}` stands for the step's first argument.
 

@@ -1,10 +1,7 @@
 //! Steps about the loss of a master: which Redis takes over, how soon, and which writes are lost.
 //!
-//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. Each poll yields a
-//! *view* ([`HealthView`]) with the state of every *member*, that is, of every Redis and Sentinel
-//! container. The *old master* is the master that a fault has hit, and its *successor* is the
-//! replica that has taken over. The *ledger* lists the writes of the test's clients, and a
-//! *comparison* says which of them Redis still has.
+//! The *old master* is the master that a fault has hit, and its *successor* is the replica that has
+//! taken over.
 //!
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step, in which `{1}` stands for the step's first argument.

@@ -1,12 +1,9 @@
 //! Adds caveats to a passing scenario whose fault was milder than its steps suggest, or milder than
 //! it would be in production.
 //!
-//! A *caveat* is a few words, such as "without a power cut", that the report shows beside the
-//! guarantee that the scenario has checked. To add one is to *qualify* the pass.
-//!
 //! An *operation* is a step that may act as a fault, such as a shell procedure or `SHUTDOWN`, and
-//! whose effect only polling can show. The *run* ([`SurvivalRun`]) does that polling, and keeps
-//! what it has seen in its `observation`.
+//! whose effect only polling can show. The [`SurvivalRun`] does that polling, and keeps what it has
+//! seen in its `observation`.
 
 use super::{
     record::{self, FaultRecord},

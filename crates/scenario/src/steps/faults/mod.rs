@@ -1,12 +1,7 @@
 //! Steps that inject and heal faults through the scenario's run, and the record of what each step
 //! did.
 //!
-//! The "run" ([`SurvivalRun`]) polls Redis and its Sentinels throughout a scenario, and injects the
-//! faults that hit them. The "victims" are the containers that a fault hits. A "lasting" fault,
-//! such as a freeze, stays in effect until a step heals it.
-//!
-//! A scenario is either built into this program or comes from a user's own feature file. `declare!`
-//! states the properties of a step, so that other code can tell what the step does before it runs.
+//! A scenario is either built into this program or comes from a user's own feature file.
 
 mod early_snapshot;
 mod eviction;

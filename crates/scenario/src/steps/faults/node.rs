@@ -1,8 +1,4 @@
 //! Steps about nodes that are drained, lost or restarted.
-//!
-//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. A *member* is a Redis
-//! or Sentinel container as a poll saw it, and a *victim* is a member that a fault hits. `declare!`
-//! states the properties of a step, so that other code can tell what the step does before it runs.
 
 use crate::steps::{
     Failure, StepResult, World, faults::inject_fault, redis::sentinels,

@@ -1,8 +1,5 @@
 //! Steps about network links between Redis and Sentinel pods that are cut or lose packets.
 //!
-//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. A *member* is a Redis
-//! or Sentinel container as a poll saw it.
-//!
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step, in which `{1}` stands for the step's first argument.
 

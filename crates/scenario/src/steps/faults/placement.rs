@@ -1,9 +1,6 @@
 //! Steps about which nodes the Redis pods run on, and which PersistentVolumeClaims (*claims*) hold
 //! their data.
 //!
-//! The *target* is the cluster in which the scenario runs. A *caveat* is a limitation that the
-//! report shows beside a pass. A *premise* is a condition without which a scenario cannot pass.
-//!
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step.
 

@@ -1,9 +1,9 @@
 //! Watches the pods of all workloads during and after a step: which processes end, how long a
 //! workload has no ready pod, and whether a rollout is under way.
 //!
-//! A step such as a shell command may restart anything, and only the cluster (the *target*) can
-//! show what it did. The *old pods* are those that ran when the step began. Kubernetes raises an
-//! object's *generation* each time that its `spec` changes.
+//! A step such as a shell command may restart anything, and only the target can show what it did.
+//! The *old pods* are those that ran when the step began. Kubernetes raises an object's
+//! *generation* each time that its `spec` changes.
 
 use crate::steps::{StepResult, stage::live::is_terminating};
 use redis_conformance_manifest::{

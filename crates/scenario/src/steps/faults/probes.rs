@@ -1,8 +1,6 @@
 //! Steps about how the readiness and liveness probes react to a Redis that is frozen or cut off.
 //!
-//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. The *victim* is the
-//! Redis that the last fault hit, as it was before that fault. A *lasting* fault, such as a freeze,
-//! stays in effect until a step heals it.
+//! The *victim* is the Redis that the last fault hit, as it was before that fault.
 //!
 //! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
 //! failed step.

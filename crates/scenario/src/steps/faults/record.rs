@@ -5,8 +5,8 @@
 //! operation is a shell procedure, a changed variant of the manifests that a step applies, or a
 //! command such as `SHUTDOWN`. Only polls can show its effect.
 //!
-//! The *run* ([`SurvivalRun`]) injects the faults and polls Redis. Its `tracker` watches the effect
-//! of the last operation, and the recovery from the last fault.
+//! The [`SurvivalRun`] injects the faults and polls Redis. Its `tracker` watches the effect of the
+//! last operation, and the recovery from the last fault.
 
 use super::pods::PodWatch;
 use crate::steps::World;

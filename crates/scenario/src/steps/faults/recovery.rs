@@ -1,14 +1,12 @@
 //! Steps that check how long Redis takes to recover.
 //!
-//! The time counts from the fault or its healing, however long the steps since then have taken. Only
-//! `Redis is ready within` leaves out the time that an earlier check has bounded. So a check relies
-//! on the polls that the *run* ([`SurvivalRun`]) has made meanwhile. A [`Recovery`] holds the last
+//! The time counts from the fault or its healing, however long the steps since then have taken.
+//! Only `Redis is ready within` leaves out the time that an earlier check has bounded. So a check
+//! relies on the polls that the [`SurvivalRun`] has made meanwhile. A [`Recovery`] holds the last
 //! poll that saw a problem (`last_failing_poll`), and the first poll since which all is well
 //! (`held_since`). The real moment of recovery lies between the two.
 //!
-//! A *lasting* fault, such as a freeze, stays in effect until a step heals it. A *caveat* is a
-//! limitation that the report shows beside a pass. In the docs of a step, a sentence with "Fix …:"
-//! is the advice that users get if the step fails.
+//! In the docs of a step, a sentence with "Fix …:" is the advice that users get if the step fails.
 
 use super::{
     failover::max_unreplicated_time,

@@ -1,9 +1,8 @@
 //! Adds a caveat to a passing scenario for each Compose service that the run started again after a
 //! crash. Without a restart policy, Docker would have left it stopped.
 //!
-//! A *caveat* is a limitation that the report shows beside a pass. Compose services run as pods
-//! here, so the crashes are read from the kubelet's events, which outlast later exits and the pod
-//! itself.
+//! Compose services run as pods here, so the crashes are read from the kubelet's events, which
+//! outlast later exits and the pod itself.
 
 use crate::steps::{
     StepResult, World,

@@ -1,9 +1,9 @@
 //! Steps that restart Redis by a rollout, and check that the old and the new Redis never served at
 //! the same time.
 //!
-//! The *run* ([`SurvivalRun`]) injects the rollout and polls the deployment. Its `observation`
-//! keeps the result of each poll (a *view*) and the logs. In the docs of a step, a sentence with
-//! "Fix …:" is the advice that users get if the step fails.
+//! The [`SurvivalRun`] injects the rollout and polls the deployment. Its `observation` keeps the
+//! views and the logs. In the docs of a step, a sentence with "Fix …:" is the advice that users get
+//! if the step fails.
 
 use crate::steps::{
     Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,

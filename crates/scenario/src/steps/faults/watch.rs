@@ -4,9 +4,8 @@
 //! Any step can end a pod: a runbook, a command, or a variant of the manifests. So the pods are
 //! polled while the step runs, and the effect goes into the fault record that later checks read.
 //!
-//! The *run* is the `SurvivalRun` that polls Redis and writes test data; a scenario may have none.
-//! An *operation* is a step that is run for its effect, such as a runbook. A `Property` is a fact
-//! that a step function declares about itself, such as "it only lets time pass".
+//! A scenario may have no `SurvivalRun`. An *operation* is a step that is run for its effect, such
+//! as a runbook.
 
 use super::{
     pods::{OldPodCounts, PodWatch},

@@ -1,6 +1,5 @@
 //! Steps about PersistentVolumeClaims: binding, storage classes and resizing. The steps that apply
-//! a variant of the manifests are here too. A variant is a changed version of the manifests, such
-//! as a Kustomize overlay.
+//! a variant of the manifests are here too.
 //!
 //! A step sees up to three versions of an object: as the user wrote it (`written_manifests`), as
 //! the run has adapted it to the test cluster (`set`), and live in that cluster (the `target`).

@@ -1,8 +1,8 @@
 //! Steps that prepare the cluster or require a capability of it, and the step that only reads the
 //! manifests.
 //!
-//! The target is the cluster, or its substitute, on which the scenario runs. `Target::capability`
-//! fails if the target lacks a capability, and the scenario then counts as not tested.
+//! `Target::capability` fails if the target lacks a capability, and the scenario then counts as not
+//! tested.
 
 use crate::steps::{Failure, StepResult, World};
 use cucumber::{given, when};

@@ -1,8 +1,7 @@
 //! The step that checks the `resources` of a `kustomization.yaml`. If the folder with the manifests
 //! (the "tree") has no such file, the step looks for the expected kinds of objects instead.
 //!
-//! The step comes either from a user's own feature or from a built-in system. The "document" is the
-//! text from which the guarantees of a built-in system are taken.
+//! The step comes either from a user's own feature or from a built-in system.
 
 use crate::{
     case::Subject,

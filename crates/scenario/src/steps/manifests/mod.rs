@@ -3,9 +3,6 @@
 //! A failure has a message and a short title. `Failure::titled` ignores a title that is too long or
 //! contains a path. Where it is called twice, the first title is the fallback for the second.
 //! `fixed_by` adds advice, and `unsafely_fixed_by` adds advice whose rollout can lose data.
-//!
-//! `declare!` states the properties of a step. `Names(1, "claim")` says that its first parameter is
-//! the name of a claim. `Implies` names a simpler check whose failure also makes the step fail.
 
 pub(super) mod claims;
 mod cluster;

@@ -1,8 +1,7 @@
 //! The step that checks that every pod has the objects that it refers to. This file also builds the
 //! standalone pods that other steps start, and finds their addresses.
 //!
-//! If a pod refers to an object that no file defines, the run generates one, called a stand-in. The
-//! target is the cluster, or its substitute, on which the scenario runs.
+//! If a pod refers to an object that no file defines, the run generates a stand-in.
 
 use crate::steps::{
     Failure, StepResult, World,

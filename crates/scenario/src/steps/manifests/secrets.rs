@@ -1,7 +1,7 @@
 //! The step that checks a value in a Secret of the manifests.
 //!
-//! It reads only the manifests that the user wrote. A stand-in, which the run generates for a
-//! Secret that is in no file, does not count.
+//! It reads only the manifests that the user wrote. A stand-in for a Secret that is in no file does
+//! not count.
 
 use crate::steps::{Failure, StepResult, World, stage::invented::supply_advice};
 use cucumber::then;

@@ -1,9 +1,8 @@
 //! Runs a user's shell command on this machine, with the addresses and the login of the deployment
 //! in its environment.
 //!
-//! The command runs in the same way as a `bash` block of a runbook, which is a Markdown file with
-//! procedures. It cannot reach pods directly, so it connects to loopback ports that a client pod
-//! relays.
+//! The command runs in the same way as a `bash` block of a runbook. It cannot reach pods directly,
+//! so it connects to loopback ports that a client pod relays.
 
 use crate::steps::{Failure, StepResult, World, client_pods::client_in, own::ports};
 use redis_conformance_images::IN_DOCKER_VARIABLE;

@@ -1,8 +1,8 @@
 //! Runs built-in steps at the request of a user's own Rust code, which gives them as Gherkin text.
 //!
 //! The steps are inserted into the running scenario, so that later steps see them as if the feature
-//! file had them. A definition is a step that stands for a list of other steps. To expand a step is
-//! to replace it by that list, and to bind a step is to find its Rust function.
+//! file had them. To expand a step is to replace it by the steps of its definition, and to bind a
+//! step is to find its Rust function.
 
 use super::register::RustStep;
 use crate::{

@@ -5,9 +5,6 @@
 //! with a Rust function. That function runs on a worker thread. It sends requests to the scenario:
 //! to run built-in steps, or to open a port. This file answers the requests until the function
 //! returns.
-//!
-//! A [`Failure`] is either a violation of the guarantee under test, or it gives no verdict:
-//! `Failure::broken` is inconclusive, and `Failure::skipped` leaves the check out.
 
 pub(super) mod command;
 mod inner;

@@ -5,8 +5,7 @@
 //! deployment. A port stays the same for the whole scenario, and its route changes after a
 //! failover.
 //!
-//! The [`SurvivalRun`], or "run", is the part of a scenario that polls the Redis servers and
-//! injects faults. It knows which server is the master.
+//! The [`SurvivalRun`] knows which server is the master.
 
 use crate::steps::{
     Failure, StepResult, World,

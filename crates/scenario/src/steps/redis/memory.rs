@@ -2,12 +2,10 @@
 //! enough room above `maxmemory`.
 //!
 //! A `When` step fills Redis and records a [`PressureOutcome`]. The `Then` steps after it check
-//! that record. They return `Failure::violated` if Redis breaks the guarantee, and
-//! `Failure::broken` if they cannot decide.
+//! that record.
 //!
-//! A premise is something that must have happened for a pass to prove anything, such as at least
-//! one eviction. If it is not met, the step goes on and may still fail, but the scenario cannot
-//! pass.
+//! A pass proves nothing without its premise, such as at least one eviction. If it is not met, the
+//! step goes on and may still fail, but the scenario cannot pass.
 
 use crate::steps::{Failure, Premise, StepResult, World};
 use cucumber::{then, when};

@@ -1,11 +1,6 @@
 //! Steps about Redis itself: that it runs, what it answers, under which user.
 //!
 //! The steps that inspect its data directory and the log of its shutdown are here too.
-//!
-//! A step returns `Failure::violated` if the manifests break the guarantee, and `Failure::broken`
-//! if it cannot decide. `world.stage` holds the scenario's manifests and the environment that runs
-//! them. "The document" is the text whose claims a feature tests. `declare!` states facts about a
-//! step that are needed before it runs.
 
 pub mod memory;
 pub(super) mod sentinels;

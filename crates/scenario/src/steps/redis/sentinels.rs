@@ -1,8 +1,7 @@
 //! Steps about a master, its replicas and the Sentinels that watch them.
 //!
-//! The steps observe the deployment through a [`SurvivalRun`]. Each of its polls gives a view: the
-//! state of every member, which is a Redis or a Sentinel. A "monitor" is what one Sentinel reports
-//! about its master. `run.poll()` asks the members again, and `run.view()` returns the last view.
+//! The steps observe the deployment through a [`SurvivalRun`]. `run.poll()` asks the members again,
+//! and `run.view()` returns the last view.
 //!
 //! A built-in scenario tests an example deployment that ships with this tool against the claims of
 //! its design document. Some steps are stricter for such a scenario than for a user's own.

@@ -3,10 +3,6 @@
 //!
 //! A step quotes lines of `redis.conf` in its doc string. They are pasted into the manifests before
 //! these are applied, and then confirmed on the running Redis.
-//!
-//! A variant is an altered version of the manifests, such as an overlay. A caveat is a reservation
-//! that the report shows beside a pass. `declare!` states facts about a step that are needed before
-//! it runs.
 
 use crate::steps::{
     Failure, Premise, StepResult, World, caveat,

@@ -1,10 +1,6 @@
 //! Resolves the addressee of a step, such as "the master" or "each Sentinel", to running pods.
 //!
 //! This works in any topology. A Service is resolved to its address instead.
-//!
-//! A [`SurvivalRun`] observes one Redis deployment. Each of its polls gives a view: the state of
-//! every member, which is a Redis or Sentinel container. A lasting fault is one that stays until a
-//! step heals it, such as a frozen process.
 
 use crate::steps::{
     Failure, StepResult, World,

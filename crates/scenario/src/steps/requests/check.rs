@@ -4,9 +4,6 @@
 //! An [`Exchange`] is a request with its answers. This step takes the exchange of the step before
 //! it, or reads the setting, log or object itself. It repeats the request if the step says `within`
 //! or `for`. The module `judge` compares each round of answers with the check.
-//!
-//! A "violated" failure means that the deployment is wrong. A "broken" one means that the step
-//! could not decide.
 
 use super::{
     Exchange, RequestState,

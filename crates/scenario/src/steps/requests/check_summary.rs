@@ -1,5 +1,4 @@
-//! Summarizes, in one short line, the values that a passed check has compared. A check is a Gherkin
-//! step such as `Then the answer is "PONG"`.
+//! Summarizes, in one short line, the values that a passed check has compared.
 //!
 //! The report shows the line, so that a reader can recognize a check that passed on an empty
 //! answer. Values that may be secret are shown only by their size.

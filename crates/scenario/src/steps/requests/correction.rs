@@ -1,6 +1,5 @@
 //! Derives the edit of the manifests that would make a failed check pass, so that the report can
-//! suggest it. A check is a Gherkin step that compares a setting of Redis, or a field of an object,
-//! with an expected value.
+//! suggest it.
 //!
 //! The expected value is spelled as Redis or Kubernetes accepts it.
 

@@ -1,10 +1,6 @@
 //! Finds the mistakes in Gherkin steps that their text alone shows, such as a check that follows no
 //! request.
 //!
-//! A *request* is a step such as `When "GET a" is sent to the master`. A *check* is a step that
-//! compares its answer, such as `Then the answer is "1"`. A [`Property`] says what a step does,
-//! such as sending a request, whatever its wording is.
-//!
 //! A real run and a dry run both use these functions, so they refuse the same steps. A refused step
 //! is "broken": it says nothing about the deployment.
 

@@ -12,8 +12,6 @@
 //! * `Vacuous` is a "no" that could hardly have been a "yes", as for a search in an empty log. Its
 //!   negation proves nothing.
 //! * `Unknown` means that the comparison cannot be decided.
-//!
-//! A "violated" failure shows that the deployment is wrong. A "broken" one is inconclusive.
 
 use super::{
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},

@@ -1,11 +1,4 @@
 //! Writes the message of a failed check: the actual value, the expected value, and the fix.
-//!
-//! A check is a Gherkin step that compares something with a value. That may be the reply to a
-//! request, a setting, a file or an object of the manifests. All of these are called *answers*
-//! here.
-//!
-//! A "violated" failure means that the deployment is wrong. A "broken" one means that the step
-//! could not decide.
 
 use super::{
     answer::{

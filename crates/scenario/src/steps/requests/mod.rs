@@ -7,10 +7,6 @@
 //! This file has the steps that send a request: a Redis command, an HTTP request, a call of an MCP
 //! tool, a shell command or a Job. The answers are stored as an `Exchange`, which the `Then` steps
 //! in `check.rs` compare.
-//!
-//! `declare!` states the properties of a step, so that other code can tell what the step does
-//! before it runs. For example, `Names(3, "Service")` says that its third argument names a Service.
-//! A "broken" failure means that a step could not decide whether the deployment is right.
 
 mod addressee;
 mod answer;

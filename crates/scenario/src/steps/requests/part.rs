@@ -1,6 +1,5 @@
 //! Selects the part of an answer that a Gherkin check compares: the whole answer, a field, a
-//! header, the length or the duration. An *answer* is the reply to a request, or a setting, a log,
-//! a file or an object of the manifests that the check has read.
+//! header, the length or the duration.
 //!
 //! Each selected value comes with its *meaning*: its unit, and the numbers that are special, such
 //! as a `TTL` of -1.

@@ -1,9 +1,8 @@
 //! Finds out whether a request and its check ask a server for its version or for a limit of the
 //! kernel. It looks at what is sent and compared, not at the wording of the Gherkin step.
 //!
-//! If an image is not available, a program of this machine runs in its place, as its "stand-in".
-//! That may answer such questions differently from production. `stand_in.rs` uses the result to say
-//! in the report that the verdict may not hold there.
+//! A stand-in may answer such questions differently from production. `stand_in.rs` uses the result
+//! to say in the report that the verdict may not hold there.
 //!
 //! The *numbers* of a version are its parts between the dots: `7.4` has two, and `7.4.1` has three.
 

@@ -2,8 +2,8 @@
 //! manifests or a file.
 //!
 //! Reading changes nothing. It yields the same kind of answers as a request does, so that a `Then`
-//! step can compare both in the same way. An *addressee* is the receiver as the step names it, such
-//! as `each replica`. A *run* of a container lasts from one of its starts to its end.
+//! step can compare both in the same way. A *run* of a container lasts from one of its starts to
+//! its end.
 
 use super::{
     addressee::{ReceivingInstances, await_receivers},

@@ -1,9 +1,8 @@
 //! Notes when the answer to a step's request may differ from the one that the real image of Redis
 //! would give, because it depends on the version, the modules or the kernel.
 //!
-//! If the image is not available, a program of this machine runs instead. That program is the
-//! *stand-in*. An [`Assumption`] records such a difference from production, and its effect says how
-//! far the verdict of the scenario still counts:
+//! An [`Assumption`] records how a stand-in differs from production, and its effect says how far
+//! the verdict of the scenario still counts:
 //!
 //! * [`VerdictEffect::Decides`]: neither a pass nor a failure counts.
 //! * [`VerdictEffect::Hinders`]: a pass counts, but a failure does not.

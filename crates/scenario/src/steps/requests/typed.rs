@@ -1,4 +1,4 @@
-//! The value of an answer with its type. An *answer* is whatever a step's request brings back.
+//! The value of an answer with its type.
 //!
 //! Replies of Redis, JSON and plain output are all converted to a [`TypedValue`], so that a `Then`
 //! step can compare them in the same way.

@@ -1,7 +1,5 @@
 //! Adds a caveat to a check of a status in `INFO` that is `ok` only because Redis has never done
 //! the work. An example is `rdb_last_bgsave_status` before the first snapshot.
-//!
-//! A *caveat* is a limitation that the report shows beside a passed scenario.
 
 use super::{answer::RequestAnswer, question::ServerQuestion};
 use crate::steps::{World, caveat, words::StepCheck};

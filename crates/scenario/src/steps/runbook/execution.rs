@@ -4,10 +4,6 @@
 //! A block may do anything, so it is treated as a fault: Redis is watched while the block runs.
 //! Afterwards the scenario learns what the calls of `kubectl` and `docker` have applied or stopped.
 //! If the block fails, this file decides whether the runbook is to blame.
-//!
-//! The *target* is the environment in which the deployment runs. An [`Assumption`] records a way in
-//! which the run differs from production. It matters only if the verdict depends on its
-//! [`VerdictTopic`].
 
 use super::restore;
 use crate::steps::{

@@ -3,10 +3,6 @@
 //! The commands are a code block in the manifests' `README.md` (the *runbook*), or the doc string
 //! of a step, which quotes the *document* that the feature file tests. `execution.rs` runs such a
 //! block. This file also has the steps that delete the data, so that a restore can be tested.
-//!
-//! `declare!` states the properties of a step, so that other code can tell what the step does
-//! before it runs. The *evidence* of a scenario is the folder of files that it leaves for the
-//! report.
 
 mod execution;
 mod procedure;

@@ -1,9 +1,9 @@
 //! Steps that run a document's own procedures on any manifests, and check the backups that they
 //! make.
 //!
-//! The *document* is the text whose claims a feature file tests. A *procedure* is a shell script
-//! from it, quoted below a step. A document cannot know the pod names and passwords of the user's
-//! manifests, so its procedures use variables such as `$REDIS_POD`, which are set here.
+//! A *procedure* here is a shell script from the document, quoted below a step. A document cannot
+//! know the pod names and passwords of the user's manifests, so its procedures use variables such
+//! as `$REDIS_POD`, which are set here.
 //!
 //! To check a backup, the *ledger* of all writes by the test's clients is compared with the data
 //! that Redis holds.

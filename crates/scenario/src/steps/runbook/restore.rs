@@ -1,7 +1,6 @@
 //! Explains why a restore brought nothing back.
 //!
-//! A *procedure* is a block of shell commands that a step runs, such as a backup or a restore. The
-//! commands of all procedures are recorded. If the data is missing afterwards, they and the
+//! The commands of all procedures are recorded. If the data is missing afterwards, they and the
 //! settings of Redis may show why Redis did not load the copied snapshot.
 
 use crate::steps::{Failure, World};

@@ -2,8 +2,7 @@
 //! start.
 //!
 //! The other workloads are removed from the scenario's manifests before they are applied, and a
-//! step that needs one of them gives no verdict. These methods extend [`ScenarioStage`], which
-//! holds the manifests of a scenario and the environment that runs them.
+//! step that needs one of them gives no verdict. These methods extend [`ScenarioStage`].
 
 use crate::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey};

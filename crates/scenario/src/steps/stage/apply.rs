@@ -4,9 +4,9 @@
 //! Manifests often use a namespace or a storage class that none of their files defines. These are
 //! created first.
 //!
-//! Objects and containers that the target does not run are mentioned in a *remark*: a note about
-//! the whole system in the report. Each way in which the run differs from production is also
-//! recorded as an [`Assumption`], which may limit the scenario's verdict.
+//! Objects and containers that the target does not run are mentioned in a remark. Each way in which
+//! the run differs from production is also recorded as an [`Assumption`], which may limit the
+//! scenario's verdict.
 
 use crate::steps::{
     Failure, StepResult, needs_applications,

@@ -1,8 +1,8 @@
 //! Collects the assumptions of a scenario, and the topics that its verdict depends on.
 //!
 //! An [`Assumption`] is one way in which the run differs from production. The most common one is a
-//! *stand-in*: a program of this machine that runs in place of an image. An assumption matters only
-//! if the verdict depends on its [`VerdictTopic`]. Its [`VerdictEffect`] then says what it does:
+//! stand-in for an image. An assumption matters only if the verdict depends on its
+//! [`VerdictTopic`]. Its [`VerdictEffect`] then says what it does:
 //!
 //! * `None`: the verdict is unaffected.
 //! * `Helps`: a pass counts, but the report names the difference as a *qualifier*.

@@ -1,9 +1,8 @@
 //! Finds what a run changed in the manifests, by comparing the objects that it read with those that
 //! it applies.
 //!
-//! Each change becomes an [`Assumption`]: a recorded difference from production. Most have the
-//! effect [`VerdictEffect::Helps`], which means that a pass may depend on the change, and that the
-//! report says so.
+//! Each change becomes an [`Assumption`]. Most have the effect [`VerdictEffect::Helps`], which
+//! means that a pass may depend on the change, and that the report says so.
 
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},

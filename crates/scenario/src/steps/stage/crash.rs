@@ -1,10 +1,8 @@
 //! Watches containers while they start, and turns the diagnosis of one that does not into the
 //! failure of a step.
 //!
-//! The [`ScenarioStage`] holds the manifests of a scenario and the target that runs them. If an
-//! image is not available, programs of this machine run in its place and are called its *stand-in*.
-//! Such a difference from production is an [`Assumption`]. A failure that an assumption may explain
-//! does not count against the manifests.
+//! A failure that a stand-in or another [`Assumption`] may explain does not count against the
+//! manifests.
 
 use crate::steps::{
     Failure, StepResult,

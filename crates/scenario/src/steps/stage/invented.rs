@@ -3,9 +3,7 @@
 //! A run generates a *stand-in* for each Secret or ConfigMap that the manifests refer to and that
 //! is in no file. An invented password is as good as the real one, but a setting must be the
 //! user's. So a scenario that needs such a setting is skipped. If a stand-in only may matter, the
-//! run records an [`Assumption`]: a difference from production that can explain a failure.
-//!
-//! The *written* manifests are those that the user wrote, without stand-ins.
+//! run records an [`Assumption`] that can explain a failure.
 
 use crate::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::{

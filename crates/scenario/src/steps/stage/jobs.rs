@@ -1,8 +1,7 @@
 //! Runs a Job, a CronJob or a one-shot Compose service once, and reads its exit code and its log.
 //!
-//! Steps use this to run a job of the user's manifests on the [`Target`], the cluster or machine
-//! that runs the scenario's pods. In this file a *run* is one such execution. If an image is not
-//! available, programs of this machine run in its place and are called its *stand-in*.
+//! Steps use this to run a job of the user's manifests on the [`Target`]. In this file a *run* is
+//! one such execution.
 
 use super::late_policies;
 use crate::steps::{

@@ -1,7 +1,4 @@
 //! Reads the live pods and Kubernetes events of any workload, and waits for its pods.
-//!
-//! The [`ScenarioStage`] holds the manifests of a scenario and its [`Target`], the cluster or
-//! machine that runs them.
 
 use crate::steps::{Failure, StepResult, stage::ScenarioStage};
 use redis_conformance_base::{

@@ -4,13 +4,6 @@
 //! Each scenario's `World` has one [`ScenarioStage`]. The first steps load a set of manifests and
 //! apply it, and later steps reach both through the stage. The child modules add methods for one
 //! topic each.
-//!
-//! * The *target* is the cluster or machine on which the pods run.
-//! * A *stand-in* is an object that the run generates because the manifests need it and no file has
-//!   it, or a program of this machine that runs in place of an image.
-//! * An *assumption* is a difference between the run and production, such as a stand-in.
-//! * The *evidence* is the folder with the logs and the timeline of the scenario.
-//! * A *runbook* is a user's document whose commands a scenario runs.
 
 pub mod admission;
 pub(crate) mod assumed;

@@ -1,7 +1,7 @@
 //! Finds the line in the manifests to which a failure should point.
 //!
-//! A [`Place`] is a file with a line and a column. The lookups return `None` if the manifests are
-//! not loaded or hold nothing to point to. "Redis" is the one that the scenario tests.
+//! The lookups return `None` if the manifests are not loaded or hold nothing to point to. "Redis"
+//! is the one that the scenario tests.
 
 use crate::steps::{
     Failure, StepResult,

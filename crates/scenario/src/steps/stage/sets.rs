@@ -2,12 +2,8 @@
 //! manifests.
 //!
 //! A set of manifests is rendered from its files. It is either the system's own, which steps call
-//! `.`, or a named *variant* of them, such as an overlay. If the case has a *mutant*, a deliberate
-//! change that the scenario must detect, the mutant changes the set. Then the set is completed with
-//! *stand-ins*: generated objects for those that are needed and are in no file.
-//!
-//! The *document* is the description of the system that the scenarios test. A *remark* is a
-//! sentence that the report shows beside the results.
+//! `.`, or a named *variant* of them, such as an overlay. If the case has a mutant, the mutant
+//! changes the set. Then the set is completed with stand-ins.
 
 use crate::{
     case::{Rendered, Subject, Variant},

@@ -4,9 +4,7 @@
 //! creates the missing objects, which are called *stand-ins*, and changes others to fit the
 //! cluster. [`ScenarioStage::written_manifests`] undoes both, for checks of the user's own text.
 //!
-//! An object is *unrelated* if neither Redis nor its clients need it. A *built-in* guarantee comes
-//! with the program, unlike those in a user's own features. A *remark* is a sentence that the
-//! report shows beside the results.
+//! An object is *unrelated* if neither Redis nor its clients need it.
 
 use crate::{
     case::{Case, Subject},

@@ -4,8 +4,7 @@
 //! others adopt it. A rule may explain the failure with a [`Finding`], and know edits that repair
 //! it. The scenarios then run again, in a further *round*, on a repaired copy of the manifests.
 //!
-//! The shared state is in the case's `subject`, the system under test. A *mutant* is a deliberate
-//! change to the manifests that only one scenario has.
+//! The shared state is in the case's `subject`.
 
 use crate::{
     case::{FailedStart, StartKey},

@@ -1,8 +1,7 @@
 //! Selects the Redis that a scenario tests, and finds its workload, its pods and its container.
 //!
 //! [`Roles`] says which containers of a set of manifests run Redis or Sentinel. The *peers* of a
-//! Redis are the Redis itself, and each Redis and Sentinel that may belong to it. The
-//! [`ScenarioStage`] holds the manifests of the scenario and the cluster or machine that runs them.
+//! Redis are the Redis itself, and each Redis and Sentinel that may belong to it.
 
 use crate::steps::{
     Failure, StepResult,

@@ -1,8 +1,7 @@
 //! Steps about the applications of a Redis: their connections, and what they use it for.
 //!
 //! The steps do not run the applications. The survival engine, which drives the scenario's
-//! deployment, connects a test client with the settings of each application. A *fault* is a
-//! disruption that an earlier step has injected.
+//! deployment, connects a test client with the settings of each application.
 
 use crate::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words};
 use cucumber::{given, then};

@@ -1,13 +1,10 @@
 //! Applies the objects that a Redis needs, and hands the deployment to the survival engine, which
 //! writes data, injects faults and finds lost writes.
 //!
-//! Each *event* (a fault such as a killed pod) has its own scenario, which gets a new deployment of
-//! the same manifests. The first event of a Redis deploys alone, so that the others need not wait
-//! for a start that must fail.
+//! Each event has its own scenario, which gets a new deployment of the same manifests. The first
+//! event of a Redis deploys alone, so that the others need not wait for a start that must fail.
 //!
-//! A *stand-in* is an object that the run generates because no file has it. The *written* manifests
-//! are those without stand-ins. The *peers* of a Redis are the Redis and Sentinels that may belong
-//! to it.
+//! The *peers* of a Redis are the Redis and Sentinels that may belong to it.
 
 use crate::{
     case::{Case, FirstStart},

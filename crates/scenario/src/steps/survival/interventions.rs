@@ -1,12 +1,8 @@
 //! Records how the test run helped a deployment to start.
 //!
 //! The run may restart a workload that started before Redis, or form a Redis Cluster itself. Each
-//! such intervention becomes an [`Assumption`]: a recorded difference between the test and
-//! production. So no guarantee passes unnoticed because of work that the manifests did not do.
-//!
-//! A [`Case`] is one scenario on one system, which is a set of manifests. An event is a predefined
-//! disruption, such as a deleted pod. A symptom is a problem that the run observed, and a finding
-//! explains its cause. A stand-in is a program of this machine that runs in place of an image.
+//! such intervention becomes an [`Assumption`]. So no guarantee passes unnoticed because of work
+//! that the manifests did not do.
 
 use crate::{
     case::{Case, DEPLOYS_TAG},

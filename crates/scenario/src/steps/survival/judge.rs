@@ -4,10 +4,8 @@
 //! one cause of failure, explain the symptoms with findings. The worst findings decide whether the
 //! step fails.
 //!
-//! An event is a predefined disruption, such as a deleted pod. A scenario that is tagged with one
-//! also gets a row ([`Survival`]) in the report's table of events, and the row's [`Fate`] says what
-//! became of the writes. The subject is the set of manifests under test, and a remark is a note on
-//! the whole run. A stand-in is a program of this machine that runs in place of an image.
+//! A scenario that is tagged with an event also gets a row ([`Survival`]) in the report's table of
+//! events, and the row's [`Fate`] says what became of the writes.
 
 use crate::steps::{
     Circumstance, Failure, StepResult, World,

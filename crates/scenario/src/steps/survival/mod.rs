@@ -1,9 +1,8 @@
 //! Steps that drive the survival engine: deploy, write, inject an event, and judge.
 //!
 //! The engine (`redis_conformance_survival`) tests whether Redis and its data survive faults, and a
-//! [`SurvivalRun`] is its work on one Redis. An [`Event`] is a predefined disruption of one or more
-//! faults, such as `pod-deleted`. `verify PATH` runs scenarios that are tagged with an event, and
-//! reports them in its table of events.
+//! [`SurvivalRun`] is its work on one Redis. `verify PATH` runs scenarios that are tagged with an
+//! event, and reports them in its table of events.
 
 mod applications;
 pub(super) mod deploy;

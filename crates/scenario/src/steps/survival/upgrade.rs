@@ -1,10 +1,8 @@
 //! Deploys the old manifests for the event `upgrade`, and hands the new ones to the survival
 //! engine, which applies them while clients write.
 //!
-//! The old manifests are those of `--from`. Without that option, a generic scenario (one that
-//! applies to any manifests) upgrades the manifests under test to themselves. The subject is the
-//! set of manifests under test, and the stage holds the manifests that the scenario currently works
-//! with. An [`Assumption`] is a recorded difference between the test and production.
+//! The old manifests are those of `--from`. Without that option, a generic scenario upgrades the
+//! manifests under test to themselves.
 
 use crate::steps::{
     Circumstance, Failure, StepResult, World,

@@ -2,9 +2,6 @@
 //!
 //! A finding first points at a line of a template, which the user of a chart does not edit. This
 //! module adds advice on the chart's values, and moves the finding to the value behind that line.
-//!
-//! A symptom is a problem that a run observed, such as lost writes. The rules explain symptoms with
-//! findings, each of which has a location in the manifests.
 
 use redis_conformance_manifest::{ObjectIndex, Releases, Roles, with_field_addresses};
 use redis_conformance_observation::{observation::EventObservation, result::Symptom};

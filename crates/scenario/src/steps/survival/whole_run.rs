@@ -3,9 +3,7 @@
 //! [`conclude_and_collect_warnings`] applies the checks and rules of `verify PATH` and returns
 //! warnings. [`check_writes`] decides whether a scenario that ended early has lost writes.
 //!
-//! A symptom is a problem in the observation, such as lost writes, and a finding explains its
-//! cause. An event is a predefined disruption, such as a deleted pod. A [`Property`] says what a
-//! Gherkin step does. A bound is the time span of writes that may be lost.
+//! A bound is the time span of writes that may be lost.
 
 use crate::steps::{StepResult, World, survival::judge, words};
 use cucumber::gherkin;

@@ -1,13 +1,11 @@
 //! Steps that start the applications of a Redis, and check that they listen again after a fault.
 //!
-//! A *worker* is an application that *listens*: it waits in a blocking command such as `BLPOP`, or
-//! is subscribed to a channel. One that does not reconnect after a fault keeps running, but gets no
-//! more jobs. The *run* ([`SurvivalRun`]) polls Redis, and keeps a record of each worker that it
-//! watches. That record is a *listener*.
+//! A worker that does not reconnect after a fault keeps running, but gets no more jobs. The
+//! [`SurvivalRun`] polls Redis, and keeps a record of each worker that it watches. That record is a
+//! *listener*.
 //!
-//! The steps serve two kinds of scenario. One is tagged with an *event*, a predefined disruption
-//! such as a lost node, and fills a row in the report's table of events. The other states a
-//! guarantee of its own, and only passes or fails.
+//! The steps serve two kinds of scenario. One is tagged with an event, and fills a row in the
+//! report's table of events. The other states a guarantee of its own, and only passes or fails.
 
 use super::unless_stalled;
 use crate::steps::{

@@ -3,8 +3,7 @@
 //! A form is one way to write a parameter in a Gherkin step, such as `each replica`. Most types
 //! list their forms with the `forms!` macro: each line maps a Cucumber expression to the value that
 //! it stands for. [`StepCheck`] combines four of these types into the general checking step, such
-//! as `the length of the answer is at least 3 within 5 seconds`. An answer is the reply to the
-//! request that an earlier step has sent.
+//! as `the length of the answer is at least 3 within 5 seconds`.
 
 mod amount;
 mod command;

@@ -1,7 +1,6 @@
 //! Lets a check report that it has proven less than its text says.
 //!
-//! Such a caveat does not fail the scenario. The report shows it on the line of the guarantee, the
-//! promise that the scenario checks.
+//! Such a caveat does not fail the scenario. The report shows it on the line of the guarantee.
 
 use super::World;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};

@@ -1,8 +1,4 @@
 //! The state that the steps of one scenario share.
-//!
-//! A [`Case`] is one scenario on one set of manifests, and the [`Target`] is the cluster or machine
-//! on which its pods run. The [`Evidence`] is the files and the timeline that a run saves for the
-//! reader of its report.
 
 pub(super) mod caveat;
 pub(super) mod grounds;

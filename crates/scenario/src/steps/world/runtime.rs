@@ -2,8 +2,7 @@
 //!
 //! A scenario has one [`SurvivalRun`], which knows the deployment's servers, their login and their
 //! health. It is started when the first step needs it. Its plan says what is deployed, and its
-//! client is the pod that sends commands to Redis. Each poll gives a view: the state of every
-//! member, which is a Redis or Sentinel container.
+//! client is the pod that sends commands to Redis.
 
 use crate::steps::{
     Failure, StepResult, World,

@@ -1,8 +1,7 @@
 //! The mutants for the guarantees about MCP servers in the features `mcp/tenant-store`,
 //! `mcp/tenant-reload` and `mcp/persistence-setup`.
 //!
-//! A mutant is a deliberate mistake that must make one guarantee fail. The command `mutate` runs
-//! each one to show that the scenarios notice it. In a `Mutant`:
+//! In a `Mutant`:
 //!
 //! * `what` describes the mistake for the report.
 //! * `change` makes the mistake. `Objects` edits the manifests, and `File` replaces a text in a

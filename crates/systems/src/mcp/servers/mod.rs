@@ -1,6 +1,5 @@
 //! An example server that stands in for the MCP servers that share a Redis. Each stores its tenants
-//! in Redis, and loads them again after a restart. An MCP (Model Context Protocol) server offers
-//! tools to AI assistants, and a tenant is a customer that is registered with it.
+//! in Redis, and loads them again after a restart.
 //!
 //! The first argument is the server's name. The tenants of `postgres` and `minio` have a database
 //! or an object store, and `calculator` has no tenants. Any other name gives a server that

@@ -1,8 +1,7 @@
 //! The MCP (Model Context Protocol) side of the example servers: the protocol handler, helpers to
 //! define tools, and the tools of a server with tenants.
 //!
-//! A tenant is a customer that is registered with a server. Its `Backend` is the database, object
-//! store or template that the server uses for it.
+//! A tenant's `Backend` is the database, object store or template that the server uses for it.
 
 use super::{backends::Backend, tenants::Tenants};
 use async_trait::async_trait;

@@ -1,5 +1,5 @@
-//! Manages the tenants of an example MCP server. A tenant is a customer that is registered with the
-//! server. Its backend is the database, object store or template that the server uses for it.
+//! Manages the tenants of an example MCP server. A tenant's backend is the database, object store
+//! or template that the server uses for it.
 //!
 //! The server works from the tenants in its memory, and writes each to Redis so that it survives a
 //! restart. While Redis is unreachable the server keeps working, and it catches up afterwards.

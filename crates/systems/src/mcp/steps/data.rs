@@ -1,7 +1,6 @@
 //! Steps that write tenant keys straight to Redis, as MCP servers would. No server has to run.
 //!
-//! The MCP servers share one Redis. Each stores its tenants, the customers that are registered with
-//! it, in a database of its own.
+//! The MCP servers share one Redis. Each stores its tenants in a database of its own.
 
 use cucumber::given;
 use redis_conformance_scenario::steps::{StepResult, World, data};

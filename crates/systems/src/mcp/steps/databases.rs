@@ -2,8 +2,7 @@
 //! servers share one Redis, so each needs a database number of its own. In messages, "the document"
 //! is the system's design document, from which the scenarios take their expected values.
 //!
-//! `world.require_premise` states something without which a check proves nothing; the scenario
-//! cannot pass if it is not met. A `Place` is a location in a file. A step can fail in three ways:
+//! A step can fail in three ways:
 //!
 //! - `Failure::violated` reports a fault of the deployment. `standing_at` adds locations to it, and
 //!   `unsafely_fixed_by` adds a fix whose rollout can lose data.

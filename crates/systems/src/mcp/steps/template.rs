@@ -2,8 +2,7 @@
 //! as the design document of this built-in system describes.
 //!
 //! It is for projects that have no runbook for this, that is, no shell commands in their README
-//! that add a server. `world.stage` holds the scenario's manifests and the cluster that they run
-//! on. `declare!` records what a step does, such as adding pods.
+//! that add a server.
 
 use super::tenants::TenantsState;
 use crate::mcp::{workloads, workloads::configured_servers};

@@ -1,8 +1,7 @@
 //! A TCP or TLS byte stream that counts the bytes it has really sent.
 //!
-//! The count shows whether a failed command can have reached the server. The agent, the program in
-//! the test's client pod, sends its commands over such a stream. This module knows nothing about
-//! Redis.
+//! The count shows whether a failed command can have reached the server. The agent sends its
+//! commands over such a stream. This module knows nothing about Redis.
 
 use super::{tls::client_config, wire::TlsSettings};
 use futures::FutureExt as _;

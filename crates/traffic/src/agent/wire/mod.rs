@@ -1,7 +1,6 @@
 //! The messages between the driver and the agent: one JSON object per line, in both directions.
 //!
-//! The *driver* is the process that runs the tests. The *agent* is a program in a client pod, which
-//! talks to Redis on the driver's behalf. This module only defines their messages.
+//! This module only defines the messages.
 //!
 //! The driver sends *requests*, and the agent answers each with *records*. Each request has an id.
 //! Every record that answers the request carries that id, and the last record is `done`. If the

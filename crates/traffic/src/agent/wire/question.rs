@@ -1,8 +1,8 @@
 //! The messages for a Redis command that a step of a feature file sends: the request, and its reply
 //! with RESP 3 types.
 //!
-//! The process that runs the tests sends the request to the *agent*, a program in a client pod. The
-//! agent runs the command and reports a [`CommandOutcome`] for each connection.
+//! The driver sends the request to the agent. The agent runs the command and reports a
+//! [`CommandOutcome`] for each connection.
 
 use super::{Bytes, Limits, Value};
 use serde::{Deserialize, Serialize};

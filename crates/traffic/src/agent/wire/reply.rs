@@ -1,7 +1,4 @@
 //! Redis replies as the agent reports them: byte for byte, or as a digest if a value is long.
-//!
-//! The *agent* is a program in a client pod. It talks to Redis, and reports the replies as JSON to
-//! the process that runs the tests.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};

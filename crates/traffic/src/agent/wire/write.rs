@@ -1,7 +1,7 @@
 //! The messages that describe one write to Redis: its command and its result.
 //!
-//! The *agent*, a program in a client pod, reports each of its writes in this form. After a fault,
-//! these reports are compared with the data in Redis to find lost writes.
+//! The agent reports each of its writes in this form. After a fault, these reports are compared
+//! with the data in Redis to find lost writes.
 
 use super::Content;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};

@@ -1,7 +1,4 @@
 //! Looks up the StorageClass of a claim, and its capabilities.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own PersistentVolume
-//! controller, which uses these functions.
 
 use super::super::{
     super::{

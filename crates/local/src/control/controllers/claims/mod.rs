@@ -1,8 +1,5 @@
 //! The PersistentVolume controller: binds each claim to an existing volume or to one that its class
 //! provisions, and reclaims the volumes of deleted claims.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own version of this
-//! controller. Objects are JSON values in a store.
 
 mod classes;
 mod provision;

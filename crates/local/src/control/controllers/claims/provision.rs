@@ -1,7 +1,6 @@
 //! Provisions volumes for claims. This cluster has two provisioners: [`LOCAL_PATH`] imitates the
 //! local-path provisioner, and [`DISK`] imitates a cloud disk.
 //!
-//! The cluster is that of the local target, which simulates Kubernetes to run pods on this machine.
 //! The parameters `mode` and `shared` of a disk class set the permissions of a volume, and whether
 //! every node can use it.
 

@@ -3,9 +3,6 @@
 //! A *term* is one such rule in a pod's spec, and that pod is the term's *owner*. A term selects
 //! other pods by their labels, and has a `topologyKey`, which names a node label. The nodes that
 //! have the same value for that label form a *domain*, such as a zone.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own scheduler, which
-//! uses these functions.
 
 use super::super::super::{
     json::{labels, list, number, text},

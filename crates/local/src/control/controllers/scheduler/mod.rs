@@ -1,10 +1,6 @@
 //! Finds a node for each pod, or says why there is none.
 //!
 //! Like kube-scheduler, it first filters the nodes and then picks the best of the rest.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own scheduler.
-//! Objects are JSON values in a store, and a *round* is one pass of all controllers over that
-//! store.
 
 mod affinity;
 mod storage;

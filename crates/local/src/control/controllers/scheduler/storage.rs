@@ -1,9 +1,5 @@
 //! The scheduler's checks of a pod's claims: which nodes their volumes allow, and which volumes
 //! still have to be provisioned.
-//!
-//! The local target runs pods on this machine without a cluster, so it has its own scheduler, which
-//! uses these functions. A *round* is one pass of the scheduler and all controllers over the stored
-//! objects.
 
 use super::super::{
     super::{

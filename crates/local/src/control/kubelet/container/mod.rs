@@ -1,9 +1,7 @@
 //! One container of a pod: started, watched, ended, started again.
 //!
-//! This is a part of the kubelet of the local target, which imitates Kubernetes with processes on
-//! this machine. In this module `spec` is the container's entry in the pod's manifest, and
-//! `running` is the handle of its main process. `stop` receives a deadline once the pod is being
-//! stopped.
+//! In this module `spec` is the container's entry in the pod's manifest, and `running` is the
+//! handle of its main process. `stop` receives a deadline once the pod is being stopped.
 //!
 //! Beside the restart policy, an [`Order`] from a scenario can keep a container stopped, start it
 //! or recreate it.

@@ -1,9 +1,8 @@
 //! One pod on its node: volumes, sandbox, init containers, containers, and its end.
 //!
-//! This is a part of the kubelet of the local target, which imitates Kubernetes with processes on
-//! this machine. Each pod has a [`PodWorker`], which takes it through these stages and reports its
-//! status to the store of the cluster's objects. The sandbox holds the Linux namespaces that the
-//! pod's containers share. A `spec` is a container's entry in the pod's manifest.
+//! Each pod has a [`PodWorker`], which takes it through these stages and reports its status to the
+//! store of the cluster's objects. The sandbox holds the Linux namespaces that the pod's containers
+//! share. A `spec` is a container's entry in the pod's manifest.
 
 mod runtime;
 mod upkeep;

@@ -2,9 +2,9 @@
 //! context asks.
 //!
 //! [`plan_volumes`] plans the volumes from the objects in the store, [`create_volumes`] creates
-//! them on disk, and [`mounts`] maps them into a container. The store holds the objects of the
-//! simulated cluster. The module `storage` keeps the directories of all volumes, and finds each by
-//! a relative name. `DISK` is the driver of volumes that behave like cloud disks.
+//! them on disk, and [`mounts`] maps them into a container. The module `storage` keeps the
+//! directories of all volumes, and finds each by a relative name. `DISK` is the driver of volumes
+//! that behave like cloud disks.
 
 pub(super) mod bound;
 mod content;

@@ -3,8 +3,7 @@
 //! An address is often spread over several settings, such as `REDIS_HOST`, `REDIS_PORT` and
 //! `REDIS_PASSWORD`. They are matched by the stem of their names, which here is `redis`.
 //!
-//! A setting is an environment variable, a command-line option or an entry of a config file. A
-//! [`FactSource`] says how a fact is known: it is written in the manifests, or only inferred.
+//! A setting is an environment variable, a command-line option or an entry of a config file.
 
 use super::{
     address::ParsedAddress,

@@ -1,7 +1,6 @@
 //! Checks whether a stand-in may decide what a Redis or Sentinel server does.
 //!
-//! A stand-in is a made-up value for a key that a Helm chart requires and no file sets. It is a
-//! marker if it is a text that can be found again in the rendered objects.
+//! A stand-in is a marker if it is a text that can be found again in the rendered objects.
 //!
 //! A stand-in may decide what a server does if its text appears in a setting of the server. It also
 //! may if a template that renders the server uses it in a way that leaves no trace in the output,

@@ -1,6 +1,5 @@
-//! Finds the value that an error of Helm is about, and proposes stand-ins for it. A stand-in is a
-//! made-up value for a key that the chart requires and no file sets. A "marker" is a stand-in whose
-//! text can be found again in the rendered objects.
+//! Finds the value that an error of Helm is about, and proposes stand-ins for it. A "marker" is a
+//! stand-in whose text can be found again in the rendered objects.
 //!
 //! The error comes either from the chart's `values.schema.json` or from a template. The caller adds
 //! the proposed stand-in and runs Helm again, until the chart renders or no proposal is left.

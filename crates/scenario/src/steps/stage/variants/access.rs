@@ -1,8 +1,7 @@
 //! Derives the variants that restrict access to Redis: a password, a network policy, TLS.
 //!
 //! A *variant* is the manifests with one change, which a scenario asks for by name. If the user has
-//! no overlay of that name, it is *derived* by editing a copy of the manifests. A *built-in system*
-//! comes with the program, and has a document that describes its deployment.
+//! no overlay of that name, it is *derived* by editing a copy of the manifests.
 
 use super::edit::{Program, add_options, field, set_variable, upsert_by_name};
 use crate::steps::{

@@ -1,10 +1,7 @@
 //! Derives a variant that a document names, if the user's tree has no overlay for it.
 //!
-//! The *document* describes the system that the scenarios test, and the *tree* is the folder with
-//! the user's manifests.
-//!
-//! A *variant* is the manifests with one change, such as a password or TLS. Each variant that can
-//! be derived has a function here that makes this change to a copy of the set.
+//! Each variant that can be derived has a function here that makes its change, such as a password
+//! or TLS, to a copy of the set.
 
 pub(in crate::steps) mod access;
 pub(in crate::steps) mod confirm;

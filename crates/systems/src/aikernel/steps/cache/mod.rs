@@ -3,9 +3,6 @@
 //! A client is a pod that uses Redis as its cache. The steps drive it through the HTTP API of the
 //! example server in `cache_client/`, a small program that runs in place of the client's image.
 //! This file finds the clients and sends them requests.
-//!
-//! A step ends with `Failure::violated` if the guarantee is broken, with `broken` if the step could
-//! not decide, and with `absent` if the manifests lack the workload that the guarantee is about.
 
 mod changes;
 mod hit_rate;

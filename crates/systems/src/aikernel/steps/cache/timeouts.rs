@@ -1,8 +1,7 @@
 //! Steps about clients whose Redis is missing or does not answer.
 //!
 //! A client is a pod that uses Redis as its cache. Its settings, such as `ConnectRetry` and
-//! `SyncTimeout`, are in its `appsettings.json`. A variant is a changed version of the manifests,
-//! such as a Kustomize overlay.
+//! `SyncTimeout`, are in its `appsettings.json`.
 
 use super::{
     CacheClientPod, ClientConnectionStatus, cache_clients, check_never_exited,

@@ -1,10 +1,9 @@
 //! Interprets the answers of MCP (Model Context Protocol) tools, the logs of MCP servers, and the
 //! JSON that they store in Redis for a tenant.
 //!
-//! A tenant is a customer of such a server. A client registers one by calling a tool with the
-//! address of the tenant's database or object store. The servers' design documents prescribe no
-//! format for answers, logs or stored JSON, so the functions here are heuristics. `words` splits a
-//! text into lower-case words.
+//! A client registers a tenant by calling a tool with the address of its database or object store.
+//! The servers' design documents prescribe no format for answers, logs or stored JSON, so the
+//! functions here are heuristics. `words` splits a text into lower-case words.
 
 use redis_conformance_base::redact::names::{ALL_SECRET_KINDS, mentions};
 use redis_conformance_manifest::words;

@@ -1,10 +1,9 @@
 //! Steps that call an MCP (Model Context Protocol) server's tools for a tenant and check the
 //! answers. Further steps check the server's log, and its answer to a plain HTTP request.
 //!
-//! A tenant is a customer of the server, and its backend is its database or object store. Its
-//! marker is the table, bucket or text by which that backend is recognised in an answer. A call
-//! ends as `Done` with an answer, as `Refused` with an error, or as `Unreached` if no MCP session
-//! could be opened.
+//! A tenant's marker is the table, bucket or text by which its backend is recognised in an answer.
+//! A call ends as `Done` with an answer, as `Refused` with an error, or as `Unreached` if no MCP
+//! session could be opened.
 //!
 //! A step may name the server `MCP`, which stands for several. That is why the steps loop over
 //! servers.

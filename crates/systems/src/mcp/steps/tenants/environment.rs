@@ -2,9 +2,6 @@
 //!
 //! For a Service named `redis`, Kubernetes sets `REDIS_PORT=tcp://…` in each pod of the namespace
 //! (a "service link"). A server that expects a number there may crash.
-//!
-//! `world.stage` holds the scenario's manifests (its "set") and the cluster that they run on.
-//! `declare!` records what a step does, such as starting Redis.
 
 use super::{
     server::start_and_detect_crash,

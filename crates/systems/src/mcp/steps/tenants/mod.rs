@@ -1,7 +1,6 @@
 //! Steps about the tenants of any MCP server.
 //!
-//! A tenant is a customer that is registered with a server. Its backend is the database or object
-//! store that the server uses for it.
+//! A tenant's backend is the database or object store that the server uses for it.
 //!
 //! The steps judge only by what can be observed: keys in Redis, and tool calls that work. This file
 //! holds the state that the steps of one scenario share.

@@ -1,13 +1,10 @@
 //! Cucumber steps that register tenants at MCP (Model Context Protocol) servers, and check the
 //! servers' answers.
 //!
-//! A *tenant* is a customer of such a server. To register one, a client calls a tool of the server
-//! with the address of the tenant's *backend*: its database or object store. The server must store
-//! the tenant in Redis. Each backend has a *marker*, such as a table name, which shows in the
-//! answer to a working call. It is derived from the `text` that a step gives.
-//!
-//! A *violation* is a failure that counts against the server. `Failure::broken` only means that the
-//! step could not decide. `declare!` records what a step does, such as starting a backend.
+//! To register a tenant, a client calls a tool of the server with the address of the tenant's
+//! backend. The server must store the tenant in Redis. Each backend has a *marker*, such as a table
+//! name, which shows in the answer to a working call. It is derived from the `text` that a step
+//! gives.
 
 use super::{
     RegisteredTenant, RegistrationAttempt, TenantServer, TenantsState,

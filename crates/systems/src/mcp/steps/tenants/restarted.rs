@@ -1,9 +1,7 @@
 //! Cucumber steps that restart an MCP (Model Context Protocol) server in various ways, or stop
 //! Redis while the server keeps running.
 //!
-//! Such a server stores its *tenants* (customers) in Redis, and later steps check that they
-//! survive. The *target* is the cluster that the scenario runs on, and `world.stage` holds the
-//! deployment on it. `declare!` records what a step does, such as injecting a fault.
+//! Such a server stores its tenants in Redis, and later steps check that they survive.
 
 use super::{
     TenantServer, TenantsState,

@@ -2,13 +2,8 @@
 //! they speak MCP.
 //!
 //! The design documents of the system under test describe three such servers, which store their
-//! *tenants* (customers) in Redis. Steps name a server as these documents do: `postgres`, `minio`
-//! or `pdf-generator`. [`ensure_servers_run`] turns such a name into servers that are ready for
-//! calls.
-//!
-//! A *violation* is a failure that counts against the deployment. A *skipped* scenario proves
-//! nothing either way. The *example server* is a program of this crate that can run in place of a
-//! server's image.
+//! tenants in Redis. Steps name a server as these documents do: `postgres`, `minio` or
+//! `pdf-generator`. [`ensure_servers_run`] turns such a name into servers that are ready for calls.
 
 use super::{
     TenantKey, TenantsState,

@@ -1,12 +1,8 @@
 //! Cucumber steps that read and write tenants directly in Redis, bypassing their MCP (Model Context
 //! Protocol) server. They check what a server stores, and what it loads.
 //!
-//! A *tenant* is a customer of such a server, stored as JSON under `mcp:SERVER:tenant:ID`. Its
-//! *backend* is its database or object store. A step can give a `text` that names the backend's
-//! table or bucket, so that an answer shows which backend the server used.
-//!
-//! A *violation* is a failure that counts against the server. `Failure::broken` only means that the
-//! step could not decide. `declare!` records what a step does, such as starting a backend.
+//! A tenant is stored as JSON under `mcp:SERVER:tenant:ID`. A step can give a `text` that names the
+//! backend's table or bucket, so that an answer shows which backend the server used.
 
 use super::{
     RegisteredTenant, TenantServer, TenantsState,
