@@ -15,13 +15,13 @@ use redis_conformance_base::products;
 
 /// Programs that print nothing and change the content of no file.
 const SILENT_PROGRAMS: &str = "chgrp chmod chown sleep sync ulimit umask";
+/// Programs that change the files that they are given, as after `xargs`.
+const EDITORS: &str = "perl sed";
 /// Programs that change no file.
 const READERS: &str = "awk base64 basename cmp command cut date df diff dig dirname egrep expr free \
                        getent grep head hostname id jq kill killall logger ls md5sum nc nproc \
                        nslookup pgrep ping pkill printenv ps pwd readlink realpath seq sha1sum \
                        sha256sum stat sysctl tail tr type uname wait wc which whoami";
-/// The options with which `find` changes files.
-const FIND_ACTIONS: &str = "-delete -exec -execdir -fls -fprint -fprint0 -fprintf -ok -okdir";
 
 fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|other| other == name)
@@ -32,9 +32,7 @@ fn may_change_files(words: &[Word]) -> bool {
     // As in `find /data ! -user redis -exec chown redis {} +`.
     let sets_owners = matches!(name, "find" | "xargs")
         && words.iter().any(|word| is_among(SILENT_PROGRAMS, &word.text));
-    let only_finds = name == "find" && !words.iter().any(|it| is_among(FIND_ACTIONS, &it.text));
-    let only_reads = is_among(READERS, name) || products::is_redis_with_suffix(name, "-cli");
-    !only_reads && !only_finds && !sets_owners
+    !is_among(READERS, name) && !products::is_redis_with_suffix(name, "-cli") && !sets_owners
 }
 
 impl Walker<'_> {
@@ -64,6 +62,12 @@ impl Walker<'_> {
             ("sed", _) => self.run_sed(words),
             ("tee", _) => self.run_tee(&operands, arguments.contains(&"-a"), location),
             ("cp" | "mv" | "install", _) => self.copy_files(name, &operands, &arguments),
+            ("mktemp", [] | ["-d"]) => {
+                // The number tells the paths of several calls apart.
+                let path =
+                    format!("/tmp/tmp.{}{}\n", self.commands.len(), mark_unresolved("RANDOM"));
+                self.print(&Text::new(path, location.line_above()));
+            }
             ("rm", _) => self.for_each_path(&operands, Self::remove),
             ("mkdir", _) => self.for_each_path(&operands, Self::make_folder),
             ("touch", _) => {
@@ -96,6 +100,10 @@ impl Walker<'_> {
                 let path = word.text.rsplit('=').next().unwrap_or_default();
                 self.doubt_file(&Word::new(path, &word.location), name);
                 self.may_call_back(word);
+            }
+            if name == "xargs" && words.iter().any(|word| is_among(EDITORS, &word.text)) {
+                let any_path = self.absolute_path(&mark_unresolved("(xargs …)"));
+                self.doubt_namesakes(&any_path, &words[0].location);
             }
             for folder in self.machine.folders_open_to_programs() {
                 self.doubt_file(&Word::new(folder, &words[0].location), name);

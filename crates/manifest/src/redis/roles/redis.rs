@@ -564,11 +564,7 @@ mod tests {
     #[case::a_script("image: busybox, command: [sh, /opt/render.sh]", "", false)]
     #[case::read_only("image: shop/render", "readOnly: true", true)]
     #[case::another_folder("image: shop/render", "subPath: data", true)]
-    #[case::owners(
-        "image: shop/os, command: [sh, -c, 'find /v -type d | xargs chown 1']",
-        "",
-        true
-    )]
+    #[case::owners("image: shop/os, command: [sh, -c, 'ls /v | xargs chown 1']", "", true)]
     #[case::written_afterwards(
         "image: shop/tools, command: [sh, -c, 'kubectl get pods; echo save 1 1 > /v/conf/r.conf']",
         "",
@@ -603,6 +599,9 @@ mod tests {
     #[case::the_folder("find /c -type f -exec sed -i s/yes/no/ {} +", true)]
     #[case::an_unknown_folder("echo appendonly no >> $(dirname /c/x)/r.conf", true)]
     #[case::an_unknown_path("echo appendonly no >> $(realpath /c/r.conf)", true)]
+    #[case::found_files("find /c -type f | xargs sed -i s/yes/no/", true)]
+    #[case::listed_files("grep -rl yes /c | xargs sed -i s/yes/no/", true)]
+    #[case::a_temporary_file("echo user app on > $(mktemp)", false)]
     #[case::an_unknown_log("echo started >> /c/$(hostname).log", false)]
     #[case::a_reader("grep -q yes /c/r.conf", false)]
     #[case::another_file("perl -pi -e s/yes/no/ /c/users.acl", false)]
