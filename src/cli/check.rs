@@ -474,7 +474,8 @@ fn redis_usage(
 fn not_tested_finding(untested: &Untested) -> Finding {
     let Untested { subject, place, reason, .. } = untested;
     let text = format!("It was not tested: {reason}");
-    Finding::not_tested(subject.clone(), text, Some(place.clone()))
+    let finding = Finding::not_tested(subject.clone(), text, Some(place.clone()));
+    Finding { reason: Some(reason.clone()), ..finding }
 }
 
 /// Explain a rule: its reason, an example and the fix.

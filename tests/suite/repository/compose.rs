@@ -204,11 +204,14 @@ fn no_report_on_a_compose_file_has_a_word_of_kubernetes() {
     assert!(files.lines().count() > 50, "{files}");
 
     let mut found = Vec::new();
+    let mut report_count = 0;
     for file in files.lines() {
         let report = repository.run(&format!("check {file} --all-findings")).stdout;
+        report_count += usize::from(report.contains("(exit "));
         let lines = report.lines().filter(|line| of_kubernetes.is_match(line));
         found.extend(lines.map(|line| format!("{file}: {line}")));
     }
+    assert!(report_count > 50, "only {report_count} reports");
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
