@@ -160,3 +160,15 @@ async fn methods_that_the_program_no_longer_uses_still_work() {
         Trouble::ALL,
     );
 }
+
+const _: fn(&redis_conformance::steps::World) -> Vec<String> =
+    redis_conformance::steps::World::notes;
+
+#[test]
+fn a_template_is_not_yaml() {
+    use redis_conformance::manifest::{ManifestError, ManifestSet};
+
+    let template = "{{- if .Values.enabled }}\nkind: Pod\n{{- end }}\n";
+    let error = ManifestSet::parse(template, "a.yaml").expect_err("a template");
+    assert!(matches!(error, ManifestError::NotYaml { .. }) && error.is_template(), "{error:?}");
+}

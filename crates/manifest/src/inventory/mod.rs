@@ -313,13 +313,13 @@ fn mark_failures_untested(deployments: &mut [DiscoveredDeployment]) {
 
 /// Whether the manifests may be right, and only cannot be rendered on this machine.
 fn may_be_caused_by_this_machine(error: &ManifestError) -> bool {
-    matches!(
-        error,
-        ManifestError::Template { .. }
-            | ManifestError::Release { .. }
-            | ManifestError::Chart { .. }
-            | ManifestError::NoKustomize { .. }
-    )
+    error.is_template()
+        || matches!(
+            error,
+            ManifestError::Release { .. }
+                | ManifestError::Chart { .. }
+                | ManifestError::NoKustomize { .. }
+        )
 }
 
 /// Loads the candidates of a scan in waves.

@@ -6,6 +6,10 @@
 use crate::Place;
 use std::{io::ErrorKind, path::PathBuf};
 
+/// The end of the error message for a file that is still an unrendered template.
+pub(crate) const TEMPLATE_HINT: &str =
+    "; this is a template: render it first (`helm template … > rendered.yaml`)";
+
 /// The Linux error number for a loop of symbolic links. It has no stable name in the standard
 /// library.
 const ELOOP: i32 = 40;
@@ -65,14 +69,6 @@ pub enum ManifestError {
         /// The location at which parsing stopped.
         place: Place,
         /// The parser's message.
-        words: String,
-    },
-    /// The text is no YAML, because it is a template that was not rendered.
-    #[error("{place}: {words}")]
-    Template {
-        /// The location at which parsing stopped.
-        place: Place,
-        /// The parser's message, and the remedy.
         words: String,
     },
     /// kubectl would refuse to send an object.
@@ -186,13 +182,18 @@ impl ManifestError {
         matches!(self, Self::Kustomize { .. } | Self::NotAnObject { .. })
     }
 
+    /// Whether the file is invalid YAML because it is an unrendered template.
+    #[doc(hidden)]
+    pub fn is_template(&self) -> bool {
+        matches!(self, Self::NotYaml { words: message, .. } if message.ends_with(TEMPLATE_HINT))
+    }
+
     /// Returns the location that the error is about.
     #[must_use]
     pub fn place(&self) -> Place {
         match self {
             Self::NotText { place }
             | Self::NotYaml { place, .. }
-            | Self::Template { place, .. }
             | Self::NotAnObject { place, .. }
             | Self::Compose { place, .. }
             | Self::Outside { place, .. }

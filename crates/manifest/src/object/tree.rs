@@ -24,8 +24,6 @@ pub(crate) struct YamlError {
     pub(crate) place: Place,
     pub(crate) message: String,
     pub(crate) kind: YamlErrorKind,
-    /// Whether the text seems to be a template that was not rendered.
-    pub(crate) is_in_template: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,12 +36,8 @@ pub(crate) enum YamlErrorKind {
 }
 
 impl From<YamlError> for crate::ManifestError {
-    fn from(YamlError { place, message: words, is_in_template, .. }: YamlError) -> Self {
-        if is_in_template {
-            Self::Template { place, words }
-        } else {
-            Self::NotYaml { place, words }
-        }
+    fn from(error: YamlError) -> Self {
+        Self::NotYaml { place: error.place, words: error.message }
     }
 }
 
@@ -194,6 +188,5 @@ pub(crate) fn limit_error(
         place: mark.place(file),
         message: format!("this {guard_error}, aliases followed: is it meant to be a manifest?"),
         kind: YamlErrorKind::Limit,
-        is_in_template: false,
     }
 }

@@ -109,8 +109,7 @@ impl BuildRepair {
 
     /// Replaces the tab before a line with the spaces that the line above it calls for.
     fn for_tab_indent(error: &ManifestError, root: &BaseFolder) -> Option<Self> {
-        let (ManifestError::NotYaml { place, .. } | ManifestError::Template { place, .. }) = error
-        else {
+        let ManifestError::NotYaml { place, .. } = error else {
             return None;
         };
         let text = files::read_text(&place.file, root).ok()?;

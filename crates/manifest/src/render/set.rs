@@ -9,8 +9,7 @@ impl ManifestSet {
     /// Parses YAML text. `file` is only used for the locations of the objects.
     ///
     /// # Errors
-    /// [`ManifestError::NotYaml`], [`ManifestError::Template`] or [`ManifestError::NotAnObject`],
-    /// with the location.
+    /// [`ManifestError::NotYaml`] or [`ManifestError::NotAnObject`], with the location.
     pub fn parse(text: &str, file: impl AsRef<Path>) -> Result<Self, ManifestError> {
         let mut set = Self::default();
         set.add_file_text(text, file.as_ref())?;

@@ -8,6 +8,7 @@
 pub(super) mod quotes;
 
 use super::{
+    error::TEMPLATE_HINT,
     guard::{Cost, Guard},
     json::bytes,
     pointer::MAX_KEYS_FOR_LINEAR_SEARCH,
@@ -34,9 +35,6 @@ const NO_BREAK_SPACE: char = '\u{a0}';
 
 /// The anchor ID that the parser gives to a value without an anchor.
 const NO_ANCHOR: usize = 0;
-
-const TEMPLATE_HINT: &str =
-    "; this is a template: render it first (`helm template … > rendered.yaml`)";
 
 const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none \
                               of that name: quote it if it is meant as text";
@@ -112,7 +110,6 @@ pub(crate) fn read_as(
         place: locate_no_break_space(text).place(file),
         message: message.into(),
         kind: YamlErrorKind::Syntax,
-        is_in_template: false,
     })
 }
 
@@ -317,16 +314,10 @@ impl<'t> YamlTreeBuilder<'t> {
     /// Creates an error, with an added hint if the text seems to be a template.
     fn error_at(&self, mark: YamlMark, message: impl Into<String>) -> YamlError {
         let mut message = message.into();
-        let is_in_template = looks_like_template(self.text, mark.line);
-        if is_in_template {
+        if looks_like_template(self.text, mark.line) {
             message.push_str(TEMPLATE_HINT);
         }
-        YamlError {
-            place: mark.place(self.file),
-            message,
-            kind: YamlErrorKind::Syntax,
-            is_in_template,
-        }
+        YamlError { place: mark.place(self.file), message, kind: YamlErrorKind::Syntax }
     }
 
     fn too_deep_at(&self, mark: YamlMark, message: String) -> YamlError {

@@ -96,7 +96,6 @@ impl KustomizeBuild {
         // locations at the end.
         manifest_set.add_file_text(&output.text, &file).map_err(|error| match error {
             ManifestError::NotYaml { words: message, .. }
-            | ManifestError::Template { words: message, .. }
             | ManifestError::NotAnObject { words: message, .. } => {
                 ManifestError::Kustomize { path: file.clone(), words: message }
             }

@@ -481,7 +481,6 @@ impl PreparedRelease {
     fn explain_parse_error(&self, error: &ManifestError) -> String {
         match error {
             ManifestError::NotYaml { place, words: message }
-            | ManifestError::Template { place, words: message }
             | ManifestError::NotAnObject { place, words: message } => {
                 let line = place.line;
                 self.explain_helm_error(&format!(
