@@ -7,12 +7,7 @@
 //! nothing runs them.
 
 use super::{Provider, Subject};
-use redis_conformance_base::{
-    assumption::{Assumption, AssumptionKind},
-    redact::Redactor,
-    wait,
-    wait::Poll,
-};
+use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
     inventory::operators::load_for_api_group,
@@ -290,16 +285,16 @@ impl OperatorDiscovery<'_> {
             Err(error) => return Err(error),
         };
 
-        // An existing cluster gets only the resources of known operators.
-        let name = resource.report_name();
-        let is_left_out =
-            |record: &&Assumption| record.kind == AssumptionKind::Ignored && record.subject == name;
-        if let Some(record) = applied.assumed.iter().find(is_left_out) {
-            return Ok(Some(record.text.clone()));
-        }
-        // The resource is missing after a successful `apply` if the cluster does not know its kind.
         if target.get(&resource.key()).await?.is_some() {
             return Ok(None);
+        }
+
+        // The resource is inactive if the cluster does not know its kind. Otherwise an existing
+        // cluster has left it out, and a record says why.
+        let is_of_unknown_kind = applied.inactive.iter().any(|it| it.key == resource.key());
+        let record = applied.assumed.iter().find(|it| it.subject == resource.report_name());
+        if !is_of_unknown_kind && let Some(record) = record {
+            return Ok(Some(record.text.clone()));
         }
         let remedy = "on kind or k3d, add --with and the operator's manifests or chart; on an \
                       existing cluster, install the operator";
