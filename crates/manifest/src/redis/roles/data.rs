@@ -1,7 +1,7 @@
 //! Finds the volume behind a directory of a container, such as the data directory of Redis. This
 //! decides whether the files in that directory outlive the pod.
 
-use super::disk::path_below;
+use super::mounted::path_below;
 use crate::{Container, Object, ObjectIndex, ObjectKey, Place, Workload, json};
 use redis_conformance_shell::normalize_path;
 use serde_json::Value;

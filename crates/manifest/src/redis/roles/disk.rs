@@ -4,7 +4,7 @@
 use super::{
     environment,
     launch::{location_of, server_words},
-    mounted::{self, MountedFile},
+    mounted::{self, MountedFile, path_below},
 };
 use crate::{Container, ImageFamily, ObjectIndex, object::json};
 use redis_conformance_shell::{
@@ -155,11 +155,6 @@ fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
     } else {
         None
     }
-}
-
-/// Returns the rest of a path that is the folder or lies below it.
-pub(super) fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
-    path.strip_prefix(folder).filter(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 impl Machine for ContainerMachine<'_> {

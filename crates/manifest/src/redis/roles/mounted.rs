@@ -1,7 +1,7 @@
 //! Finds the files of ConfigMaps and Secrets that a container mounts, and the paths at which it
 //! sees them.
 
-use super::{disk::path_below, environment};
+use super::environment;
 use crate::{
     Container, Object, ObjectIndex, ObjectKey, Place, Workload,
     object::{json, pointer},
@@ -108,6 +108,11 @@ pub(super) fn other_entry(index: &ObjectIndex<'_>, workload: &Workload<'_>, name
     let mut objects = index.referenced_objects(workload.object, volume, &SOURCE_NAMES);
     let is_read_whole = objects.any(|object| object.json.get("binaryData").is_none());
     if is_read_whole { Entry::Missing } else { Entry::Unknown }
+}
+
+/// Returns the rest of a path that is the folder or lies below it.
+pub(super) fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
+    path.strip_prefix(folder).filter(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Returns the volume itself, and each of its sources if it is a projected volume.
