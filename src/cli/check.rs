@@ -447,7 +447,9 @@ fn is_reported_as_finding(error: &ManifestError) -> bool {
     if error.is_a_finding() {
         return true;
     }
-    matches!(error, ManifestError::NotYaml { .. })
+    // Invalid YAML is a fault of the manifests, unless the file is a template that was not
+    // rendered.
+    matches!(error, ManifestError::NotYaml { .. }) && !error.is_template()
 }
 
 /// Returns how the applications use a Redis, and marks the use as development where that applies.
