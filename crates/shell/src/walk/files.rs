@@ -204,6 +204,10 @@ impl Walker<'_> {
         let end = rest.rsplit(UNRESOLVED_END).next().unwrap_or_default();
 
         self.allow_other_files();
+        let is_new_path = rest.split(UNRESOLVED_END).next().is_some_and(|it| it.contains("mktemp"));
+        if is_new_path {
+            return;
+        }
         let command = format!("write to {}", without_marks(&absolute[start.len()..]));
         self.append_to_files(&unknown_last_line(&command, location), |_, path| {
             path != absolute && path.starts_with(start) && path.ends_with(end)

@@ -62,12 +62,6 @@ impl Walker<'_> {
             ("sed", _) => self.run_sed(words),
             ("tee", _) => self.run_tee(&operands, arguments.contains(&"-a"), location),
             ("cp" | "mv" | "install", _) => self.copy_files(name, &operands, &arguments),
-            ("mktemp", [] | ["-d"]) => {
-                // The number tells the paths of several calls apart.
-                let path =
-                    format!("/tmp/tmp.{}{}\n", self.commands.len(), mark_unresolved("RANDOM"));
-                self.print(&Text::new(path, location.line_above()));
-            }
             ("rm", _) => self.for_each_path(&operands, Self::remove),
             ("mkdir", _) => self.for_each_path(&operands, Self::make_folder),
             ("touch", _) => {
