@@ -34,6 +34,8 @@ pub struct Files {
     changes: BTreeMap<String, Arc<Change>>,
     /// Whether a program that is not modelled has run, and may have created any file.
     may_have_others: bool,
+    /// The first path on a read-only mount at whose write a script may have stopped.
+    pub failed_write: Option<Word>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +110,9 @@ impl Walker<'_> {
     /// Changes what is at a path. On a read-only mount the write fails, and nothing changes.
     pub(super) fn set_entry(&mut self, absolute: &str, entry: Entry) {
         if self.machine.is_read_only(absolute) {
+            if matches!(entry, Entry::File(_)) {
+                self.refused_write = Some(absolute.to_owned());
+            }
             return;
         }
         let change = Change { path: absolute.to_owned(), entry };
@@ -173,7 +178,7 @@ impl Walker<'_> {
         if absolute.starts_with("/dev/") {
             return;
         }
-        self.doubt_namesakes(absolute, location);
+        self.doubt_matching_files(absolute, location);
 
         let text = match self.entry(absolute) {
             Entry::File(_) if appends && self.is_written(absolute) => return,
@@ -199,7 +204,7 @@ impl Walker<'_> {
     }
 
     /// A path with unresolved parts may lead to any file whose path begins and ends like it.
-    pub(super) fn doubt_namesakes(&mut self, absolute: &str, location: &Location) {
+    pub(super) fn doubt_matching_files(&mut self, absolute: &str, location: &Location) {
         let Some((start, rest)) = absolute.split_once(UNRESOLVED_START) else { return };
         let end = rest.rsplit(UNRESOLVED_END).next().unwrap_or_default();
 
@@ -283,6 +288,7 @@ impl Walker<'_> {
     pub(super) fn joined_files(&self, earlier: &Files, later: &Files) -> Files {
         let mut joined = later.clone();
         joined.may_have_others |= earlier.may_have_others;
+        joined.failed_write = earlier.failed_write.clone().or(joined.failed_write);
 
         let only_later =
             later.changes.iter().filter(|(key, _)| !earlier.changes.contains_key(*key));

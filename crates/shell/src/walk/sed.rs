@@ -25,7 +25,7 @@ impl Walker<'_> {
         for path in
             call.paths.iter().flat_map(|path| self.paths_of(&path.text).0).collect::<Vec<_>>()
         {
-            self.doubt_namesakes(&path, location);
+            self.doubt_matching_files(&path, location);
             let edited = match self.entry(&path) {
                 Entry::File(text) => Entry::File(self.edited(&text, &call, &words[0])),
                 Entry::OptionalFile(text) => {

@@ -97,7 +97,7 @@ impl Walker<'_> {
             }
             if name == "xargs" && words.iter().any(|word| is_among(EDITORS, &word.text)) {
                 let any_path = self.absolute_path(&mark_unresolved("(xargs …)"));
-                self.doubt_namesakes(&any_path, &words[0].location);
+                self.doubt_matching_files(&any_path, &words[0].location);
             }
             for folder in self.machine.folders_open_to_programs() {
                 self.doubt_file(&Word::new(folder, &words[0].location), name);
@@ -225,7 +225,7 @@ impl Walker<'_> {
     }
 
     fn copy_file(&mut self, source: &str, target: &str, location: &Location) {
-        self.doubt_namesakes(target, location);
+        self.doubt_matching_files(target, location);
         match self.entry(source) {
             Entry::File(text) if self.spend(text.weight()) => {
                 self.set_entry(target, Entry::File(text));

@@ -141,6 +141,11 @@ pub(super) fn has_plain_image(container: &Container<'_>) -> bool {
     image.is_official() || image.is_busybox_or_alpine()
 }
 
+/// Whether it is an init container or a native sidecar, which may prepare files for the others.
+pub(super) fn starts_first(container: &Container<'_>) -> bool {
+    container.pointer.contains("/initContainers/")
+}
+
 /// Returns the directory in which a container starts, or `None` if only its image knows.
 fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
     if let Some(directory) = container.json["workingDir"].as_str() {
@@ -202,7 +207,7 @@ impl Machine for ContainerMachine<'_> {
 
     /// An init container with an image of its own may be there to render the configuration.
     fn folders_open_to_programs(&self) -> Vec<&str> {
-        let may_render = self.container.is_some_and(|it| it.init) && !self.has_plain_image;
+        let may_render = self.container.is_some_and(starts_first) && !self.has_plain_image;
         self.writable_mounts().filter(|_| may_render).collect()
     }
 

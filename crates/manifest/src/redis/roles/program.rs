@@ -5,7 +5,7 @@
 
 use super::{
     REDIS_PORT, SENTINEL_PORT, Unknown,
-    disk::{ContainerMachine, has_plain_image},
+    disk::{ContainerMachine, has_plain_image, starts_first},
     entrypoint::{self, StartCommand},
     environment::{self, Variable},
     launch::{ScriptWord, ServerLaunch, StartedProgram},
@@ -263,7 +263,7 @@ fn files_after(
     let runs_entry_point = is_configured_by_image || walk.0.commands.is_empty();
     let runs_own_program =
         walk.missing_script().is_some() || (runs_entry_point && !has_plain_image(container));
-    if !runs_own_program || !container.pointer.contains("/initContainers/") {
+    if !runs_own_program || !starts_first(container) {
         return walk.0.files.for_next_machine();
     }
 

@@ -134,6 +134,13 @@ fn read_config(
         );
         config.doubt_differences(&other);
     }
+    if let Some(path) = &launch.files.failed_write {
+        let why = format!(
+            "a script stops where it writes to {}, which is mounted read-only",
+            without_marks(&path.text)
+        );
+        config.add_unknown_line(why, place_of(&path.location));
+    }
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
     // value of our own. The user's real value is unknown, so the setting is marked as unresolved.
@@ -631,25 +638,40 @@ mod tests {
     }
 
     #[rstest::rstest]
-    fn a_write_to_a_read_only_mount_changes_nothing(
+    fn a_write_to_a_read_only_mount_changes_nothing_and_may_stop_the_start(
         #[values(
             "sed -i s/no/yes/ /c/r.conf",
             "echo appendonly yes >> /c/r.conf",
             "echo appendonly yes | tee /c/r.conf",
             "echo appendonly yes > /tmp/a; cp /tmp/a /c/r.conf"
         )]
-        script: &str,
+        write: &str,
+        #[values(
+            ("WRITE;", false),
+            ("set -e; WRITE || true;", false),
+            ("set -e; if false; then WRITE; fi;", false),
+            ("set -e; WRITE;", true),
+            ("WRITE &&", true)
+        )]
+        script_and_stop: (&str, bool),
     ) {
+        let (script, stops) = (script_and_stop.0.replace("WRITE", write), script_and_stop.1);
         let yaml = format!(
             "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: c}}, data: {{r.conf: appendonly no}}}}
 ---
 {{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{
   volumes: [{{name: v, configMap: {{name: c}}}}],
   containers: [{{name: a, image: 'redis:7', volumeMounts: [{{name: v, mountPath: /c}}],
-    command: [sh, -c, '{script}; exec redis-server /c/r.conf']}}]}}}}"
+    command: [sh, -c, '{script} exec redis-server /c/r.conf']}}]}}}}"
         );
         let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
         let config = &roles.redis[0].server.config;
         assert_eq!(config.value("appendonly"), Some("no"), "{config:?}");
+        let doubt = config.unknown("appendonly").map(|unknown| unknown.why);
+        assert_eq!(
+            doubt.as_ref().is_some_and(|why| why.contains("to /c/r.conf")),
+            stops,
+            "{doubt:?}"
+        );
     }
 }
