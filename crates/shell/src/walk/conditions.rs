@@ -70,6 +70,7 @@ impl Walker<'_> {
         }
 
         match (operator, if path.is_empty() { Entry::Missing } else { self.entry(&absolute) }) {
+            ("-w", _) if self.machine.is_read_only(&absolute) => Some(false),
             // A command that is not understood may also have removed the file.
             (_, Entry::File(text)) if ends_unknown(&text) => None,
             ("-e" | "-f" | "-d" | "-r" | "-s" | "-w" | "-x", Entry::Missing)

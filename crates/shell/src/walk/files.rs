@@ -34,8 +34,8 @@ pub struct Files {
     changes: BTreeMap<String, Arc<Change>>,
     /// Whether a program that is not modelled has run, and may have created any file.
     may_have_others: bool,
-    /// The first path on a read-only mount at whose write a script may have stopped.
-    pub failed_write: Option<Word>,
+    /// The first file on a read-only mount that a script tries to write. The script may stop there.
+    pub failed_write: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Walker<'_> {
     pub(super) fn set_entry(&mut self, absolute: &str, entry: Entry) {
         if self.machine.is_read_only(absolute) {
             if matches!(entry, Entry::File(_)) {
-                self.refused_write = Some(absolute.to_owned());
+                self.state.files.failed_write.get_or_insert_with(|| absolute.to_owned());
             }
             return;
         }
@@ -209,10 +209,6 @@ impl Walker<'_> {
         let end = rest.rsplit(UNRESOLVED_END).next().unwrap_or_default();
 
         self.allow_other_files();
-        let is_new_path = rest.split(UNRESOLVED_END).next().is_some_and(|it| it.contains("mktemp"));
-        if is_new_path {
-            return;
-        }
         let command = format!("write to {}", without_marks(&absolute[start.len()..]));
         self.append_to_files(&unknown_last_line(&command, location), |_, path| {
             path != absolute && path.starts_with(start) && path.ends_with(end)

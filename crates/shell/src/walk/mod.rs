@@ -161,8 +161,6 @@ struct Walker<'m> {
     commands: Vec<Command>,
     /// The standard input for the next command.
     input: Option<Text>,
-    /// A read-only file that the current command has tried to write.
-    refused_write: Option<String>,
     /// The variables that were read since the last command.
     variables_read: Vec<String>,
     /// The outer values of the current function's local variables.
@@ -264,7 +262,6 @@ impl<'m> Walker<'m> {
             scope: Scope { is_failure_fatal: true, ..Scope::default() },
             commands: Vec::new(),
             input: None,
-            refused_write: None,
             variables_read: Vec::new(),
             locals: BTreeMap::new(),
             uncalled_functions: Vec::new(),

@@ -116,7 +116,6 @@ impl Walker<'_> {
         }
 
         self.input = None;
-        self.refused_write = None;
         let inner_scope = std::mem::replace(&mut self.scope, outer_scope);
         // `exec > file` redirects all later commands, and a trap keeps the shell alive.
         if program == "exec" && arguments.len() == 1 {
@@ -254,24 +253,13 @@ impl Walker<'_> {
 
         self.scoped(|walker| {
             walker.scope.parent = walker.scope.parent.max(launch.parent);
-            let fails_script = (launch.decides_status || walker.state.process.exits_at_failure)
-                && !walker.scope.handles_failure;
-            walker.scope.is_failure_fatal &= fails_script;
+            let fails_script = launch.decides_status || walker.state.process.exits_at_failure;
+            walker.scope.is_failure_fatal &= fails_script && !walker.scope.handles_failure;
             walker.commands[index].parent = walker.scope.parent;
 
             let name = file_name(&program.text);
             if !walker.follow_script(words, index) && !walker.run_tool(name, words) {
                 walker.run_unknown_program(words, index);
-            }
-
-            // As after a fatal `exit`, the rest still shows what the script is meant to start.
-            match walker.refused_write.take() {
-                Some(path) if fails_script => {
-                    let path = Word::new(path, &program.location);
-                    walker.state.files.failed_write.get_or_insert(path);
-                }
-                Some(_) => walker.state.status = Some(false),
-                None => {}
             }
         });
     }

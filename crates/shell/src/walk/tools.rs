@@ -22,6 +22,8 @@ const READERS: &str = "awk base64 basename cmp command cut date df diff dig dirn
                        getent grep head hostname id jq kill killall logger ls md5sum nc nproc \
                        nslookup pgrep ping pkill printenv ps pwd readlink realpath seq sha1sum \
                        sha256sum stat sysctl tail tr type uname wait wc which whoami";
+/// The options with which `find` changes files.
+const FIND_ACTIONS: &str = "-delete -exec -execdir -fls -fprint -fprint0 -fprintf -ok -okdir";
 
 fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|other| other == name)
@@ -32,7 +34,9 @@ fn may_change_files(words: &[Word]) -> bool {
     // As in `find /data ! -user redis -exec chown redis {} +`.
     let sets_owners = matches!(name, "find" | "xargs")
         && words.iter().any(|word| is_among(SILENT_PROGRAMS, &word.text));
-    !is_among(READERS, name) && !products::is_redis_with_suffix(name, "-cli") && !sets_owners
+    let only_finds = name == "find" && !words.iter().any(|it| is_among(FIND_ACTIONS, &it.text));
+    let only_reads = is_among(READERS, name) || products::is_redis_with_suffix(name, "-cli");
+    !only_reads && !only_finds && !sets_owners
 }
 
 impl Walker<'_> {
@@ -62,6 +66,11 @@ impl Walker<'_> {
             ("sed", _) => self.run_sed(words),
             ("tee", _) => self.run_tee(&operands, arguments.contains(&"-a"), location),
             ("cp" | "mv" | "install", _) => self.copy_files(name, &operands, &arguments),
+            // The path is new, and nothing depends on its random letters.
+            ("mktemp", [] | ["-d"]) => {
+                let path = format!("/tmp/tmp.{}\n", self.commands.len());
+                self.print(&Text::new(path, location.line_above()));
+            }
             ("rm", _) => self.for_each_path(&operands, Self::remove),
             ("mkdir", _) => self.for_each_path(&operands, Self::make_folder),
             ("touch", _) => {

@@ -202,10 +202,15 @@ pub(super) fn read_start(
 ) -> ContainerStart {
     let (machine, start_command) =
         prepare_start(index, service_links, container, environment, files, guard);
+    let failed_write_before = written.failed_write.clone();
     let walk = ScriptWalk::new(&machine, start_command.words, std::mem::take(written));
     let incomplete_reason = why_incomplete(container, &walk, guard);
     let mut launches = walk.launches();
     *written = files_after(container, &machine, walk, start_command.is_configured_by_image);
+    if !starts_first(container) {
+        // Its failure keeps no other container from starting.
+        written.failed_write = failed_write_before;
+    }
 
     let may_be_replica = launches.iter().any(starts_replica);
     let masters = launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch));

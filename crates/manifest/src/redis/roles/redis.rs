@@ -134,12 +134,15 @@ fn read_config(
         );
         config.doubt_differences(&other);
     }
-    if let Some(path) = &launch.files.failed_write {
-        let why = format!(
-            "a script stops where it writes to {}, which is mounted read-only",
-            without_marks(&path.text)
-        );
-        config.add_unknown_line(why, place_of(&path.location));
+    for launch in [launch].into_iter().chain(&inspected.start.other_launches) {
+        if let Some(path) = &launch.files.failed_write {
+            let why = format!(
+                "a script may stop at its write to {}, which is mounted read-only (copy the file \
+                 to an emptyDir first)",
+                without_marks(path)
+            );
+            config.add_unknown_line(why, launch.place.clone());
+        }
     }
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
@@ -571,7 +574,11 @@ mod tests {
     #[case::a_script("image: busybox, command: [sh, /opt/render.sh]", "", false)]
     #[case::read_only("image: shop/render", "readOnly: true", true)]
     #[case::another_folder("image: shop/render", "subPath: data", true)]
-    #[case::owners("image: shop/os, command: [sh, -c, 'ls /v | xargs chown 1']", "", true)]
+    #[case::owners(
+        "image: shop/os, command: [sh, -c, 'find /v -type d | xargs chown 1']",
+        "",
+        true
+    )]
     #[case::written_afterwards(
         "image: shop/tools, command: [sh, -c, 'kubectl get pods; echo save 1 1 > /v/conf/r.conf']",
         "",
@@ -609,7 +616,8 @@ mod tests {
     #[case::found_files("find /c -type f | xargs sed -i s/yes/no/", true)]
     #[case::listed_files("grep -rl yes /c | xargs sed -i s/yes/no/", true)]
     #[case::a_temporary_file("echo user app on > $(mktemp)", false)]
-    #[case::an_unknown_log("echo started >> /c/$(hostname).log", false)]
+    #[case::a_search("find /c -name r.conf | wc -l", false)]
+    #[case::an_unknown_log("[ -w /c ] && echo started >> /c/$(hostname).log", false)]
     #[case::a_reader("grep -q yes /c/r.conf", false)]
     #[case::another_file("perl -pi -e s/yes/no/ /c/users.acl", false)]
     #[tokio::test]
@@ -637,6 +645,16 @@ mod tests {
         );
     }
 
+    #[test]
+    fn each_temporary_file_is_a_file_of_its_own() {
+        let yaml = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a,
+  image: 'redis:7', command: [sh, -c, 'A=$(mktemp); B=$(mktemp); echo appendonly no > $A;
+  echo appendonly yes > $B; exec redis-server $A']}]}}";
+        let roles = Roles::of(&ManifestSet::parse(yaml, "a.yaml").expect("manifests"));
+        let config = &roles.redis[0].server.config;
+        assert_eq!(config.value("appendonly"), Some("no"), "{config:?}");
+    }
+
     #[rstest::rstest]
     fn a_write_to_a_read_only_mount_changes_nothing_and_may_stop_the_start(
         #[values(
@@ -647,15 +665,18 @@ mod tests {
         )]
         write: &str,
         #[values(
-            ("WRITE;", false),
-            ("set -e; WRITE || true;", false),
+            ("if [ -w /c/r.conf ]; then WRITE; fi;", false),
             ("set -e; if false; then WRITE; fi;", false),
             ("set -e; WRITE;", true),
-            ("WRITE &&", true)
+            ("WRITE &&", true),
+            ("WRITE || exit 1;", true),
+            ("{ WRITE; echo; } &&", true),
+            ("if [ $(hostname) != a ]; then WRITE; exec redis-server /c/r.conf --replicaof a 1; fi;", true)
         )]
-        script_and_stop: (&str, bool),
+        script_and_doubt: (&str, bool),
     ) {
-        let (script, stops) = (script_and_stop.0.replace("WRITE", write), script_and_stop.1);
+        let (script, may_stop) = script_and_doubt;
+        let script = script.replace("WRITE", write);
         let yaml = format!(
             "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: c}}, data: {{r.conf: appendonly no}}}}
 ---
@@ -670,7 +691,7 @@ mod tests {
         let doubt = config.unknown("appendonly").map(|unknown| unknown.why);
         assert_eq!(
             doubt.as_ref().is_some_and(|why| why.contains("to /c/r.conf")),
-            stops,
+            may_stop,
             "{doubt:?}"
         );
     }
