@@ -35,6 +35,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The id of the generic guarantee that the upgrade event tests.
 const UPGRADE_GUARANTEE: &str = "GEN-9";
+/// What three pods of an event take from the budget. Five such events keep one core busy.
+const BUDGET_PER_EVENT_JOB: usize = 2;
 
 /// The state that all runs of a comparison share.
 pub(super) struct GateRuns<'r> {
@@ -588,11 +590,14 @@ fn write_running_objects(
 
 async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad {
     let pods = state.rendered.subject.weight().await;
-    // Under `--jobs`, `verify` counts up to `EVENT_PODS_PER_JOB` pods of an event as one, because
-    // they mostly wait. The budget counts each pod, because Sentinels and probes use the processors
-    // even then. `pods_per_job` converts between the two counts.
-    let pods_per_job = if state.is_single_pod(None) { 1 } else { pods.min(EVENT_PODS_PER_JOB) };
-    PodLoad { pods: pods * event_count, pods_per_job }
+    if state.is_single_pod(None) {
+        return PodLoad { pods: pods * event_count, pods_per_job: 1 };
+    }
+
+    // Under `--jobs`, `verify` counts `EVENT_PODS_PER_JOB` pods of an event as one, and starts fewer
+    // under load. The runs of a gate cannot make room for each other, so the budget is stricter.
+    let jobs = pods.div_ceil(EVENT_PODS_PER_JOB) * event_count;
+    PodLoad { pods: jobs * BUDGET_PER_EVENT_JOB, pods_per_job: BUDGET_PER_EVENT_JOB }
 }
 
 /// Removes the events of each Redis that the change does not affect. They decide nothing, even if
