@@ -249,11 +249,7 @@ fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> Ex
 /// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
 /// Prints a note if `RUST_TEST_THREADS` lowers the number.
 fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize> {
-    let usual_jobs = if target_args.is_local() {
-        local_jobs()
-    } else {
-        usize::from(super::selection_args::default_jobs(target_args))
-    };
+    let usual_jobs = usize::from(super::selection_args::default_jobs(target_args));
     if let Some(max_threads) = flags.most_threads
         && max_threads < usual_jobs
         && !flags.common.list
@@ -264,15 +260,7 @@ fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize
         ));
         return Some(max_threads);
     }
-    // Only the local target has another default here than in `verify`.
-    if target_args.is_local() { Some(usual_jobs) } else { None }
-}
-
-/// Returns the default `--jobs`, the number of pods at once, for the local target. It is lower than
-/// for `verify`, because a test program is not optimised, and Sentinels must not wait for a
-/// processor.
-fn local_jobs() -> usize {
-    6 * thread::available_parallelism().map_or(1, usize::from)
+    None
 }
 
 /// Returns a test that only waits for its outcome from the run.
