@@ -320,7 +320,7 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResul
     let redis = world.stage.redis()?;
     let target = world.stage.target().await?;
     // Shorten the delays of probes and restarts, if the target can.
-    if !world.stage.case.subject.config.real_time {
+    if world.may_skip_start_waits() {
         target.skip_waits(Skip::ALL);
     }
 

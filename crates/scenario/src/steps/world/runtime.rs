@@ -137,7 +137,7 @@ impl World {
 
     /// Whether no step can notice that the first start skips waits. A team's step in Rust could
     /// measure anything.
-    fn may_skip_start_waits(&self) -> bool {
+    pub(in crate::steps) fn may_skip_start_waits(&self) -> bool {
         let case = &self.stage.case;
         let steps = &case.scenario.steps;
         !case.subject.config.real_time
