@@ -53,7 +53,7 @@ pub(super) struct GateRuns<'r> {
 /// The pods that a run would start at once if it had the machine to itself.
 #[derive(Clone, Copy)]
 struct PodLoad {
-    /// The number of Redis and Sentinel pods.
+    /// The number of Redis and Sentinel pods, as the budget counts them.
     pods: usize,
     /// How many of these pods count as one towards the `--jobs` flag of `verify`. That flag limits
     /// the pods that run at once, and has nothing to do with a [`GateJob`].

@@ -70,6 +70,8 @@ impl Walker<'_> {
         }
 
         match (operator, if path.is_empty() { Entry::Missing } else { self.entry(&absolute) }) {
+            // BusyBox tells root that it may write anywhere.
+            ("-w", _) if self.machine.has_busybox_shell() == Some(true) => None,
             ("-w", _) if self.machine.is_read_only(&absolute) => Some(false),
             // A command that is not understood may also have removed the file.
             (_, Entry::File(text)) if ends_unknown(&text) => None,

@@ -109,14 +109,21 @@ impl Walker<'_> {
 
     /// Changes what is at a path. On a read-only mount the write fails, and nothing changes.
     pub(super) fn set_entry(&mut self, absolute: &str, entry: Entry) {
+        if matches!(entry, Entry::File(_) | Entry::Unknown) {
+            self.record_write(absolute);
+        }
         if self.machine.is_read_only(absolute) {
-            if matches!(entry, Entry::File(_)) {
-                self.state.files.failed_write.get_or_insert_with(|| absolute.to_owned());
-            }
             return;
         }
         let change = Change { path: absolute.to_owned(), entry };
         self.state.files.changes.insert(self.machine.shared_path(absolute), Arc::new(change));
+    }
+
+    /// Remembers the path if a write to it fails.
+    pub(super) fn record_write(&mut self, absolute: &str) {
+        if self.machine.is_read_only(absolute) {
+            self.state.files.failed_write.get_or_insert_with(|| absolute.to_owned());
+        }
     }
 
     fn is_written(&self, absolute: &str) -> bool {

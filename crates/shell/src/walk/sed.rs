@@ -31,6 +31,7 @@ impl Walker<'_> {
                 Entry::OptionalFile(text) => {
                     Entry::OptionalFile(self.edited(&text, &call, &words[0]))
                 }
+                Entry::Unknown => Entry::Unknown,
                 _ => continue,
             };
             self.set_entry(&path, edited);

@@ -15,7 +15,7 @@ use redis_conformance_base::products;
 
 /// Programs that print nothing and change the content of no file.
 const SILENT_PROGRAMS: &str = "chgrp chmod chown sleep sync ulimit umask";
-/// Programs that change the files that they are given, as after `xargs`.
+/// Programs that change the files that they are given.
 const EDITORS: &str = "perl sed";
 /// Programs that change no file.
 const READERS: &str = "awk base64 basename cmp command cut date df diff dig dirname egrep expr free \
@@ -37,6 +37,13 @@ fn may_change_files(words: &[Word]) -> bool {
     let only_finds = name == "find" && !words.iter().any(|it| is_among(FIND_ACTIONS, &it.text));
     let only_reads = is_among(READERS, name) || products::is_redis_with_suffix(name, "-cli");
     !only_reads && !only_finds && !sets_owners
+}
+
+/// Whether an editor gets its files from `xargs` or from an unresolved value.
+fn edits_unknown_files(words: &[Word]) -> bool {
+    let has_unknown_files = file_name(&words[0].text) == "xargs"
+        || words.iter().any(|word| has_unresolved_part(&word.text));
+    has_unknown_files && words.iter().any(|word| is_among(EDITORS, &word.text))
 }
 
 impl Walker<'_> {
@@ -66,15 +73,18 @@ impl Walker<'_> {
             ("sed", _) => self.run_sed(words),
             ("tee", _) => self.run_tee(&operands, arguments.contains(&"-a"), location),
             ("cp" | "mv" | "install", _) => self.copy_files(name, &operands, &arguments),
-            // The path is new, and nothing depends on its random letters.
-            ("mktemp", [] | ["-d"]) => {
-                let path = format!("/tmp/tmp.{}\n", self.commands.len());
-                self.print(&Text::new(path, location.line_above()));
+            ("mktemp", [] | ["-d"]) => self.make_temporary("/tmp/tmp", &arguments, location),
+            ("mktemp", [template] | ["-d", template]) if template.starts_with('/') => {
+                self.make_temporary(template, &arguments, location);
             }
             ("rm", _) => self.for_each_path(&operands, Self::remove),
             ("mkdir", _) => self.for_each_path(&operands, Self::make_folder),
             ("touch", _) => {
                 self.for_each_path(&operands, |it, path| it.open_for_writing(path, true, location));
+            }
+            // The first operand is the owner or the mode.
+            ("chgrp" | "chmod" | "chown", _) if self.scope.is_failure_fatal => {
+                self.for_each_path(operands.get(1..).unwrap_or_default(), Self::record_write);
             }
             _ if is_among(SILENT_PROGRAMS, name) => {}
             _ => return false,
@@ -104,8 +114,8 @@ impl Walker<'_> {
                 self.doubt_file(&Word::new(path, &word.location), name);
                 self.may_call_back(word);
             }
-            if name == "xargs" && words.iter().any(|word| is_among(EDITORS, &word.text)) {
-                let any_path = self.absolute_path(&mark_unresolved("(xargs …)"));
+            if edits_unknown_files(words) {
+                let any_path = self.absolute_path(&mark_unresolved(&format!("({name} …)")));
                 self.doubt_matching_files(&any_path, &words[0].location);
             }
             for folder in self.machine.folders_open_to_programs() {
@@ -148,6 +158,17 @@ impl Walker<'_> {
             self.set_entry(path, Entry::Folder);
             path = parent;
         }
+    }
+
+    /// The path is new, and nothing depends on its random letters. So a number stands for them.
+    fn make_temporary(&mut self, template: &str, arguments: &[&str], location: &Location) {
+        let path = format!("{template}.{}", self.commands.len());
+        if arguments.contains(&"-d") {
+            self.make_folder(&path);
+        } else {
+            self.open_for_writing(&path, false, location);
+        }
+        self.print(&Text::new(path + "\n", location.line_above()));
     }
 
     fn run_tee(&mut self, files: &[Word], appends: bool, location: &Location) {

@@ -138,7 +138,7 @@ fn read_config(
         if let Some(path) = &launch.files.failed_write {
             let why = format!(
                 "a script may stop at its write to {}, which is mounted read-only (copy the file \
-                 to an emptyDir first)",
+                 to a writable folder first)",
                 without_marks(path)
             );
             config.add_unknown_line(why, launch.place.clone());
@@ -616,6 +616,8 @@ mod tests {
     #[case::found_files("find /c -type f | xargs sed -i s/yes/no/", true)]
     #[case::listed_files("grep -rl yes /c | xargs sed -i s/yes/no/", true)]
     #[case::a_temporary_file("echo user app on > $(mktemp)", false)]
+    #[case::a_loop("for f in $(find /c -type f); do perl -pi -e s/yes/no/ $f; done", true)]
+    #[case::a_template("echo user app on > $(mktemp /tmp/acl.XXXXXX)", false)]
     #[case::a_search("find /c -name r.conf | wc -l", false)]
     #[case::an_unknown_log("[ -w /c ] && echo started >> /c/$(hostname).log", false)]
     #[case::a_reader("grep -q yes /c/r.conf", false)]
@@ -645,12 +647,17 @@ mod tests {
         );
     }
 
-    #[test]
-    fn each_temporary_file_is_a_file_of_its_own() {
-        let yaml = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a,
-  image: 'redis:7', command: [sh, -c, 'A=$(mktemp); B=$(mktemp); echo appendonly no > $A;
-  echo appendonly yes > $B; exec redis-server $A']}]}}";
-        let roles = Roles::of(&ManifestSet::parse(yaml, "a.yaml").expect("manifests"));
+    #[rstest::rstest]
+    #[case::files("A=$(mktemp); B=$(mktemp); echo appendonly no > $A; echo appendonly yes > $B")]
+    #[case::a_folder(
+        "D=$(mktemp -d); echo appendonly no > /tmp/r.conf; cp /tmp/r.conf $D; A=$D/r.conf"
+    )]
+    fn each_temporary_path_is_a_path_of_its_own(#[case] script: &str) {
+        let yaml = format!(
+            "{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{containers: [{{name: a,
+  image: 'redis:7', command: [sh, -c, '{script}; exec redis-server $A']}}]}}}}"
+        );
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "a.yaml").expect("manifests"));
         let config = &roles.redis[0].server.config;
         assert_eq!(config.value("appendonly"), Some("no"), "{config:?}");
     }
@@ -661,12 +668,15 @@ mod tests {
             "sed -i s/no/yes/ /c/r.conf",
             "echo appendonly yes >> /c/r.conf",
             "echo appendonly yes | tee /c/r.conf",
+            "cp /usr/share/redis.conf /c/r.conf",
             "echo appendonly yes > /tmp/a; cp /tmp/a /c/r.conf"
         )]
         write: &str,
         #[values(
             ("if [ -w /c/r.conf ]; then WRITE; fi;", false),
             ("set -e; if false; then WRITE; fi;", false),
+            ("chmod +x /c/r.conf;", false),
+            ("chown redis /c/r.conf &&", true),
             ("set -e; WRITE;", true),
             ("WRITE &&", true),
             ("WRITE || exit 1;", true),
