@@ -617,7 +617,7 @@ mod tests {
     #[case::listed_files("grep -rl yes /c | xargs sed -i s/yes/no/", true)]
     #[case::a_temporary_file("echo user app on > $(mktemp)", false)]
     #[case::a_loop("for f in $(find /c -type f); do perl -pi -e s/yes/no/ $f; done", true)]
-    #[case::a_template("echo user app on > $(mktemp /tmp/acl.XXXXXX)", false)]
+    #[case::a_template(&format!("echo on > $(mktemp /tmp/acl.{})", "X".repeat(6)), false)]
     #[case::a_search("find /c -name r.conf | wc -l", false)]
     #[case::an_unknown_log("[ -w /c ] && echo started >> /c/$(hostname).log", false)]
     #[case::a_reader("grep -q yes /c/r.conf", false)]
