@@ -113,9 +113,10 @@ pub fn write(
 /// An archive that is laid out and ready to be written.
 pub struct ArchiveContents {
     file: PathBuf,
-    name: String,
+    /// The image's full name.
+    pub name: String,
     /// The digest of the configuration.
-    id: String,
+    pub id: String,
     /// The layer with the program that this image has in common with others, if there is one.
     ///
     /// A caller sets this to `None` if the cluster already has that layer. The archive then leaves

@@ -13,7 +13,7 @@ use futures::future::{join_all, try_join_all};
 use redis_conformance_base::build::version;
 use redis_conformance_images::{
     Image, NODE_IMAGE, Programs, WITHOUT_REGISTRY_VARIABLE,
-    archive::{ArchiveContents, Archived, DigestedLayer},
+    archive::{ArchiveContents, DigestedLayer},
     build::build,
     is_without_registries,
     tools::add_stand_in_tools,
@@ -83,13 +83,12 @@ impl ManagedCluster {
         let platform_image_id =
             self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await.unwrap_or(image_id);
 
-        if !self.is_on_all_nodes(&reference.full(), platform_image_id.trim()).await {
-            let folder = tempfile::tempdir()?;
-            let archive = folder.path().join("image.tar").display().to_string();
-            self.save(&docker_name, platform, &archive).await?;
-            self.import_on_all_nodes(&archive).await?;
-        }
-        Ok(Ok(()))
+        let folder = tempfile::tempdir()?;
+        let archive = folder.path().join("image.tar");
+        let save = self.save(&docker_name, platform, &archive);
+        self.import_unless_present(&reference.full(), platform_image_id.trim(), &archive, save)
+            .await
+            .map(Ok)
     }
 
     /// Whether Docker has the image under a name that an archive can carry.
@@ -135,9 +134,11 @@ impl ManagedCluster {
         if self.tool.takes_partial_archives && program_layer == self.images().program_layer {
             contents.shared_layer = None;
         }
-        let archived = spawn_blocking(move || contents.write()).await??;
+        let name = contents.name.clone();
+        let id = contents.id.clone();
+        let write = async { Ok(spawn_blocking(move || contents.write()).await?.map(drop)?) };
 
-        self.import_unless_present(&archive, &archived).await?;
+        self.import_unless_present(&name, &id, &archive, write).await?;
         if program_layer.is_some() {
             self.images().program_layer = program_layer;
         }
@@ -145,7 +146,7 @@ impl ManagedCluster {
         // containerd finds an image by its name, and does not compare the digest in it.
         if let ImageRef { registry, repository, digest: Some(digest), .. } = &written {
             let pinned = format!("{registry}/{repository}@{digest}");
-            self.tag_on_all_nodes(&archived.name, &pinned).await?;
+            self.tag_on_all_nodes(&name, &pinned).await?;
         }
         Ok(())
     }
@@ -211,7 +212,8 @@ impl ManagedCluster {
     ///
     /// The platform is named because, with Docker's containerd store, an image may also list
     /// platforms whose layers are not on this machine.
-    async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
+    async fn save(&self, image: &str, platform: &str, archive: &Path) -> anyhow::Result<()> {
+        let archive = archive.to_str().context("the archive has a name that is no text")?;
         let save_platform = ["save", "--platform", platform, "--output", archive, image];
         if let Err(error) = self.docker.run(&save_platform, LOAD_TIMEOUT).await {
             // Docker before 28 lacks the flag.
@@ -221,16 +223,18 @@ impl ManagedCluster {
         Ok(())
     }
 
-    /// Imports an archive on all nodes, unless they all have its image already.
+    /// Writes an archive and imports it on all nodes, unless they all have its image already.
     pub(super) async fn import_unless_present(
         &self,
+        name: &str,
+        id: &str,
         archive: &Path,
-        image: &Archived,
+        write_archive: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<()> {
-        if self.is_on_all_nodes(&image.name, &image.id).await {
+        if self.is_on_all_nodes(name, id).await {
             return Ok(());
         }
-        let archive = archive.to_str().context("the archive has a name that is no text")?;
+        write_archive.await?;
         self.import_on_all_nodes(archive).await
     }
 
@@ -258,7 +262,7 @@ impl ManagedCluster {
     ///
     /// Only one archive is imported at a time, and on only as many nodes at once as this machine
     /// has cores. More imports would stall the API server, and with it the running scenarios.
-    async fn import_on_all_nodes(&self, archive: &str) -> anyhow::Result<()> {
+    async fn import_on_all_nodes(&self, archive: &Path) -> anyhow::Result<()> {
         static IMPORT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         let _guard = IMPORT_LOCK.lock().await;
         for nodes in self.list_nodes().await?.chunks(self.cores) {
@@ -272,8 +276,9 @@ impl ManagedCluster {
     /// The tools' own commands are avoided. `kind load` takes twice the processor time.
     /// `k3d image import` feeds all nodes from one stream, may close it early, and only logs the
     /// failure.
-    async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
-        let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
+    async fn import_on(&self, node: &str, archive: &Path) -> anyhow::Result<String> {
+        let input =
+            File::open(archive).with_context(|| format!("{} cannot be read", archive.display()))?;
         let import = ["exec", "-i", node, "sh", "-c", IMPORT_SCRIPT];
         self.docker.run_with_stdin(input.into(), &import, LOAD_TIMEOUT).await
     }

@@ -475,7 +475,6 @@ pub(crate) async fn delete(tool_name: &str, name: &str) -> anyhow::Result<()> {
 mod tests {
     use super::*;
     use redis_conformance_base::host::recorded::RecordedHost;
-    use redis_conformance_images::archive::Archived;
     use redis_conformance_testing::recorded_host;
     use rstest::rstest;
     use std::fs;
@@ -559,15 +558,13 @@ esac
     ) {
         let folder = tempfile::tempdir().expect("a folder");
         let archive = folder.path().join("a.tar");
-        fs::write(&archive, "layers")
-            .and_then(|()| fs::write(folder.path().join("second"), second_has))
-            .expect("written");
-        let image =
-            Archived { name: "docker.io/library/a:1".into(), id: "sha256:1a".into(), length: 9 };
+        fs::write(folder.path().join("second"), second_has).expect("written");
+        let write = async { Ok(fs::write(&archive, "layers")?) };
         source(&K3D, "macos", folder.path())
-            .import_unless_present(&archive, &image)
+            .import_unless_present("docker.io/library/a:1", "sha256:1a", &archive, write)
             .await
             .expect("loaded");
+        assert_eq!(archive.exists(), is_imported);
         for node in ["node-1", "node-2"] {
             let imported =
                 fs::read_to_string(folder.path().join(format!("imported-on-{node}"))).ok();
