@@ -31,8 +31,8 @@ use redis_conformance_report::{Style, mutation_run_json, mutation_run_text, near
 use redis_conformance_scenario::{
     case::{Case, Subject},
     run::{
-        Experiment, Experiments, MistakeExperiment, ScenarioKeeper, TargetedMutant, Trial,
-        add_other_findings,
+        Experiment, Experiments, MistakeExperiment, RunScope, ScenarioKeeper, TargetedMutant,
+        Trial, add_other_findings,
     },
     selection::similar_names,
 };
@@ -324,12 +324,14 @@ impl Mutate {
 
         // The baseline also gets the findings of `check` that no scenario has reported.
         let has_all_guarantees = self.what.selection().guarantees.is_empty();
+        let scope =
+            if has_all_guarantees { RunScope::AllScenarios } else { RunScope::SomeScenarios };
         for experiment in mistake_experiments {
             session.wait_for(add_other_findings(
                 &mut run.mutation.baseline,
                 experiment.subject(),
                 session.redactor(),
-                has_all_guarantees,
+                scope,
             ));
         }
 

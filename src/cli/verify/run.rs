@@ -27,7 +27,7 @@ use redis_conformance_rules as rules;
 use redis_conformance_scenario::{
     case::{Case, Subject},
     protocol::{RunMessage, RunRequest},
-    run::{ScenarioKeeper, add_other_findings, is_stopped_by_error},
+    run::{RunScope, ScenarioKeeper, add_other_findings},
     unmeasured::{RequestedApplications, RunRequirements},
 };
 use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
@@ -370,16 +370,15 @@ impl<'a> Verification<'a> {
                 continue;
             }
             // Generic cases are those that run on any manifests, unlike a system's own features.
-            let runs_own_features = !cases_of(subject, cases).all(Case::is_generic);
-            if runs_own_features || is_stopped_by_error(&run_report.verdict, subject) {
-                let is_whole_run = !runs_own_features || run_report.limited_by.is_empty();
-                session.wait_for(add_other_findings(
-                    &mut run_report.verdict,
-                    subject,
-                    session.redactor(),
-                    is_whole_run,
-                ));
-            }
+            let scope = if cases_of(subject, cases).all(Case::is_generic) {
+                RunScope::Events
+            } else if run_report.limited_by.is_empty() {
+                RunScope::AllScenarios
+            } else {
+                RunScope::SomeScenarios
+            };
+            let verdict = &mut run_report.verdict;
+            session.wait_for(add_other_findings(verdict, subject, session.redactor(), scope));
             deployments.extend(session.wait_for(subject.trial_deployment(session.redactor())));
         }
         rules::try_advice(&deployments, &self.settings.config, run_report.verdict.findings_mut());

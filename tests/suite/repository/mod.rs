@@ -33,6 +33,7 @@ mod start;
 mod supplied;
 mod ticks;
 mod unknown;
+mod unreached;
 mod uses;
 
 use crate::executable;

@@ -7,8 +7,9 @@ use crate::case::Subject;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, compose::Wording};
 use redis_conformance_rules as rules;
+use redis_conformance_rules::Category;
 use redis_conformance_verdicts::{
-    Reported, ScenarioResult, Verdict,
+    Reported, ScenarioResult, Standing, Verdict,
     excerpt::Excerpts,
     finding::{Finding, Severity},
     redaction::redact_finding,
@@ -16,60 +17,102 @@ use redis_conformance_verdicts::{
 };
 use std::collections::BTreeMap;
 
-/// Whether an error kept all events of a Redis from running, so that the run could neither confirm
-/// nor refute the other findings of `check` about it.
-pub fn is_stopped_by_error(verdict: &Verdict, subject: &Subject) -> bool {
-    let scenarios = verdict.scenarios.iter().filter(|it| it.system == subject.system.name);
-    let has_error = scenarios
-        .clone()
-        .flat_map(ScenarioResult::findings)
-        .any(|it| it.severity == Severity::Error);
-    let reached = reached_redis(scenarios);
-    has_error && (reached.is_empty() || reached.values().any(|is_reached| !is_reached))
+/// What a run has tested, which decides what it takes over from `check`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RunScope {
+    /// All scenarios of a system's features.
+    AllScenarios,
+    /// Only some of them. The errors of `check` become warnings, because the exit code of such a
+    /// run is about the selected scenarios.
+    SomeScenarios,
+    /// Only events, as in `verify PATH`. They confirm or refute most findings of `check`.
+    Events,
 }
 
-/// Returns each Redis of the table of events, and whether any event has hit it.
-fn reached_redis<'s>(
-    scenarios: impl IntoIterator<Item = &'s ScenarioResult>,
-) -> BTreeMap<&'s str, bool> {
-    let mut reached = BTreeMap::new();
-    for row in scenarios.into_iter().filter_map(|scenario| scenario.survival.as_ref()) {
-        let never_ran = row.fate == Fate::NeverStarts && row.acknowledged == 0;
-        *reached.entry(row.redis.as_str()).or_default() |= row.fate != Fate::NotTried && !never_ran;
+/// How far the events of a run got.
+struct EventReach<'s> {
+    has_error: bool,
+    /// For each Redis of the table of events, whether an event has hit it in a healthy deployment.
+    is_reached: BTreeMap<&'s str, bool>,
+}
+
+impl<'s> EventReach<'s> {
+    fn of(scenarios: &[&'s ScenarioResult]) -> Self {
+        let mut is_reached = BTreeMap::new();
+        let mut unhealthy = Vec::new();
+        for scenario in scenarios {
+            let Some(row) = &scenario.survival else { continue };
+            let never_ran = row.fate == Fate::NeverStarts && row.acknowledged == 0;
+            *is_reached.entry(row.redis.as_str()).or_default() |=
+                row.fate != Fate::NotTried && !never_ran;
+
+            // Most events also run on an unhealthy deployment. A failover fails before its fault.
+            let is_failover =
+                row.event.traits().master_fault.is_some() && !row.details.only_workers;
+            let is_violated = scenario.outcome.standing() == Standing::Violated;
+            if is_failover && is_violated && row.fate == Fate::NotTried {
+                unhealthy.push((row.redis.as_str(), false));
+            }
+        }
+        is_reached.extend(unhealthy);
+
+        let mut findings = scenarios.iter().flat_map(|scenario| scenario.findings());
+        Self { has_error: findings.any(|finding| finding.severity == Severity::Error), is_reached }
     }
-    reached
+
+    /// Whether an error kept the events from testing some Redis.
+    fn is_stopped_by_error(&self) -> bool {
+        self.has_error && (self.is_reached.is_empty() || self.is_reached.values().any(|it| !it))
+    }
+
+    /// Whether the events could neither confirm nor refute this finding of `check`.
+    fn cannot_decide(&self, finding: &Finding, roles: &Roles) -> bool {
+        // No event connects from another machine.
+        if rules::category(&finding.id) == Category::OpenPort {
+            return true;
+        }
+
+        let has_reached_none = !self.is_reached.values().any(|is_reached| *is_reached);
+        let concerns_unreached = rules::concerned_redis(roles, finding).any(|redis| {
+            self.is_reached.get(redis.server.id.workload.to_string().as_str()) == Some(&false)
+        });
+        self.has_error && (has_reached_none || concerns_unreached)
+    }
 }
 
 /// Adds the subject's findings that none of its scenarios reports to the verdict.
-///
-/// `is_whole_run` is false if only some scenarios were selected. The errors of `check` then become
-/// warnings, because the exit code of such a run is about the selected scenarios.
 pub async fn add_other_findings(
     verdict: &mut Verdict,
     subject: &Subject,
     redactor: &Redactor,
-    is_whole_run: bool,
+    scope: RunScope,
 ) {
     let Ok(manifests) = subject.manifests().await else { return };
     let system = &subject.system.name;
     let scenarios: Vec<&ScenarioResult> =
         verdict.scenarios.iter().filter(|scenario| scenario.system == *system).collect();
+    let reach = (scope == RunScope::Events).then(|| EventReach::of(&scenarios));
 
     let mut reported: Vec<Finding> =
         scenarios.iter().flat_map(|scenario| scenario.findings()).collect();
-    let start_errors = unreported_start_errors(subject, &scenarios, &reported, redactor);
+    let mut start_errors = Vec::new();
+    if reach.as_ref().is_none_or(EventReach::is_stopped_by_error) {
+        start_errors = unreported_start_errors(subject, &scenarios, &reported, redactor);
+    }
     reported.extend(start_errors.iter().cloned());
 
+    let comes_from_guarantee =
+        |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
     let mut predictions =
-        unreported_predictions(subject, &manifests, &scenarios, &reported, redactor).await;
-    let reached = reached_redis(scenarios.iter().copied());
-    let has_only_events = scenarios.iter().all(|scenario| scenario.survival.is_some());
-    if has_only_events && reached.values().any(|is_reached| *is_reached) {
-        predictions.retain(|finding| reached.get(finding.subject.as_str()) == Some(&false));
+        not_yet_reported(subject.predictions().await, &reported, comes_from_guarantee);
+    let roles = Roles::of(&manifests);
+    if let Some(reach) = &reach {
+        predictions.retain(|finding| reach.cannot_decide(finding, &roles));
     }
+    fit_to_subject(&mut predictions, subject, &manifests, &roles, redactor).await;
     for finding in &mut predictions {
         finding.accepted = reason_for_acceptance(subject, finding);
-        if finding.accepted.is_some() || !is_whole_run {
+        if finding.accepted.is_some() || scope == RunScope::SomeScenarios {
             finding.severity = Severity::Warning;
         }
     }
@@ -115,25 +158,20 @@ fn unreported_start_errors(
     unreported
 }
 
-/// Returns the findings of `check` that the run has not reported. If the manifests come from Helm
-/// releases, the findings point at the chart values.
-async fn unreported_predictions(
+/// Drops the findings of `check` that contradict what the scenarios have shown of the use of Redis.
+/// If the manifests come from Helm releases, points the others at the chart values.
+async fn fit_to_subject(
+    findings: &mut Vec<Finding>,
     subject: &Subject,
     manifests: &ManifestSet,
-    scenarios: &[&ScenarioResult],
-    reported: &[Finding],
+    roles: &Roles,
     redactor: &Redactor,
-) -> Vec<Finding> {
+) {
     let index = ObjectIndex::new(manifests);
-    let roles = Roles::of(manifests);
     let applications = subject.applications().await;
     manifests.register_secrets(redactor);
     applications.register_secrets(redactor);
 
-    let comes_from_guarantee =
-        |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
-    let mut findings =
-        not_yet_reported(subject.predictions().await, reported, comes_from_guarantee);
     // With several Redis, the scenarios may be about another one than the finding.
     if roles.redis.len() == 1 {
         findings.retain(|finding| !subject.shown_use.contradicts(finding));
@@ -141,15 +179,14 @@ async fn unreported_predictions(
 
     if let Some(releases) = subject.releases() {
         Box::pin(rules::point_predictions_at_values(
-            &mut findings,
-            (&index, &roles),
+            findings,
+            (&index, roles),
             |redis| subject.config.usage(&applications, redis),
             releases,
             redactor,
         ))
         .await;
     }
-    findings
 }
 
 /// Returns the reason for which the config file accepts the finding, if it does.
