@@ -138,3 +138,51 @@ fn workers_that_did_not_run_are_mentioned_once(
         Repository::of(&[("compose.yaml", &compose)]).run("verify . --event container-killed");
     assert_eq!(answer.output.matches("--run-applications").count(), mentions, "{}", answer.output);
 }
+
+#[test]
+fn a_root_image_that_must_not_run_as_root_gets_its_line_and_a_fix() {
+    let pod = "apiVersion: v1
+kind: Pod
+metadata: {name: jobs}
+spec:
+  securityContext:
+    runAsNonRoot: true
+  containers: [{name: redis, image: 'redis:7'}]
+";
+    let repository = Repository::of(&[("pod.yaml", pod)]);
+    let verify = "verify . --event container-killed";
+    repository.run(verify).is(1, &["pod.yaml:6:", "numeric `runAsUser`", "999"]);
+
+    repository.write(&[("pod.yaml", &pod.replace("true", "true\n    runAsUser: 999"))]);
+    repository.run(verify).passes();
+}
+
+#[test]
+fn a_master_that_has_a_claim_is_not_told_to_get_one() {
+    let manifests = "
+{apiVersion: v1, kind: Service, metadata: {name: jobs}, spec: {selector: {app: jobs}, ports: [{port: 6379}]}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: jobs}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: copy}, spec: {containers: [{name: redis, image: 'redis:7', args: [--replicaof, jobs, '6379']}]}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: jobs}
+spec:
+  selector: {matchLabels: {app: jobs}}
+  template:
+    metadata: {labels: {app: jobs}}
+    spec:
+      containers:
+        - name: redis
+          image: redis:7
+          args: [--repl-diskless-sync-delay, '0']
+          readinessProbe: {tcpSocket: {port: 6379}, periodSeconds: 1}
+          volumeMounts: [{name: data, mountPath: /data}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: jobs}}]
+";
+    let answer = Repository::of(&[("redis.yaml", manifests)]).run("verify . --event rollout");
+    answer.is(1, &["the new pod starts before the old one has saved; so the master restarted"]);
+    assert!(!answer.output.contains("Give the master persistent data"), "{}", answer.output);
+}

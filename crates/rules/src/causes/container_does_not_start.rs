@@ -27,12 +27,23 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
+/// Part of the kubelet's error if the user of an image is root, or has no number.
+const KUBELET_REFUSES_USER: &str = "has runAsNonRoot and image";
+
 /// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash])?;
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
 
     let explanation = context.explain(&crash.text).at(crash.place.clone());
+    if crash.text.contains(KUBELET_REFUSES_USER) {
+        // The error may also be that of a sidecar or an init container.
+        let is_server = crash.text.contains(&format!("container: {})", crash.container));
+        let place = context.place_of_field("securityContext/runAsNonRoot").filter(|_| is_server);
+        let fix = "Give this container a numeric `runAsUser` that is not root. The official images \
+                   of Redis and Valkey have the user 999.";
+        return Some(explanation.at(place).fix(fix));
+    }
     Some(Explanation { fix: advise(context, &crash.text), ..explanation })
 }
 

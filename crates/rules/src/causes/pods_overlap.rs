@@ -36,20 +36,23 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
-/// Explains lost writes of a Redis without replicas, if its old and its new pod overlapped.
+/// Explains lost writes of a Redis that no replica can replace, if its old and its new pod
+/// overlapped.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard_with_lost_writes()?;
     let old_master = context.affected_member()?;
     let event = context.observation.event?;
     let before = &context.observation.before.view;
-    if before.replicas().next().is_some() {
+    let has_replicas = before.replicas().next().is_some();
+    if has_replicas && context.observation.can_promote() {
         return None;
     }
 
     let save_line = context.log_before_event().and_then(logs::final_save);
     let start_line = context.log_after_event().and_then(|log| log.find(Logged::Initialized));
-    let ran_together =
-        context.views_since_event().any(|view| has_old_and_new_pod(view, before, old_master));
+    // With replicas, a new pod may be one of them. Then only the logs show an overlap.
+    let ran_together = !has_replicas
+        && context.views_since_event().any(|view| has_old_and_new_pod(view, before, old_master));
     let started_before_save = match (start_line, save_line) {
         (Some(start_line), Some(save_line)) => logs::in_order(start_line, save_line),
         _ => ran_together && event.spec().graceful,
@@ -58,7 +61,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let overlapped = ran_together || started_before_save;
     // `LostInFlight` means that only writes made during the event are missing.
     let (why, strategy_hint) = match context.symptom.kind {
-        SymptomKind::LostInFlight { two_masters, .. } if two_masters || overlapped => {
+        SymptomKind::LostInFlight { two_masters, .. }
+            if overlapped || (two_masters && !has_replicas) =>
+        {
             ("the new pod starts while the old one still takes writes", "")
         }
         SymptomKind::Lost { .. } if started_before_save && !shard.persistence.append_only => {
