@@ -23,7 +23,14 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
             "MCP servers and their databases",
             &["mcp/steps/databases.rs", "mcp/steps/tables.rs", "mcp/steps/template.rs"],
         ),
-        ("Tenants of MCP servers", &["mcp/steps/tenants/"]),
+        (
+            "Tenants of MCP servers",
+            &[
+                "clients have written tenants to databases 0, 1 and 2",
+                "tenants keep registering",
+                "mcp/steps/tenants/",
+            ],
+        ),
     ],
     servers: &[MCP_SERVER, OBJECT_STORE],
     backend_images: &[DATABASE_IMAGE],
