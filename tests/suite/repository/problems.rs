@@ -186,3 +186,36 @@ spec:
     answer.is(1, &["the new pod starts before the old one has saved; so the master restarted"]);
     assert!(!answer.output.contains("Give the master persistent data"), "{}", answer.output);
 }
+
+#[test]
+fn the_name_of_a_workload_is_not_taken_for_the_value_of_a_chart() {
+    let template = "apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ if .Values.short }}redis{{ else }}redis-jobs{{ end }}
+spec:
+  selector: {matchLabels: {app: jobs}}
+  template:
+    metadata: {labels: {app: jobs}}
+    spec:
+      containers:
+        - name: server
+          image: '{{ .Values.image }}:7'
+          args: [--appendonly, 'yes']
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+";
+    let repository = Repository::of(&[
+        ("jobs/Chart.yaml", "{apiVersion: v2, name: jobs, version: 1.0.0}"),
+        ("jobs/templates/redis.yaml", template),
+        ("jobs/values.yaml", "image: redis\nshort: false\n"),
+    ]);
+    repository.commit();
+    repository.write(&[("jobs/values.yaml", "image: redis\nshort: true\n")]);
+    repository.commit();
+
+    let answer = repository.run("gate --base HEAD~ --event upgrade");
+    answer.is(1, &["error[volume-replaced]", "--> jobs/values.yaml:2:1", "the value `short`"]);
+}

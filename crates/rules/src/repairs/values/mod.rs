@@ -156,6 +156,10 @@ fn trace_line(
     {
         *place = line;
     }
+    // An object is mostly named after its release. `redis` then equals the image only by chance.
+    if line_text == object.name() {
+        return None;
+    }
     values.source_of(&line_text)
 }
 
