@@ -1,34 +1,28 @@
-//! A test that generates the reference pages of the built-in Gherkin steps, and checks that they
-//! are current. One page has the general steps, and the other has the further steps that suit any
-//! deployment. The steps of built-in systems and the aliases are only in `steps --all`.
+//! A test that generates the reference page of the general Gherkin steps, and checks that it is
+//! current. The page names only the topics of the other steps.
 
 use super::assert_current;
 use crate::cli::steps::{self, ListedStep};
 use redis_conformance_systems::BUILT_INS;
 use std::fmt::Write as _;
 
-const SOURCE: &str = "the steps and their comments";
-
-const GENERAL_PAGE_INTRO: &str = "# Steps
+const INTRO: &str = "# Steps
 
 These steps work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why \
-                       they cannot. The [recipes](../guarantees/recipes.md) show them in use. \
-                       [More steps](more-steps.md) has those for runbooks, backups, TLS, network \
-                       policies, claims, nodes and Sentinels, and `redis-conformance steps WORD` \
-                       searches all.
+                     they cannot. The [recipes](../guarantees/recipes.md) show them in use. The \
+                     program lists [more steps](#more-steps).
 
 A word in braces is a [parameter](#parameters). `And` repeats the keyword before it. A text below \
-                       a step stands between two lines with `\"\"\"`.
+                     a step stands between two lines with `\"\"\"`.
 ";
 
-const SPECIAL_PAGE_INTRO: &str = "# More steps
+const MORE_STEPS_INTRO: &str = "
+## More steps
 
-Your features can use each of these beside the [general steps](steps.md), with the same \
-                       [parameters](steps.md#parameters). Many need a certain deployment, such as \
-                       one with Sentinels. `redis-conformance steps --all` also lists the steps \
-                       that need the applications of a [built-in \
-                       system](../guarantees/built-in-systems.md): MCP servers, job queues and \
-                       caches.
+`redis-conformance steps WORD` searches the text and the topic of every step, as in `steps \
+                                runbook`. `steps --all` lists every step, including the steps of \
+                                the [built-in systems](../guarantees/built-in-systems.md). Your \
+                                features can also use the steps of these topics:
 
 ";
 
@@ -43,24 +37,14 @@ const FREE_PARAMETERS: &str = "\
 ";
 
 #[test]
-fn the_pages_of_steps_are_current() {
-    let mut built_in_steps = steps::built_in();
-    built_in_steps.retain(|step| is_in_manual(step.topic));
+fn the_page_of_steps_is_current() {
     let (general, special): (Vec<ListedStep>, Vec<ListedStep>) =
-        built_in_steps.iter().cloned().partition(|step| step.is_general);
-    assert_current(
-        "steps",
-        SOURCE,
-        &format!("{GENERAL_PAGE_INTRO}{}{}", sections(&general), parameters(&built_in_steps)),
-    );
-    assert_current(
-        "more-steps",
-        SOURCE,
-        &format!("{SPECIAL_PAGE_INTRO}{}{}", contents(&special), sections(&special)),
-    );
+        steps::built_in().into_iter().partition(|step| step.is_general);
+    let page = [INTRO, &sections(&general), &parameters(&general), &more_steps(&special)].concat();
+    assert_current("steps", "the steps and their comments", &page);
 }
 
-fn is_in_manual(topic: &str) -> bool {
+fn suits_any_system(topic: &str) -> bool {
     let mut system_topics = BUILT_INS.systems().flat_map(|system| system.topics);
     topic != "Aliases" && system_topics.all(|(title, _)| *title != topic)
 }
@@ -69,12 +53,11 @@ fn by_topic(steps: &[ListedStep]) -> impl Iterator<Item = &[ListedStep]> {
     steps.chunk_by(|one, other| one.topic == other.topic)
 }
 
-/// Formats the table of contents, with a link for each topic.
-fn contents(steps: &[ListedStep]) -> String {
-    let mut text = String::new();
-    for topic in by_topic(steps).map(|steps| steps[0].topic) {
-        let anchor = topic.to_lowercase().replace([',', ':', '`'], "").replace(' ', "-");
-        let _ = writeln!(text, "- [{topic}](#{anchor})");
+fn more_steps(steps: &[ListedStep]) -> String {
+    let mut text = String::from(MORE_STEPS_INTRO);
+    let topics = by_topic(steps).map(|steps| steps[0].topic);
+    for topic in topics.filter(|topic| suits_any_system(topic)) {
+        let _ = writeln!(text, "* {topic}");
     }
     text
 }
