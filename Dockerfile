@@ -7,7 +7,7 @@
 #   docker build --tag redis-conformance .
 #
 # `--build-context program=DIR` takes the program from DIR instead. It must be built for the glibc of Debian 13 or older.
-FROM rust:1.95-trixie AS build
+FROM rust:1.100-trixie AS build
 COPY . /source
 RUN cargo install --locked --path /source --features docker,kind,k3d --root /built
 

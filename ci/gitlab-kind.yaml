@@ -4,7 +4,7 @@
 # The runner must be privileged, as GitLab's hosted ones are: Docker runs in the job itself, not in a service beside it, so that the
 # cluster's address is that of the job.
 .with-docker:
-  image: rust:1.95-bookworm
+  image: rust:1.100-bookworm
   timeout: 90 minutes
   interruptible: true
   variables:

@@ -22,7 +22,7 @@ cache=${REDIS_CONFORMANCE_CACHE:-}
 if [[ -n $cache && -z ${CARGO_TARGET_DIR:-} ]] && mkdir -p "$cache" && exec 9>"$cache/lock" && flock -n 9; then
   export CARGO_TARGET_DIR=$cache/target
   # Cargo compares times, which say nothing between two checkouts. So our own packages are built anew, and dependencies are kept.
-  rm -rf "$CARGO_TARGET_DIR"/{.,check}/*/.fingerprint/redis-conformance-*
+  rm -rf "$CARGO_TARGET_DIR"/{.,check}/*/build/redis-conformance*
 fi
 
 log=$(mktemp)

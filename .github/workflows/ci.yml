@@ -22,8 +22,8 @@ jobs:
         with:
           persist-credentials: false
       - run: |
-          rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 check --locked --workspace --all-features --all-targets
+          rustup toolchain install 1.100 --profile minimal
+          cargo +1.100 check --locked --workspace --all-features --all-targets
   # Three machines share the guarantees, each with a cluster of its own.
   kind:
     strategy:
@@ -47,8 +47,8 @@ jobs:
           key: kind-${{ hashFiles('Cargo.lock') }}
           restore-keys: kind-
       - run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal
+          rustup default 1.100
       - run: ci/bootstrap --all
       - run: cargo test --locked --features kind --test guarantees -- --skip 'local::'
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
@@ -75,8 +75,8 @@ jobs:
           key: official-images-${{ hashFiles('Cargo.lock') }}
           restore-keys: official-images-
       - run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal
+          rustup default 1.100
       - run: ci/bootstrap --all
       - run: cargo build --package redis-conformance --locked --profile quick
       - run: ci/official-images target/quick/redis-conformance
@@ -108,8 +108,8 @@ jobs:
           key: ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock') }}
           restore-keys: ci-${{ runner.arch }}-
       - run: |
-          rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt
+          rustup default 1.100
       - run: ci/run --kind
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         if: failure()
@@ -157,8 +157,8 @@ jobs:
           key: ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock') }}
           restore-keys: ci-${{ runner.arch }}-
       - run: |
-          rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt
+          rustup default 1.100
       - if: matrix.lane == 'platforms'
         run: |
           conda create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba

@@ -29,8 +29,8 @@ jobs:
           key: redis-conformance-${{ hashFiles('Cargo.*', 'build.rs', 'src/**', 'features/**') }}
       - if: steps.program.outputs.cache-hit != 'true'
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 install --locked --path . --root ~/redis-conformance-program
+          rustup toolchain install 1.100 --profile minimal
+          cargo +1.100 install --locked --path . --root ~/redis-conformance-program
       - if: steps.program.outputs.cache-hit != 'true'
         uses: actions/cache/save@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         with:

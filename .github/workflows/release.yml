@@ -16,7 +16,7 @@ jobs:
           - { arch: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     # The runner's own glibc is too new for Debian 12 and Ubuntu 22.04.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 90
     permissions:
       contents: read
@@ -114,7 +114,7 @@ jobs:
       - env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
         run: |
-          rustup toolchain install 1.95 --profile minimal
+          rustup toolchain install 1.100 --profile minimal
           sed -i "s|^description = .*|&\nrepository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\"|" Cargo.toml crates/*/Cargo.toml
           # The job `build` has installed the packages.
-          cargo +1.95 publish --locked --allow-dirty --no-verify
+          cargo +1.100 publish --locked --allow-dirty --no-verify

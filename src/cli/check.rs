@@ -232,8 +232,7 @@ impl Checker<'_> {
             equivalent_overlays,
             ..
         } = deployment;
-        let mut wording =
-            loaded.as_ref().map(|(set, _)| Wording::of(&set.objects)).unwrap_or_default();
+        let mut wording = loaded.as_ref().map_or_default(|(set, _)| Wording::of(&set.objects));
         wording.of_compose = candidate.kind == CandidateKind::Compose;
         // Overlays that give the same Redis are checked once. If `dev` and `prod` give the same
         // one, it is not just for development.

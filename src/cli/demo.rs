@@ -321,8 +321,7 @@ impl Demo {
         html_report: Option<&Path>,
     ) -> String {
         let report_line = html_report
-            .map(|html_report| format!("Report to share: {}", nearby(html_report)))
-            .unwrap_or_default();
+            .map_or_default(|html_report| format!("Report to share: {}", nearby(html_report)));
 
         let mut remarks = vec![format!("This was {}.", run.platform())];
         remarks.extend(

@@ -48,7 +48,7 @@ impl ImageArgs {
             .map_err(anyhow::Error::from)?;
 
         let fixture_note =
-            image.fixture.map(|fixture| format!(", with fixture {fixture}")).unwrap_or_default();
+            image.fixture.map_or_default(|fixture| format!(", with fixture {fixture}"));
         let name = &archived.name;
         let file = self.output.display();
         let megabytes = archived.length.div_ceil(1_000_000);

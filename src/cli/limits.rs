@@ -140,8 +140,7 @@ fn config_entries<'c>(
     let subject = session.subjects.all.iter().find(|subject| subject.system.name == system);
     let representatives = subject.and_then(|subject| subject.representatives.get());
     let mut workloads = representatives
-        .map(|representatives| representatives.represented_workloads(redis))
-        .unwrap_or_default();
+        .map_or_default(|representatives| representatives.represented_workloads(redis));
     workloads.push(redis.to_owned());
 
     let mut entries = Vec::new();

@@ -131,7 +131,6 @@ enum CliCommand {
 ///
 /// Call it first in your own `main`, before any thread exists: the program starts itself again for
 /// parts of its work.
-#[must_use]
 pub fn main() -> ExitCode {
     // Internal subcommands run before any thread starts.
     if let Some(code) = hidden::run_internal_command() {

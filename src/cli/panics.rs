@@ -74,7 +74,7 @@ pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
 }
 
 fn report(panic: &PanicHookInfo<'_>) {
-    let location = panic.location().map(ToString::to_string).unwrap_or_default();
+    let location = panic.location().map_or_default(ToString::to_string);
     let has_user_steps = rust_steps().iter().any(|step| !is_our_source(step.location.file()));
     if has_user_steps && !is_ours(&location) {
         // The panic's message may hold a password, so it goes into the report and is not printed.

@@ -19,9 +19,7 @@ use redis_conformance_scenario::{
     selection::{ChartSettings, Selection, home::is_checkout},
 };
 use redis_conformance_systems::BUILT_INS;
-use std::{
-    collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,
-};
+use std::{collections::BTreeMap, path::PathBuf, thread::available_parallelism};
 
 /// The default of `--evidence`.
 pub(super) const DEFAULT_EVIDENCE_FOLDER: &str = ".redis-conformance/evidence";
@@ -112,7 +110,7 @@ pub(super) struct SelectionArgs {
 }
 
 /// Parses a name or path from the command line, on which `-` is standard input.
-fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
+fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, !> {
     Ok(T::from(if text == "-" { STANDARD_INPUT } else { text }))
 }
 

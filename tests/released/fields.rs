@@ -57,7 +57,7 @@ fn kind(value: &Value) -> String {
         Value::Bool(_) => "boolean".into(),
         Value::Number(_) => "number".into(),
         Value::String(_) => "string".into(),
-        Value::Array(entries) => format!("[{}]", entries.first().map(kind).unwrap_or_default()),
+        Value::Array(entries) => format!("[{}]", entries.first().map_or_default(kind)),
         Value::Object(_) => "object".into(),
     }
 }

@@ -26,7 +26,7 @@ use tokio_rustls::rustls;
 type Contents = BTreeMap<String, Vec<u8>>;
 
 fn digest(content: &[u8]) -> String {
-    let digest: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
+    let digest = hex::encode(Sha256::digest(content));
     format!("sha256:{digest}")
 }
 
@@ -393,9 +393,8 @@ fn an_ordinary_user_verifies_a_sentinel_set_with_the_image_of_a_private_registry
 fn untrusted_server() -> u16 {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
-    ));
+    let config =
+        rustls::ServerConfig::builder_with_provider(redis_conformance_base::tls::provider());
     let config = config.with_safe_default_protocol_versions().expect("TLS").with_no_client_auth();
     let config =
         Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));

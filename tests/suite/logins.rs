@@ -156,7 +156,10 @@ fn commands_are_renamed_or_disabled(#[case] config: &str) {
 #[test]
 fn an_unknown_password_is_not_tried_until_the_config_file_has_it() {
     let manifests = manifests(
-        &format!("user default off ~* +@all\nuser app on #{:x} ~* +@all", Sha256::digest(PASSWORD)),
+        &format!(
+            "user default off ~* +@all\nuser app on #{} ~* +@all",
+            hex::encode(Sha256::digest(PASSWORD))
+        ),
         &json!({}),
         "true",
     );

@@ -12,9 +12,7 @@ use std::{
     sync::{Arc, Mutex},
     thread,
 };
-use tokio_rustls::rustls::{
-    ServerConfig, ServerConnection, StreamOwned, crypto::ring, pki_types::PrivateKeyDer,
-};
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
 
 const TOKEN: &str = "a-token-of-the-hub";
 /// Where blobs are served, without a token.
@@ -44,7 +42,7 @@ impl Hub {
         let own =
             rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
         let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-        let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let tls = ServerConfig::builder_with_provider(redis_conformance_base::tls::provider());
         let tls = tls.with_safe_default_protocol_versions().expect("TLS").with_no_client_auth();
         let tls =
             Arc::new(tls.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));

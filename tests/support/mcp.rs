@@ -9,7 +9,7 @@ use std::{
 /// The answer's head, and the last message of its body.
 pub(crate) fn post(port: u16, session: Option<&str>, body: &str) -> (String, Value) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("a connection");
-    let session = session.map(|id| format!("Mcp-Session-Id: {id}\r\n")).unwrap_or_default();
+    let session = session.map_or_default(|id| format!("Mcp-Session-Id: {id}\r\n"));
     let head = "POST /mcp HTTP/1.0\r\nHost: x\r\nContent-Type: application/json\r\nAccept: application/json, text/event-stream";
     write!(stream, "{head}\r\n{session}Content-Length: {}\r\n\r\n{body}", body.len())
         .expect("sent");

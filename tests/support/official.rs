@@ -46,8 +46,7 @@ pub(crate) fn redis() -> (Value, Vec<u8>) {
     // The layer is the first file.
     let mut entries = archive.entries().expect("entries").map(|entry| entry.expect("an entry"));
     entries.find(|entry| entry.size() > 0).expect("a layer").read_to_end(&mut layer).expect("read");
-    let rootfs =
-        json!({ "type": "layers", "diff_ids": [format!("sha256:{:x}", Sha256::digest(&layer))] });
+    let rootfs = json!({ "type": "layers", "diff_ids": [format!("sha256:{}", hex::encode(Sha256::digest(&layer)))] });
     let config = json!({ "rootfs": rootfs, "config": {
         "Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["redis-server"], "Env": ["PATH=/usr/local/bin:/bin"],
         "WorkingDir": "/data", "Volumes": { "/data": {} },

@@ -13,7 +13,7 @@ pub(crate) fn outcomes(report: &Value) -> BTreeMap<String, Vec<(String, String)>
         .flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"))
     {
         let text = |field: &str| scenario[field].as_str().unwrap_or_default().to_owned();
-        let lacks = scenario.get("capability").map(Value::to_string).unwrap_or_default();
+        let lacks = scenario.get("capability").map_or_default(Value::to_string);
         outcomes.entry(text("guarantee")).or_default().push((
             text("outcome"),
             format!("{} {}{}{}", text("scenario"), text("message"), text("reason"), lacks),

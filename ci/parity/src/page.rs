@@ -178,7 +178,7 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
             pair.outcomes()[1]
         );
     }
-    let other = reports.first().map(|[_, other]| other.target.to_string()).unwrap_or_default();
+    let other = reports.first().map_or_default(|[_, other]| other.target.to_string());
     for (pair, lacking) in comparison.only_here() {
         let _ = writeln!(
             text,

@@ -297,7 +297,7 @@ fn absolute_path(path: &Path, root: &BaseFolder) -> PathBuf {
 }
 
 fn hash(script: &str) -> String {
-    format!("{:x}", Sha256::digest(script))
+    hex::encode(Sha256::digest(script))
 }
 
 /// The variables of this process that the text names.

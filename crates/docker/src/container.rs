@@ -30,7 +30,10 @@ use testcontainers::{
         errors::Error as BollardError,
         exec::{StartExecOptions, StartExecResults},
         models::ExecConfig,
-        query_parameters::{DownloadFromContainerOptionsBuilder, UploadToContainerOptionsBuilder},
+        query_parameters::{
+            DownloadFromContainerOptionsBuilder, ExportImagesOptions, InspectImageOptions,
+            UploadToContainerOptionsBuilder,
+        },
     },
     runners::AsyncRunner as _,
 };
@@ -159,7 +162,7 @@ impl DockerContainer {
 
         let export_failed = |error| DockerError::from_request("to give its images", error);
         let mut archive = tempfile::tempfile().map_err(DockerError::Here)?;
-        let mut stream = self.docker.export_images(&available);
+        let mut stream = self.docker.export_images(&available, None::<ExportImagesOptions>);
         while let Some(bytes) = stream.try_next().await.map_err(export_failed)? {
             archive.write_all(&bytes).map_err(DockerError::Here)?;
         }
@@ -169,7 +172,7 @@ impl DockerContainer {
     /// Whether Docker has the real image. A stand-in, which was built under the same name from
     /// programs of this machine, does not count.
     async fn has_original_image(&self, name: &str) -> Result<bool, DockerError> {
-        let image = match self.docker.inspect_image(name).await {
+        let image = match self.docker.inspect_image(name, None::<InspectImageOptions>).await {
             Ok(image) => image,
             // Docker does not have the image. The command will pull it from its registry.
             Err(BollardError::DockerResponseServerError { status_code: 400 | 404, .. }) => {

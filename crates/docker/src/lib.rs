@@ -160,8 +160,11 @@ fn image_name() -> String {
 /// Connects to Docker and checks that it answers.
 async fn connect() -> Result<Docker, DockerError> {
     redis_conformance_base::tls::ensure_default_provider();
-    let docker =
-        docker_client_instance().await.map_err(|error| DockerError::unreachable(&error))?;
+    // The client asks Docker for its version, and would wait two minutes for the answer.
+    let docker = tokio::time::timeout(PING_TIMEOUT, docker_client_instance())
+        .await
+        .map_err(|elapsed| DockerError::unreachable(&elapsed))?
+        .map_err(|error| DockerError::unreachable(&error))?;
 
     let ping_client = docker.clone().with_timeout(PING_TIMEOUT);
     ping_client.ping().await.map_err(|error| DockerError::unreachable(&error))?;

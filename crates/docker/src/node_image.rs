@@ -14,7 +14,9 @@ use std::{
     time::Duration,
 };
 use testcontainers::bollard::{
-    Docker, errors::Error as BollardError, query_parameters::RemoveImageOptionsBuilder,
+    Docker,
+    errors::Error as BollardError,
+    query_parameters::{InspectImageOptions, RemoveImageOptionsBuilder},
 };
 
 /// How long to wait for another run that holds the lock on the image.
@@ -66,7 +68,7 @@ impl NodeImage {
 }
 
 async fn exists(docker: &Docker, name: &str) -> Result<bool, DockerError> {
-    match docker.inspect_image(name).await {
+    match docker.inspect_image(name, None::<InspectImageOptions>).await {
         Ok(_) => Ok(true),
         Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => Ok(false),
         Err(other) => Err(DockerError::from_request("to look for the image", other)),

@@ -275,7 +275,7 @@ impl Programs {
     #[must_use]
     pub fn fetched(&self, image: &str) -> Option<Result<String, String>> {
         let outcome = match self.pull_result(image)? {
-            Ok(pulled) => Ok(pulled.unpacked.as_ref().map(Unpacked::origin).unwrap_or_default()),
+            Ok(pulled) => Ok(pulled.unpacked.as_ref().map_or_default(Unpacked::origin)),
             Err(failure) => Err(failure.reason),
         };
         Some(outcome)
@@ -355,7 +355,7 @@ impl Programs {
         let reference = ImageRef::parse(image);
         let is_configured = self.configured_for(&reference).is_some();
         let pull_failed = pull_error.is_some();
-        let reason_suffix = pull_error.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let reason_suffix = pull_error.map_or_default(|reason| format!(": {reason}"));
 
         // A shell or HAProxy that the user has configured is the user's choice, and needs no
         // remark.

@@ -155,5 +155,5 @@ fn to_kinds(client: &Client, resources: Vec<(ApiResource, ApiCapabilities)>) -> 
 
 /// Returns `apps` for `apps/v1`, and an empty string for the core group.
 fn api_group(api_version: &str) -> String {
-    api_version.parse::<GroupVersion>().map(|parsed| parsed.group).unwrap_or_default()
+    api_version.parse::<GroupVersion>().map_or_default(|parsed| parsed.group)
 }

@@ -19,7 +19,7 @@ impl ClusterScenario {
 
         // All nodes run the same image, so it is enough to check one.
         let nodes = self.list("Node", None).await?;
-        let name = nodes.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();
+        let name = nodes.first().map_or_default(|node| json::text(node, "/metadata/name"));
         if !docker_nodes.has_nftables(name).await? {
             let reason = "its nodes have no nft, as those of older versions of kind and k3s";
             return Ok(Err(reason.into()));

@@ -17,7 +17,7 @@ impl PullSecrets {
     /// Adds the Secrets that the workloads and ServiceAccounts among the objects name.
     pub(super) fn add(&mut self, objects: &[Object]) {
         for user in objects {
-            let spec = Workload::of(user).map(|workload| workload.pod_spec()).unwrap_or_default();
+            let spec = Workload::of(user).map_or_default(|workload| workload.pod_spec());
             for (_, reference) in user.items_at(&format!("{spec}/imagePullSecrets")) {
                 let name = json::text(reference, "/name");
                 let secret = objects.iter().find(|object| {

@@ -3,6 +3,7 @@
 //! renamed at the end, so the cache never has a partial blob.
 
 use super::{digest::Digest, lock, manifest::Descriptor};
+use digest_io::IoWrapper;
 use sha2::{Digest as _, Sha256};
 use std::{
     fs::{self, File},
@@ -59,8 +60,8 @@ impl Blobs<'_> {
     /// trust, because a cache may have been restored from an archive.
     pub(super) fn is_intact(&self, digest: &Digest) -> bool {
         let Ok(mut file) = File::open(self.path(digest)) else { return false };
-        let mut hasher = Sha256::new();
-        io::copy(&mut file, &mut hasher).is_ok() && Digest::from_hasher(hasher) == *digest
+        let mut hasher = IoWrapper(Sha256::new());
+        io::copy(&mut file, &mut hasher).is_ok() && Digest::from_hasher(hasher.0) == *digest
     }
 
     /// Removes the damaged ones of `blobs`, so that they are pulled again. Returns whether all were

@@ -31,7 +31,7 @@ impl Digest {
 
     /// Returns the digest of all bytes that were written to `hasher`.
     pub(super) fn from_hasher(hasher: Sha256) -> Self {
-        Self(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
+        Self(hex::encode(hasher.finalize()))
     }
 
     /// Returns the digits without `sha256:`. They are safe to use as a file name.

@@ -134,7 +134,7 @@ pub enum ImageError {
     /// The registry responds with any other error status.
     #[error(
         "{host} answers {reference} with status {status}{}; {}",
-        code.as_deref().map(|code| format!(" ({code})")).unwrap_or_default(),
+        code.as_deref().map_or_default(|code| format!(" ({code})")),
         if *status < 500 { "check the registry's address" } else { "try again later" }
     )]
     Status {

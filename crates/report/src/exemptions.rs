@@ -2,7 +2,7 @@
 //! terminal and for HTML.
 
 use super::style::{Paint, Style, strip_control_chars};
-use maud::Markup;
+use maud::Html;
 use redis_conformance_plan::config_file::Exemption;
 
 const TITLE: &str = "Not tested: exempt";
@@ -22,7 +22,7 @@ pub(super) fn text(exemptions: &[Exemption], style: &Style) -> String {
     format!("\n{}\n{}\n", style.paint(Paint::Strong, TITLE), lines.join("\n"))
 }
 
-pub(super) fn html(exemptions: &[Exemption]) -> Markup {
+pub(super) fn html(exemptions: &[Exemption]) -> Html {
     maud::html! {
         @if !exemptions.is_empty() {
             section {

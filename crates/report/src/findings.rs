@@ -447,7 +447,7 @@ fn fingerprint(annotation: &CiAnnotation) -> String {
 
     let key =
         format!("{}\n{}\n{}", annotation.rule, nearby(&annotation.place.file), annotation.identity);
-    format!("{:x}", Sha256::digest(key))[..HEX_DIGITS].to_owned()
+    hex::encode(Sha256::digest(key))[..HEX_DIGITS].to_owned()
 }
 
 /// Returns a path as a percent-encoded URI.

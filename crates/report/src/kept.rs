@@ -81,7 +81,7 @@ pub fn staying_text(kept: &KeptScenarios, style: &Style) -> String {
         );
     }
 
-    let kill_hint = pid.map(|pid| format!(", or kill -TERM {pid}")).unwrap_or_default();
+    let kill_hint = pid.map_or_default(|pid| format!(", or kill -TERM {pid}"));
     let how_to_end = format!(
         "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill_hint}; the \
          exit code stays."

@@ -4,7 +4,7 @@
 //! the status that the run computes, by what else the scenarios observed.
 
 use super::style::Paint;
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_verdicts::{
     ScenarioResult, Standing,
     survival::{Fate, Survival},
@@ -126,7 +126,7 @@ impl OutcomeMark {
 
     /// Renders the symbol in a coloured circle. Screen readers skip it, so its word must stand
     /// beside it.
-    pub(super) fn sign(self) -> Markup {
+    pub(super) fn sign(self) -> Html {
         let (symbol, _colour) = self.symbol();
         html! { span class={ "sign " (self.class()) } aria-hidden="true" { (symbol) } }
     }

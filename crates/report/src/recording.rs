@@ -1,7 +1,7 @@
 //! Records terminal output, both as an asciinema cast and as an SVG image of the final screen.
 
 use super::Style;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use std::{
     io::{self, Write},
@@ -109,7 +109,7 @@ fn picture(lines: &[String]) -> String {
 }
 
 /// Splits a line at its ANSI colour codes, and returns a coloured `tspan` for each part.
-fn coloured_spans(line: &str) -> Vec<Markup> {
+fn coloured_spans(line: &str) -> Vec<Html> {
     let mut parts = Vec::new();
     for (index, part) in line.split("\x1b[").enumerate() {
         // The text before the first escape sequence has no colour, which is code 0.

@@ -306,8 +306,7 @@ pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Sty
     let reason = survival
         .reason
         .as_ref()
-        .map(|reason| format!(": {}", strip_control_chars(reason)))
-        .unwrap_or_default();
+        .map_or_default(|reason| format!(": {}", strip_control_chars(reason)));
     let wording = &survival.details.wording;
     let event = survival.event.words_in(wording.words());
     let words = wording.with_written_names(&(result_text(survival, standing) + &reason));

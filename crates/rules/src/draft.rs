@@ -143,7 +143,7 @@ impl FindingDraft {
 
 /// Joins a cause and the line that it quotes into a sentence.
 fn sentence(why: &str, quote: Option<&str>) -> String {
-    let quote = quote.map(|quote| format!(" (\"{quote}\")")).unwrap_or_default();
+    let quote = quote.map_or_default(|quote| format!(" (\"{quote}\")"));
     let mut text = format!("{}{quote}", why.trim_end_matches('.'));
     if !text.ends_with('?') {
         text.push('.');

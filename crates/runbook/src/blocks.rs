@@ -303,7 +303,7 @@ impl Row {
     /// Returns the cell in this column, or an empty string if the row is too short.
     #[must_use]
     pub fn cell(&self, column: usize) -> &str {
-        self.cells.get(column).map(String::as_str).unwrap_or_default()
+        self.cells.get(column).map_or_default(String::as_str)
     }
 }
 

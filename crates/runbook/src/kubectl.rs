@@ -44,7 +44,6 @@ fn program_name() -> String {
 }
 
 /// Forwards this process's command line to the harness, and returns the call's exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     match forward_call() {
         Ok(code) => ExitCode::from(code),

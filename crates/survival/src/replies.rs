@@ -17,7 +17,7 @@ pub(super) fn items(reply: &Reply) -> &[Value] {
 
 /// Converts an array of alternating names and values to a map.
 pub(super) fn pairs(items: &[Value]) -> BTreeMap<String, String> {
-    items.chunks_exact(2).filter_map(|pair| pair[0].text().zip(pair[1].text())).collect()
+    items.as_chunks().0.iter().filter_map(|[name, value]| name.text().zip(value.text())).collect()
 }
 
 /// Returns the entries of a reply to `SENTINEL MASTERS`, `SLAVES` or `SENTINELS`.

@@ -25,7 +25,6 @@ use serde_json::Value;
 use sse_stream::{Sse, SseStream};
 use std::{
     collections::{BTreeMap, HashMap},
-    convert::Infallible,
     fmt,
     io::Cursor,
     sync::Arc,
@@ -368,7 +367,7 @@ impl StreamableHttpClient for PodHttpClient {
         let content_type = header(&answer, "content-type").unwrap_or_default();
         if content_type.starts_with("text/event-stream") {
             // rmcp expects a stream of events, so the complete body becomes a stream of one chunk.
-            let body = stream::once(async { Ok::<_, Infallible>(Cursor::new(answer.body)) });
+            let body = stream::once(async { Ok::<_, !>(Cursor::new(answer.body)) });
             let events = SseStream::from_bytes_stream(Box::pin(body)).boxed();
             return Ok(StreamableHttpPostResponse::Sse(events, new_session_id));
         }

@@ -532,8 +532,7 @@ impl Verdict {
                 )
             }
             Exit::Conformant if !untested.is_empty() => {
-                let why =
-                    self.describe_doubt().map(|doubt| format!("; {doubt}")).unwrap_or_default();
+                let why = self.describe_doubt().map_or_default(|doubt| format!("; {doubt}"));
                 Ending::new(Exit::Undecided, format!("--require: not tested: {untested}{why}"))
             }
             _ => ending,

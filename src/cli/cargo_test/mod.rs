@@ -74,7 +74,6 @@ const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot sk
 ///
 /// Call it first in `main`, before any thread exists: the test program starts itself again for
 /// parts of its work.
-#[must_use]
 pub fn cargo_test(arguments: &[&str]) -> ExitCode {
     // The test program starts itself under the name `redis-conformance` to run `verify`.
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM_NAME)) {

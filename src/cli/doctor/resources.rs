@@ -137,7 +137,7 @@ fn check_postgres(programs: &Programs) -> HostCheckStatus {
     match programs.image("postgres") {
         Ok(image) => {
             let path = image.programs.values().next_back();
-            HostCheckStatus::Works(path.map(|path| path.display().to_string()).unwrap_or_default())
+            HostCheckStatus::Works(path.map_or_default(|path| path.display().to_string()))
         }
         Err(missing) => HostCheckStatus::fails(
             missing.reason,

@@ -105,7 +105,7 @@ fn has_word(path: &Path, words: &[&str]) -> bool {
 /// Returns the part of a path below the current folder. It is empty for a path elsewhere.
 fn below_current_folder(path: &Path) -> PathBuf {
     let current_folder = canonical_path(Path::new("."));
-    canonical_path(path).strip_prefix(current_folder).map(Path::to_owned).unwrap_or_default()
+    canonical_path(path).strip_prefix(current_folder).map_or_default(Path::to_owned)
 }
 
 /// A deployment that may have a Redis, but none that can run.

@@ -229,7 +229,7 @@ fn section_rules(
     let section_server = MentionedServer::in_section(document, section_index);
 
     let section = section_index.map(|index| &document.sections[index]);
-    let heading_text = section.map(|section| single_spaced(&section.heading)).unwrap_or_default();
+    let heading_text = section.map_or_default(|section| single_spaced(&section.heading));
     let text = section.map_or(&document.preamble, |section| &section.body);
     let heading_words = Words::new(&heading_text);
 

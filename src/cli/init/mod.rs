@@ -510,7 +510,7 @@ impl<'d> DiscoveredRedis<'d> {
     fn workload_file(&self) -> PathBuf {
         let server =
             self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
-        server.map(|server| canonical_path(&server.id.place.file)).unwrap_or_default()
+        server.map_or_default(|server| canonical_path(&server.id.place.file))
     }
 
     /// The paths of its deployment, and the file of its workload.

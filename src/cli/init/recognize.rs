@@ -330,8 +330,7 @@ impl RedisClaim<'_> {
         } else {
             self.statement.words.time_after(&format!("{LIMITS}|in"))
         };
-        let limit_in_name =
-            stated_time.as_ref().map(|time| format!(" within {time}")).unwrap_or_default();
+        let limit_in_name = stated_time.as_ref().map_or_default(|time| format!(" within {time}"));
         let limit_in_step = match stated_time {
             Some(time) => time.to_string(),
             None if self.topology.has_sentinels => {

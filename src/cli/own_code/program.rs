@@ -127,6 +127,10 @@ mod tests {
 
     #[rstest::rstest]
     #[case("/build/target/debug/deps/shop-1", "--profile test --target-dir /build/target")]
+    #[case(
+        "/build/target/debug/build/shop/1/out/shop-1",
+        "--profile test --target-dir /build/target"
+    )]
     #[case("/cache/release/deps/shop-1", "--profile release --target-dir /cache")]
     #[case("/cache/TRIPLE/ci/deps/shop-1", "--profile ci --target-dir /cache --target TRIPLE")]
     fn the_example_is_built_beside_the_test(#[case] test: &str, #[case] expected: &str) {

@@ -125,7 +125,6 @@ impl<S: Default + 'static> Steps<S> {
     ///
     /// # Panics
     /// If it is called twice.
-    #[must_use]
     pub fn cargo_test(self, arguments: &[&str]) -> ExitCode {
         assert!(self.register(), "a program can register its steps only once");
         cargo_test(arguments)

@@ -99,10 +99,7 @@ async fn run_built_in<W: DeploymentWorld>(world: &W, user_steps: &Collection<W>,
         );
     };
 
-    let later = world
-        .scenario()
-        .map(|scenario| later_steps(scenario, step, user_steps))
-        .unwrap_or_default();
+    let later = world.scenario().map_or_default(|scenario| later_steps(scenario, step, user_steps));
     let request = ScenarioRequest::StepBefore { step: to_parsed_step(step), later };
     if let Err(error) = deployment.send_user_request(request).await.and_then(show_notes) {
         panic!("{error}");

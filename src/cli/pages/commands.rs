@@ -148,7 +148,7 @@ fn row(option: &Arg) -> String {
 }
 
 fn text(help: Option<&impl ToString>) -> String {
-    help.map(ToString::to_string).unwrap_or_default()
+    help.map_or_default(ToString::to_string)
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn every_example_can_be_typed() {
             assert!(
                 parsed.is_ok(),
                 "{example}: {}",
-                parsed.err().map(|error| error.to_string()).unwrap_or_default()
+                parsed.err().map_or_default(|error| error.to_string())
             );
         }
     }

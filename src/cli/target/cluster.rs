@@ -190,8 +190,7 @@ impl Provider for SharedCluster {
     }
 
     fn replacements(&self) -> Vec<Replacement> {
-        let replaced_images =
-            self.cluster().map(|cluster| cluster.replaced_images()).unwrap_or_default();
+        let replaced_images = self.cluster().map_or_default(|cluster| cluster.replaced_images());
         let replacement = |image: &String| Replacement {
             image: image.clone(),
             remark: format!("{image} cannot be pulled: programs of this machine run in its place"),

@@ -497,7 +497,7 @@ impl VerifyArgs {
             0 => String::new(),
             count => format!(" and {}", plural(count, "draft")),
         };
-        let shard = self.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+        let shard = self.shard.map_or_default(|shard| format!(" of shard {shard}"));
         format!(
             "dry run: {mistakes} in {}{drafts}{shard}; nothing was tested\n",
             plural(scenarios.len(), "scenario")

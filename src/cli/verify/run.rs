@@ -180,7 +180,7 @@ impl VerifySettings<'_> {
     fn select_cases(&self, session: &RunSession) -> SelectedCases {
         let mut cases = session.wait_for(self.flags.cases(&session.subjects, &self.config));
         let of_other_shards =
-            self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
+            self.split.as_ref().map_or_default(|split| split.take_others(&mut cases));
         let shard =
             self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
         let tests =
@@ -437,9 +437,8 @@ impl<'a> Verification<'a> {
             Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
         let style = Style::of(&io::stdout(), self.settings.arguments.color);
         let format = Format::named(&flags.format);
-        let text = || {
-            format.map(|format| format.render_with(run_report, extras, &style)).unwrap_or_default()
-        };
+        let text =
+            || format.map_or_default(|format| format.render_with(run_report, extras, &style));
 
         match &flags.request {
             None => print(&text())?,

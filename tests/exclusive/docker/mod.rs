@@ -249,7 +249,10 @@ fn in_docker_clean_removes_a_container_that_no_run_holds() {
 
 #[test]
 fn a_docker_that_is_not_there_is_named_with_the_remedy() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let silent_host = format!("tcp://{}", silent.local_addr().expect("an address"));
     for (host, remedy) in [
+        (silent_host.as_str(), "deadline has elapsed"),
         ("unix:///nowhere/docker.sock", "unset it"),
         ("tcp://127.0.0.1:1", "unset it"),
         ("nonsense", "unset it"),

@@ -120,7 +120,7 @@ impl Scene {
         let text = fs::read_to_string(self.path(finding["file"].as_str().expect("a file")))
             .unwrap_or_default();
         let line = text.lines().zip(1..).find(|(_, number)| finding["line"] == *number);
-        line.map(|(line, _)| line.trim().to_owned()).unwrap_or_default()
+        line.map_or_default(|(line, _)| line.trim().to_owned())
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn package(version: &str) -> Vec<u8> {
 }
 
 fn digest(content: &[u8]) -> String {
-    format!("sha256:{:x}", Sha256::digest(content))
+    format!("sha256:{}", hex::encode(Sha256::digest(content)))
 }
 
 fn contents() -> BTreeMap<String, Vec<u8>> {

@@ -169,7 +169,7 @@ impl Registry {
 
     /// Uploads content to the address for its digest, and returns its descriptor.
     fn put(&self, address: impl Fn(&str) -> String, media_type: &str, content: &[u8]) -> Value {
-        let digest = format!("sha256:{:x}", Sha256::digest(content));
+        let digest = format!("sha256:{}", hex::encode(Sha256::digest(content)));
         let request =
             self.agent.put(address(&digest)).header("Authorization", format!("Basic {LOGIN}"));
         request.content_type(media_type).send(content).expect("the registry accepts it");

@@ -206,11 +206,11 @@ pub fn namespaces_remedy(host: &dyn Host) -> String {
 /// user namespaces, and restricts nothing.
 fn apparmor_command(program: &Path) -> String {
     let path = program.to_string_lossy();
-    // Cargo ends the name of a test program with a hash, which changes with the dependencies. So
-    // `redis-0123456789abcdef` becomes `redis-*`, and the profile fits later builds too.
+    // Cargo has a hash in the folder and the name of a test program, which changes with the
+    // dependencies. It becomes `*`, so that the profile fits later builds too.
     let is_hash = |end: &str| end.len() == 16 && end.chars().all(|digit| digit.is_ascii_hexdigit());
     let path = match path.rsplit_once('-') {
-        Some((start, end)) if is_hash(end) => format!("{start}-*"),
+        Some((_, end)) if is_hash(end) => path.replace(end, "*"),
         _ => path.into_owned(),
     };
 
@@ -246,8 +246,8 @@ mod tests {
         r#"home.ann.cargo.bin.redis.conformance "/home/ann/.cargo/bin/redis-conformance""#
     )]
     #[case(
-        "/shop/target/debug/deps/redis-0123456789abcdef",
-        r#"shop.target.debug.deps.redis "/shop/target/debug/deps/redis-*""#
+        "/shop/target/debug/build/shop/0123456789abcdef/out/redis-0123456789abcdef",
+        r#"shop.target.debug.build.shop.out.redis "/shop/target/debug/build/shop/*/out/redis-*""#
     )]
     #[case("/home/jörg/it's {a} b/rc", r#"home.j.rg.it.s.a.b.rc "/home/j*rg/it*s *a* b/rc""#)]
     #[case("/home/李明/rc", r#"home.rc "/home/*/rc""#)]

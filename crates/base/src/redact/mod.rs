@@ -435,7 +435,7 @@ fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
     forms.push(secret.escape_ascii().to_string().replace("\\'", "'").into_bytes());
 
     // Escaped for JSON once, and twice for a message that quotes another one.
-    let mut escaped = std::str::from_utf8(secret).map(ToOwned::to_owned).unwrap_or_default();
+    let mut escaped = std::str::from_utf8(secret).map_or_default(ToOwned::to_owned);
     for _ in 0..2 {
         let quoted = Value::String(escaped).to_string();
         escaped = quoted[1..quoted.len() - 1].to_owned();

@@ -443,7 +443,7 @@ impl<'a> JoinedArguments<'a> {
     ) -> Vec<PossiblePassword> {
         let text = self.text.as_str();
         let matched = groups.get_match();
-        let name = groups.name("name").map(|group| &text[group.range()]).unwrap_or_default();
+        let name = groups.name("name").map_or_default(|group| &text[group.range()]);
         // A pattern without a name, such as the one for `--requirepass`, matches only before a
         // password.
         let name_confidence = if name.is_empty() { Confidence::Strong } else { confidence(name) };

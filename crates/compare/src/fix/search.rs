@@ -404,7 +404,7 @@ impl FixSearch<'_> {
         // A fix counts as verified only if a run had observed the fault. A finding that was merely
         // predicted from the manifests disappears with any edit that looks right.
         let verified = failure.finding.basis == Basis::Observed;
-        let text = failure.finding.fix.take().map(|fix| fix.text).unwrap_or_default();
+        let text = failure.finding.fix.take().map_or_default(|fix| fix.text);
         let is_safe_for_data = migration.is_empty();
         failure.finding.fix = Some(Advice { verified, ..Advice::advice(text, is_safe_for_data) });
 

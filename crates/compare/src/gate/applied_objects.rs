@@ -53,7 +53,7 @@ impl AppliedObjects {
     pub(super) fn new(side: &mut ComparedSide<'_>, rendered: &RenderedDeployment) -> Self {
         let RenderedDeployment { subject: deployment, manifests: set } = rendered;
         let releases = deployment.releases();
-        let owned = releases.map(|releases| releases.owned.clone()).unwrap_or_default();
+        let owned = releases.map_or_default(|releases| releases.owned.clone());
 
         let mut declared = Vec::new();
         for summary in releases.into_iter().flat_map(|releases| &releases.declared) {
@@ -178,7 +178,7 @@ impl AppliedObjects {
         visited: &mut BTreeSet<ObjectKey>,
     ) -> Option<ObjectRemoval> {
         let old_owners = self.owners(old);
-        let new_owners = new.map(|new| after.owners(new)).unwrap_or_default();
+        let new_owners = new.map_or_default(|new| after.owners(new));
         if old_owners.is_empty() {
             // No release applied the object before. It is removed if it is gone, or if it was a
             // plain manifest and now comes from the chart of a release. It stays if a new release

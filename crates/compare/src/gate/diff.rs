@@ -80,7 +80,7 @@ pub(super) fn objects_in(version: &VersionCheckout, file: &Path) -> Vec<Object> 
         return Vec::new();
     }
     let Ok(text) = fs::read_to_string(version.repository_top.join(file)) else { return Vec::new() };
-    ManifestSet::parse(&text, file).map(|set| set.objects).unwrap_or_default()
+    ManifestSet::parse(&text, file).map_or_default(|set| set.objects)
 }
 
 /// Returns the files that the kustomizations and releases in these `files` include.

@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 pub(super) fn digest(value: impl Hash) -> String {
     let mut hasher = Sha256Hasher(Sha256::new());
     value.hash(&mut hasher);
-    format!("{:x}", hasher.0.finalize())
+    hex::encode(hasher.0.finalize())
 }
 
 /// Feeds the bytes that [`Hash`] produces into SHA-256.

@@ -54,9 +54,10 @@ impl ComparedSet {
 
     /// Names the edited objects that no run depends on.
     fn edits_without_effect(&self) -> Vec<String> {
-        let [old, new] = self.states.each_ref().map(|state| {
-            state.as_ref().map(|state| state.rendered.manifests.hashes()).unwrap_or_default()
-        });
+        let [old, new] = self
+            .states
+            .each_ref()
+            .map(|state| state.as_ref().map_or_default(|state| state.rendered.manifests.hashes()));
         let edited_inputs = self.edited_inputs();
         let mut tested_keys = BTreeSet::new();
         if edited_inputs.contains(&RunInput::Clients) {

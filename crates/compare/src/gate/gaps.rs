@@ -218,7 +218,7 @@ fn digest_of_files(side: &ComparedSide<'_>, files: &BTreeSet<PathBuf>) -> String
         hasher.update(content);
         hasher.update([0_u8]);
     }
-    format!("{:x}", hasher.finalize())
+    hex::encode(hasher.finalize())
 }
 
 /// Reports the gaps of the deployment or system `set_name` that differ between the versions. The

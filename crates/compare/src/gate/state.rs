@@ -178,9 +178,7 @@ impl DeploymentState {
             name: verify_name(subject, candidate, &paths),
             candidate: candidate_of_events(subject, candidate),
             paths,
-            extra_files: candidate
-                .map(|candidate| candidate.supporting_files.clone())
-                .unwrap_or_default(),
+            extra_files: candidate.map_or_default(|candidate| candidate.supporting_files.clone()),
             set_arguments: Vec::new(),
             values_file: None,
             system_flags: None,

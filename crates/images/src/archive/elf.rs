@@ -3,7 +3,7 @@
 
 use object::{
     LittleEndian as Little, ReadCache, ReadRef,
-    elf::{FileHeader64, PT_INTERP},
+    elf::{FileHeader64, PT_INTERP, SHN_UNDEF},
     pod::bytes_of,
     read::elf::{FileHeader as _, ProgramHeader as _, SectionHeader as _},
 };
@@ -56,7 +56,7 @@ impl Elf {
         let mut header = self.header;
         header.e_shoff.set(Little, 0);
         header.e_shnum.set(Little, 0);
-        header.e_shstrndx.set(Little, 0);
+        header.e_shstrndx.set(Little, SHN_UNDEF);
         bytes_of(&header).to_vec()
     }
 }

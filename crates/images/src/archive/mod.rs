@@ -290,8 +290,7 @@ impl ArchiveContents {
 /// Stores a JSON document in `files` under its digest.
 fn add_blob(files: &mut BTreeMap<String, Vec<u8>>, document: &Value) -> Blob {
     let content = document.to_string().into_bytes();
-    let blob =
-        Blob { sha256: format!("{:x}", Sha256::digest(&content)), length: content.len() as u64 };
+    let blob = Blob { sha256: hex::encode(Sha256::digest(&content)), length: content.len() as u64 };
     files.insert(blob.path(), content);
     blob
 }
@@ -416,7 +415,7 @@ impl<W: Write> DigestingWriter<W> {
     }
 
     fn finish(self) -> Blob {
-        Blob { sha256: format!("{:x}", self.hash.finalize()), length: self.length }
+        Blob { sha256: hex::encode(self.hash.finalize()), length: self.length }
     }
 }
 

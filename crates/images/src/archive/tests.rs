@@ -165,7 +165,7 @@ fn docker_and_containerd_find_the_same_image(scene: Scene) {
         .collect();
     assert_eq!(blobs.len(), 3);
     for (path, entry) in blobs {
-        assert_eq!(*path, format!("blobs/sha256/{:x}", Sha256::digest(&entry.content)));
+        assert_eq!(*path, format!("blobs/sha256/{}", hex::encode(Sha256::digest(&entry.content))));
     }
     let described = &json(&archive, "index.json")["manifests"][0];
     assert_eq!(described["annotations"]["io.containerd.image.name"], "docker.io/example/app:1.0");

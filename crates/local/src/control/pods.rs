@@ -51,8 +51,7 @@ pub(super) fn availability(pod: &Value, min_ready_seconds: i64) -> Result<bool, 
 
     let required = Duration::from_secs(u64::try_from(min_ready_seconds).unwrap_or(0));
     let ready_for = json::condition(pod, "Ready")
-        .map(|ready| clock::since(&ready["lastTransitionTime"]))
-        .unwrap_or_default();
+        .map_or_default(|ready| clock::since(&ready["lastTransitionTime"]));
     if ready_for >= required { Ok(true) } else { Err(required.saturating_sub(ready_for)) }
 }
 

@@ -133,7 +133,8 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
 pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     let stale = list_stale();
     if !stale.is_empty() {
-        run_through_keeper(&[], KeeperTask::SweepStale)?;
+        // Ignore the exit code: the result lists the directories that are gone.
+        let _ = run_through_keeper(&[], KeeperTask::SweepStale)?;
     }
     Ok(stale.into_iter().filter(|path| !path.exists()).collect())
 }
@@ -284,7 +285,7 @@ fn run_keeper(
         (Some(code), _) => Ok(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))),
         (None, Some(signal)) if !only_sweeps => {
             // The killed keeper could not clean up, so a new one does.
-            run_through_keeper(&[], KeeperTask::SweepStale)?;
+            let _ = run_through_keeper(&[], KeeperTask::SweepStale)?;
             Err(EnterError::KeeperKilled(signal))
         }
         (None, signal) => Err(EnterError::KeeperKilled(signal.unwrap_or(0))),

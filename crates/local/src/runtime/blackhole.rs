@@ -5,7 +5,7 @@
 use super::link::{io_error, open_netlink};
 use futures::TryStreamExt as _;
 use rtnetlink::{
-    Handle, IpVersion,
+    Handle,
     packet_route::{
         AddressFamily,
         rule::{RuleAction, RuleAttribute, RuleMessage},
@@ -35,9 +35,15 @@ pub(crate) fn main(senders: &[IpAddr]) -> ExitCode {
 async fn replace_rules(senders: &[IpAddr]) -> io::Result<()> {
     let handle = open_netlink()?;
     let mut rules: Vec<RuleMessage> = Vec::new();
-    for version in [IpVersion::V4, IpVersion::V6] {
-        let listed: Vec<_> =
-            handle.rule().get(version).execute().try_collect().await.map_err(io_error)?;
+    for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+        let listed: Vec<_> = handle
+            .rule()
+            .dump()
+            .match_family(family)
+            .execute()
+            .try_collect()
+            .await
+            .map_err(io_error)?;
         rules.extend(listed);
     }
 
@@ -63,16 +69,14 @@ async fn replace_rules(senders: &[IpAddr]) -> io::Result<()> {
 }
 
 async fn add_rule(handle: &Handle, rule: RuleMessage) -> io::Result<()> {
-    let mut request = handle.rule().add();
-    *request.message_mut() = rule;
-    request.execute().await.map_err(io_error)
+    handle.rule().add(rule).execute().await.map_err(io_error)
 }
 
 fn drop_rule(sender: IpAddr) -> RuleMessage {
     let mut rule = RuleMessage::default();
     (rule.header.family, rule.header.src_len) =
         if sender.is_ipv4() { (AddressFamily::Inet, 32) } else { (AddressFamily::Inet6, 128) };
-    rule.header.action = RuleAction::Blackhole;
+    rule.header.action = RuleAction::BlackHole;
     rule.attributes = vec![RuleAttribute::Priority(DROP_PRIORITY), RuleAttribute::Source(sender)];
     rule
 }

@@ -6,7 +6,8 @@
 
 use super::namespace::Namespaces;
 use rtnetlink::{
-    Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
+    Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, NeighbourMessageBuilder, RouteMessageBuilder,
+    new_connection,
     packet_route::{
         link::{InfoData, InfoVeth},
         route::RouteScope,
@@ -74,7 +75,7 @@ pub(super) fn open_netlink() -> io::Result<Handle> {
 }
 
 async fn bring_up(handle: &Handle, index: u32) -> io::Result<()> {
-    let change = LinkUnspec::new_with_index(index).up().build();
+    let change = LinkUnspec::new_with_ifindex(index).up().build();
     handle.link().change(change).execute().await.map_err(io_error)
 }
 
@@ -89,7 +90,7 @@ pub(super) async fn set_up_loopback(
         add_loopback_address(handle, *address).await?;
     }
 
-    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(loopback_route.range, loopback_route.prefix)
         .output_interface(LOOPBACK)
         .pref_source(loopback_route.source)
@@ -100,7 +101,7 @@ pub(super) async fn set_up_loopback(
 
 /// Gives the loopback device one more address.
 pub(super) async fn add_loopback_address(handle: &Handle, address: Ipv4Addr) -> io::Result<()> {
-    handle.address().add(LOOPBACK, address.into(), HOST_PREFIX).execute().await.map_err(io_error)
+    handle.address().add_ip(LOOPBACK, address.into(), HOST_PREFIX).execute().await.map_err(io_error)
 }
 
 /// Routes the unused addresses of a range to a dead end: a link on which nothing answers. A client
@@ -115,16 +116,17 @@ pub(super) async fn route_to_dead_end(
     range: Ipv4Addr,
     prefix: u8,
 ) -> io::Result<()> {
-    let peer = LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(DEAD_END_PEER).build();
+    let peer =
+        LinkMessageBuilder::<LinkUnspec>::new().name("nobody").ifindex(DEAD_END_PEER).build();
     let pair = LinkMessageBuilder::<LinkVeth>::new("nowhere", "nobody")
-        .index(DEAD_END)
+        .ifindex(DEAD_END)
         .up()
-        .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+        .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))
         .build();
     handle.link().add(pair).execute().await.map_err(io_error)?;
     bring_up(handle, DEAD_END_PEER).await?;
 
-    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(range, prefix)
         .output_interface(DEAD_END)
         .scope(RouteScope::Link)
@@ -148,15 +150,15 @@ pub(super) async fn connect_pod(
     let macs = VethMacs::for_index(hub_end_index);
     let peer = LinkMessageBuilder::<LinkUnspec>::new()
         .name("eth0")
-        .index(ETH0)
+        .ifindex(ETH0)
         .address(macs.pod_end.to_vec())
         .setns_by_fd(pod_namespaces.network().as_raw_fd())
         .build();
-    let pair = LinkMessageBuilder::<LinkVeth>::new(&format!("v{hub_end_index}"), "eth0")
-        .index(hub_end_index)
+    let pair = LinkMessageBuilder::<LinkVeth>::new(format!("v{hub_end_index}"), "eth0")
+        .ifindex(hub_end_index)
         .address(macs.hub_end.to_vec())
         .up()
-        .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+        .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))
         .build();
     hub.link().add(pair).execute().await.map_err(io_error)?;
 
@@ -175,12 +177,12 @@ async fn configure_pod_end(pod: &Handle, address: Ipv4Addr, hub_mac: &[u8]) -> i
     // `eth0` could not be created in the state "up": the kernel refuses that before the hub's end
     // of the pair exists.
     bring_up(pod, ETH0).await?;
-    pod.address().add(ETH0, address.into(), HOST_PREFIX).execute().await.map_err(io_error)?;
+    pod.address().add_ip(ETH0, address.into(), HOST_PREFIX).execute().await.map_err(io_error)?;
 
     // The gateway's address only stands for the hub's MAC address. `onlink` makes the kernel accept
     // a gateway that is in no subnet of the pod.
     add_neighbour(pod, ETH0, POD_GATEWAY, hub_mac).await?;
-    let default_route = RouteMessageBuilder::<Ipv4Addr>::new()
+    let default_route = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .gateway(POD_GATEWAY)
         .output_interface(ETH0)
         .pref_source(address)
@@ -195,12 +197,16 @@ async fn add_neighbour(
     address: Ipv4Addr,
     mac: &[u8],
 ) -> io::Result<()> {
-    let request = handle.neighbours().add(index, address.into()).link_layer_address(mac);
-    request.execute().await.map_err(io_error)
+    let neighbour = NeighbourMessageBuilder::new()
+        .ifindex(index)
+        .destination(address.into())
+        .link_layer_address(mac)
+        .build();
+    handle.neighbour().add(neighbour).execute().await.map_err(io_error)
 }
 
 fn pod_route(index: u32, address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
-    RouteMessageBuilder::<Ipv4Addr>::new()
+    RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(address, HOST_PREFIX)
         .output_interface(index)
         .scope(RouteScope::Link)
@@ -215,14 +221,14 @@ pub(super) async fn add_pod_route(
     node_address: Ipv4Addr,
 ) -> io::Result<()> {
     let message = pod_route(index, address).pref_source(node_address).build();
-    hub.route().add(message).replace().execute().await.map_err(io_error)
+    hub.route().replace(message).execute().await.map_err(io_error)
 }
 
 /// Adds a fallback route to the dead end (see [`route_to_dead_end`]) for one address. It applies
 /// whenever no pod has that address.
 pub(super) async fn reserve_address(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
     let message = pod_route(DEAD_END, address).priority(FALLBACK_METRIC).build();
-    hub.route().add(message).replace().execute().await.map_err(io_error)
+    hub.route().replace(message).execute().await.map_err(io_error)
 }
 
 /// Removes the hub's route to a pod. A missing route, as after [`unplug`], is not an error.
@@ -241,6 +247,6 @@ pub(super) async fn remove_pod_route(
 /// Takes the hub's end of a pod's veth pair down, like pulling the cable. Packets from and to the
 /// pod are lost silently.
 pub(super) async fn unplug(hub: &Handle, index: u32) -> io::Result<()> {
-    let change = LinkUnspec::new_with_index(index).down().build();
+    let change = LinkUnspec::new_with_ifindex(index).down().build();
     hub.link().change(change).execute().await.map_err(io_error)
 }

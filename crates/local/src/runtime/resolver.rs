@@ -138,8 +138,8 @@ async fn serve_tcp_client(mut stream: TcpStream, names: SharedNames) {
 /// spread over the addresses of a name.
 fn answer(message: &[u8], names: &Names, rotation: usize, is_udp: bool) -> Option<Vec<u8>> {
     let Ok(query) = Packet::parse(message) else {
-        // The query may ask for a type of record that the parser does not know. We have no such
-        // records, but without a reply the client would wait for its timeout.
+        // The query is malformed or has several questions. Without a reply, the client would wait
+        // for its timeout.
         return not_implemented_reply(message);
     };
     if query.has_flags(PacketFlag::RESPONSE) {
@@ -173,16 +173,11 @@ fn answer(message: &[u8], names: &Names, rotation: usize, is_udp: bool) -> Optio
 
 /// Turns a query into an authoritative reply without any records.
 fn empty_reply(query: Packet<'_>) -> Packet<'_> {
-    let wants_recursion = query.has_flags(PacketFlag::RECURSION_DESIRED);
-
     let mut reply = query.into_reply();
     reply.answers.clear();
     reply.name_servers.clear();
     reply.additional_records.clear();
     reply.set_flags(PacketFlag::AUTHORITATIVE_ANSWER | PacketFlag::RECURSION_AVAILABLE);
-    if wants_recursion {
-        reply.set_flags(PacketFlag::RECURSION_DESIRED);
-    }
     reply
 }
 

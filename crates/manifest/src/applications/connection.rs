@@ -670,7 +670,7 @@ fn written_address(
     let mut hosts = Vec::new();
     for (host, port) in &configured.address.hosts {
         let host = network.written_host(host, client);
-        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        let port = port.map_or_default(|port| format!(":{port}"));
         hosts.push(format!("{host}{port}"));
     }
     hosts.join(",")

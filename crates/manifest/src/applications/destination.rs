@@ -447,9 +447,8 @@ impl<'s> RedisNetwork<'s> {
             ));
         };
 
-        let suggestion = nearest
-            .map(|known_name| format!("; Redis has the {kind} {known_name}"))
-            .unwrap_or_default();
+        let suggestion =
+            nearest.map_or_default(|known_name| format!("; Redis has the {kind} {known_name}"));
         Destination::Missing {
             why: format!("there is no {kind} {name}{suggestion}"),
             namespace: namespace.into(),
@@ -497,7 +496,7 @@ impl<'s> RedisNetwork<'s> {
         }
 
         let namespace = service.namespace();
-        let pod_prefix = pod.map(|pod| format!("{pod}.")).unwrap_or_default();
+        let pod_prefix = pod.map_or_default(|pod| format!("{pod}."));
         Destination::Found(ResolvedService {
             service,
             host: format!("{pod_prefix}{name}.{namespace}.svc.cluster.local"),

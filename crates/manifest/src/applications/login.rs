@@ -413,8 +413,7 @@ fn undefined_user_fault(
         !defined_users.is_empty(),
         "its library sends the user name and nothing else creates that user",
     );
-    let variable =
-        configured.user.map(|setting| format!(" ({})", setting.name)).unwrap_or_default();
+    let variable = configured.user.map_or_default(|setting| format!(" ({})", setting.name));
 
     let why = format!("the {} do not define its ACL user{variable}", words.manifests);
     login_fault(&why, configured.user.unwrap_or(configured.setting), source)

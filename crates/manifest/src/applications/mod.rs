@@ -391,7 +391,7 @@ impl ApplicationAnalysis {
 
         let object_hashes: Vec<_> =
             self.surroundings.values().flat_map(BTreeMap::values).map(Object::hash).collect();
-        format!("{:x}", Sha256::digest(format!("{hash} {}", object_hashes.join(" "))))
+        hex::encode(Sha256::digest(format!("{hash} {}", object_hashes.join(" "))))
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) fn fingerprint(index: &ObjectIndex<'_>, roles: &Roles, untested: &[Un
         }
     }
 
-    format!("{:x}", Sha256::digest(texts.into_iter().collect::<String>()))
+    hex::encode(Sha256::digest(texts.into_iter().collect::<String>()))
 }
 
 /// Returns the objects that Redis needs, without the workloads that are only clients. Jobs stay.

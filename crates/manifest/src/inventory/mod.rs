@@ -148,8 +148,7 @@ impl Inventory {
         }
         let mut deployments = duplicates::merge_duplicates(deployments);
 
-        let given_name =
-            given_paths.last().map(|path| path.display().to_string()).unwrap_or_default();
+        let given_name = given_paths.last().map_or_default(|path| path.display().to_string());
         match deployments.as_mut_slice() {
             [] => {
                 scan.skipped_file_errors.extend(left_out);

@@ -297,8 +297,7 @@ impl Scan {
                 first.lines().next().unwrap_or_default()
             ),
         };
-        let remark =
-            self.remarks.first().map(|first| format!("; {}", first.text)).unwrap_or_default();
+        let remark = self.remarks.first().map_or_default(|first| format!("; {}", first.text));
         format!("no Redis in {name}: {searched}{unreadable}{remark}")
     }
 }

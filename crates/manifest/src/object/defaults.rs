@@ -305,7 +305,7 @@ fn fill_volume(volume: &mut Value) {
 
 /// Returns the items of a list field; empty if the field is missing or not a list.
 fn items_mut(field: Option<&mut Value>) -> &mut [Value] {
-    field.and_then(Value::as_array_mut).map(Vec::as_mut_slice).unwrap_or_default()
+    field.and_then(Value::as_array_mut).map_or_default(Vec::as_mut_slice)
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ impl Object {
     pub fn hash(&self) -> String {
         let mut canonical = self.json.clone();
         canonical.sort_all_objects();
-        Sha256::digest(canonical.to_string()).iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(Sha256::digest(canonical.to_string()))
     }
 }
 

@@ -164,5 +164,5 @@ fn run_git(folder: &Path, arguments: &[&OsStr]) -> Vec<u8> {
     git.args(["-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"]);
     git.args(arguments).current_dir(folder).stdin(Stdio::null());
 
-    git.output().map(|output| output.stdout).unwrap_or_default()
+    git.output().map_or_default(|output| output.stdout)
 }

@@ -288,6 +288,7 @@ pub fn protocol(port: &Value) -> &'static str {
 
 /// Returns the port numbers that an entry in a rule's `ports` stands for. A port name is looked up
 /// in the spec of the pod that receives the connection.
+#[expect(clippy::single_range_in_vec_init, reason = "the items are ranges")]
 pub fn port_ranges(rule_port: &Value, pod_spec: &Value) -> Vec<RangeInclusive<u16>> {
     let port = &rule_port["port"];
     if port.is_null() {

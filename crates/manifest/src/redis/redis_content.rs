@@ -362,7 +362,7 @@ fn redis_values_in_field(key: &str, value: &Value) -> Vec<String> {
             .collect(),
         // A release may hold its values as a string of YAML.
         Value::String(text) if key == "values" => {
-            yaml::embedded(text).as_ref().map(nested_redis_values).unwrap_or_default()
+            yaml::embedded(text).as_ref().map_or_default(nested_redis_values)
         }
         _ => nested_redis_values(value),
     }

@@ -33,7 +33,7 @@ impl Untested {
             subject: format!("{kind} {}", object.written_name()),
             place,
             reason,
-            fingerprint: format!("{:x}", Sha256::digest(definition.to_string())),
+            fingerprint: hex::encode(Sha256::digest(definition.to_string())),
             needs_operator: false,
         }
     }

@@ -93,7 +93,7 @@ impl<'t> TemplateSources<'t> {
         if let Some(place) = self.find_in_template(line) {
             return place;
         }
-        self.template_at(line).map(|template| template.place.clone()).unwrap_or_default()
+        self.template_at(line).map_or_default(|template| template.place.clone())
     }
 
     /// Returns the template that the nearest `# Source:` comment above a rendered line names.

@@ -98,7 +98,7 @@ async fn note_on_old_helm() -> &'static str {
 }
 
 fn check_helm_version() -> String {
-    old_helm(&ThisHost::default()).map(|failure| format!(" ({failure})")).unwrap_or_default()
+    old_helm(&ThisHost::default()).map_or_default(|failure| format!(" ({failure})"))
 }
 
 /// Extracts the program's own message from its error output.

@@ -50,7 +50,7 @@ impl ManifestSet {
     /// Adds an object that is in no file. It gets the location of the set's first object.
     #[doc(hidden)]
     pub fn add(&mut self, json: Value) {
-        let place = self.objects.first().map(|object| object.place.clone()).unwrap_or_default();
+        let place = self.objects.first().map_or_default(|object| object.place.clone());
         self.objects.push(Object::made(json, place));
     }
 

@@ -2,6 +2,7 @@
 //! Context Protocol) servers. The section says how to use a server where its `tools/list` does not
 //! reveal that.
 
+use super::nullable;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Map, Value};
@@ -41,10 +42,13 @@ pub struct ServerConfig {
     /// The path of the MCP endpoint.
     pub path: Option<String>,
     /// HTTP headers for every request.
+    #[serde(deserialize_with = "nullable::value")]
     pub headers: BTreeMap<String, String>,
     /// The tool that registers a tenant.
+    #[serde(deserialize_with = "nullable::value")]
     pub register: ToolConfig,
     /// A tool that works only for a registered tenant.
+    #[serde(deserialize_with = "nullable::value")]
     pub call: ToolConfig,
     /// The environment variables that define one tenant.
     #[serde(deserialize_with = "templates")]
@@ -65,7 +69,7 @@ pub struct ToolConfig {
 /// Reads a map and checks the placeholders in it. A misspelt placeholder would reach the server as
 /// text, and the server would get the blame.
 fn templates<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
-    let templates = Map::deserialize(deserializer)?;
+    let templates: Map<String, Value> = nullable::value(deserializer)?;
     let text = Value::Object(templates.clone()).to_string();
 
     // YAML reads an unquoted `{tenant}` as a map with one key and no value.

@@ -15,6 +15,7 @@
 mod exemptions;
 pub mod login;
 pub mod mcp;
+mod nullable;
 mod schema;
 mod systems;
 
@@ -51,10 +52,10 @@ const MAX_FILE_SIZE: u64 = 1 << 20;
 #[schemars(title = "redis-conformance.yaml")]
 pub struct Config {
     /// Findings that `check` waives, and that `gate` lets pass in the change that adds the entry.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::value")]
     pub accept: Vec<Acceptance>,
     /// Logins that the manifests do not hold.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::value")]
     pub clients: Vec<login::ClientConfig>,
     /// The memory and disk that the events which fill Redis share. Default: 8 GiB; never more than a third of what is free.
     #[serde(default, rename = "data-budget")]
@@ -65,14 +66,14 @@ pub struct Config {
     #[schemars(schema_with = "schema::size")]
     pub data_size: Option<ByteSize>,
     /// Image as the manifests name it → program on this machine that stands for it.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::value")]
     pub images: BTreeMap<String, PathBuf>,
     /// What cannot be discovered about the user's MCP servers.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::entries")]
     #[schemars(schema_with = "mcp::schema")]
     pub mcp: mcp::McpConfig,
     /// Where images come from.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::value")]
     pub registries: RegistryConfig,
     /// The workloads that run beside Redis: `true` for all, or their names.
     // After parsing, `true` is `Some` with an empty list. `false` and `[]` are `None`.
@@ -80,13 +81,13 @@ pub struct Config {
     #[schemars(with = "Workloads")]
     pub run_applications: Option<Vec<String>>,
     /// The user's own systems, and the documents of any system.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::value")]
     pub systems: Systems,
     /// Path → what `verify` requires of each Redis at or below it.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable::entries")]
     pub limits: BTreeMap<PathBuf, PathLimits>,
     /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME` of a Redis workload → what it is used for.
-    #[serde(default, deserialize_with = "uses")]
+    #[serde(default, deserialize_with = "nullable::value")]
     pub uses: BTreeMap<String, Use>,
     /// Findings are reported even if they do not matter for the use. The command line sets this.
     #[serde(skip)]
@@ -118,13 +119,6 @@ pub struct Acceptance {
     pub reason: String,
     /// Limits it to the manifests at or below this path, as the report names them.
     pub path: Option<PathBuf>,
-}
-
-/// Reads `uses`. The key may have only comments below it, which YAML reads as null.
-fn uses<'de, D: serde::Deserializer<'de>>(
-    deserializer: D,
-) -> Result<BTreeMap<String, Use>, D::Error> {
-    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -159,6 +153,7 @@ fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PathLimits {
     /// The events that each Redis must survive.
+    #[serde(deserialize_with = "nullable::value")]
     pub require: Vec<String>,
     /// The longest time without writes, such as 15s.
     #[serde(deserialize_with = "duration")]
@@ -189,8 +184,10 @@ pub struct RegistryConfig {
     /// Ask no registry: only images that were pulled before are used.
     pub offline: bool,
     /// Registry → address from which its images come instead.
+    #[serde(deserialize_with = "nullable::value")]
     pub mirrors: BTreeMap<String, String>,
     /// Files with certificates of further authorities.
+    #[serde(deserialize_with = "nullable::value")]
     pub authorities: Vec<PathBuf>,
     /// After a pull the images that were not used for longest are removed until the others take no more than this.
     #[schemars(schema_with = "schema::size")]
@@ -460,7 +457,11 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
     if only_comments {
         return Ok(Config::default());
     }
-    serde_saphyr::from_str(text).map_err(|error| invalid_file(&error, path))
+
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    serde_saphyr::from_str_with_options(text, options)
+        .map(Option::unwrap_or_default)
+        .map_err(|error| invalid_file(&error, path))
 }
 
 fn invalid_file(error: &serde_saphyr::Error, path: &Path) -> ConfigError {
@@ -588,6 +589,32 @@ mod tests {
         let timeouts =
             ["./src/spec", "src"].map(|path| config.operator_failover(&[Path::new(path)]));
         assert_eq!(timeouts, [Some(Duration::from_secs(150)), None]);
+    }
+
+    #[rstest]
+    #[case("EMPTY_MAP")]
+    #[case("accept: EMPTY_LIST\nclients: EMPTY_LIST")]
+    #[case("images: EMPTY_MAP\nlimits: EMPTY_MAP\nmcp: EMPTY_MAP")]
+    #[case("registries: EMPTY_MAP\nsystems: EMPTY_MAP\nuses: EMPTY_MAP")]
+    #[case("limits:\n  a: EMPTY_MAP\n  b:\n    require: EMPTY_LIST")]
+    #[case("registries:\n  mirrors: EMPTY_MAP\n  authorities: EMPTY_LIST")]
+    #[case("mcp:\n  minio: EMPTY_MAP\n  postgres:\n    call:\n      arguments: EMPTY_MAP")]
+    #[case("mcp:\n  minio:\n    headers: EMPTY_MAP\n    environment: EMPTY_MAP")]
+    #[case("mcp:\n  minio:\n    register: EMPTY_MAP\n    call: EMPTY_MAP")]
+    #[case("systems:\n  mcp:\n    manifests: k\n    variants: EMPTY_MAP")]
+    #[case("systems:\n  mcp:\n    manifests: k\n    variants:\n      a: EMPTY_MAP")]
+    fn null_is_an_empty_list_or_map(#[case] text: &str, #[values("# later", "~")] null: &str) {
+        let read = |list: &str, map: &str| {
+            let text = text.replace("EMPTY_LIST", list).replace("EMPTY_MAP", map);
+            parse(&format!("---\n{text}\n"), Path::new("c.yaml")).expect("valid")
+        };
+        assert_eq!(read(null, null), read("[]", "{}"));
+    }
+
+    #[test]
+    fn a_boolean_may_have_quotes() {
+        let config = parse("registries: {offline: 'true'}", Path::new("c.yaml")).expect("valid");
+        assert!(config.registries.offline);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! An entry without `features` is for a built-in system, whose features come with this program.
 
-use super::{ConfigError, Exemption, SystemPaths, existing_path};
+use super::{ConfigError, Exemption, SystemPaths, existing_path, nullable};
 use crate::built_in::BuiltIns;
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::{
@@ -151,13 +151,14 @@ with_source! {
         #[schemars(with = "Option<Texts>")]
         start: Option<Vec<String>>,
         /// Other forms of the manifests, by the names that steps use.
-        #[serde(default)]
+        #[serde(default, deserialize_with = "nullable::entries")]
         variants: BTreeMap<String, Variant>,
     }
 }
 
 with_source! {
     /// Each key replaces the same key of the system.
+    #[derive(Default)]
     struct Variant {}
 }
 

@@ -328,9 +328,8 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
     let container = workload.and_then(|workload| {
         workload.containers().find(|container| container.pointer == id.pointer)
     });
-    let variables = container
-        .map(|container| ObjectIndex::new(set).environment(&container))
-        .unwrap_or_default();
+    let variables =
+        container.map_or_default(|container| ObjectIndex::new(set).environment(&container));
 
     let password_in_url = password.value.as_ref().map(|password| format!(":{password}@"));
     for variable in variables {
@@ -393,11 +392,8 @@ fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
         return true;
     }
 
-    let labels = set
-        .get(key)
-        .and_then(Workload::of)
-        .map(|workload| workload.labels().clone())
-        .unwrap_or_default();
+    let labels =
+        set.get(key).and_then(Workload::of).map_or_default(|workload| workload.labels().clone());
     if labels.is_empty() {
         return false;
     }

@@ -98,9 +98,7 @@ fn quoted_after(text: &str, keywords: &[&str]) -> Vec<String> {
 
     let mut quotes = Vec::new();
     let mut is_in_list = false;
-    for pair in parts.chunks_exact(2) {
-        let before = pair[0];
-        let quoted = pair[1];
+    for &[before, quoted] in parts.as_chunks().0 {
         let continues_list = is_in_list && matches!(before.replace(',', "").trim(), "" | "and");
         let begins_list = keywords.iter().any(|word| word.eq_ignore_ascii_case(last_word(before)));
 
@@ -126,7 +124,7 @@ impl fmt::Display for Citation {
             parts.push(format!("\"{title}\""));
         }
         for CitedSection { heading, place } in &self.sections {
-            let location = place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default();
+            let location = place.as_ref().map_or_default(|place| format!(" ({place})"));
             parts.push(format!("section \"{heading}\"{location}"));
         }
 

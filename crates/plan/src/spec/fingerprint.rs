@@ -19,7 +19,7 @@ impl Scenario {
                 json!([format!("{role:?} {:?}", step.ty), step.value, step.docstring, rows]);
             hash.update(content.to_string());
         }
-        format!("{:.16x}", hash.finalize())
+        hex::encode(&hash.finalize()[..8])
     }
 
     /// Returns the scenario as lines of Gherkin for display, with the Background and the steps of

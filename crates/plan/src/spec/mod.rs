@@ -297,7 +297,7 @@ impl Document {
     pub fn place_of(&self, id: &str, root: &BaseFolder) -> Result<Place, SpecError> {
         let rules = FeatureFile::read(&self.path, root)?.feature.rules;
         let rule = rules.iter().find(|rule| rule.tags.iter().any(|tag| tag == id));
-        Ok(place_in(&self.path, rule.map(|rule| rule.position).unwrap_or_default()))
+        Ok(place_in(&self.path, rule.map_or_default(|rule| rule.position)))
     }
 }
 

@@ -562,12 +562,8 @@ fn reason_with_titles(
     let mut parts = Vec::new();
     for (number, reported) in by_number {
         if already_titled.insert(number) {
-            let place = reported
-                .finding
-                .place
-                .as_ref()
-                .map(|place| format!(" ({place})"))
-                .unwrap_or_default();
+            let place =
+                reported.finding.place.as_ref().map_or_default(|place| format!(" ({place})"));
             parts.push(shared::headline(reported, Some(&number)) + &place);
         } else {
             parts.push(diagnostic::references([number]));

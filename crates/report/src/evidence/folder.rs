@@ -188,7 +188,7 @@ mod tests {
         for file in index["files"].as_array().expect("files") {
             use sha2::{Digest as _, Sha256};
             let bytes = fs::read(folder.join(file["name"].as_str().expect("name"))).expect("read");
-            assert_eq!(file["sha256"], format!("{:x}", Sha256::digest(&bytes)), "{file}");
+            assert_eq!(file["sha256"], hex::encode(Sha256::digest(&bytes)), "{file}");
             assert!(!String::from_utf8_lossy(&bytes).contains("hunter22"), "{file}");
         }
         redis_conformance_verdicts::redaction::redact(&evidence.redactor, &mut result);

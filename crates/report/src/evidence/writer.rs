@@ -136,8 +136,7 @@ impl EvidenceWriter {
             let stem = safe_name.file_stem().unwrap_or_default().to_string_lossy();
             let extension = safe_name
                 .extension()
-                .map(|extension| format!(".{}", extension.to_string_lossy()))
-                .unwrap_or_default();
+                .map_or_default(|extension| format!(".{}", extension.to_string_lossy()));
             candidate = safe_name.with_file_name(format!("{stem}-{number}{extension}"));
             number += 1;
         }
@@ -205,7 +204,7 @@ fn index_entry(name: &Path, bytes: &[u8], original_size: Option<usize>) -> Value
 }
 
 fn hex(hash: Sha256) -> String {
-    format!("{:x}", hash.finalize())
+    hex::encode(hash.finalize())
 }
 
 /// Replaces the middle of an overlong file with a line that says how much is missing.

@@ -15,7 +15,7 @@ use crate::{
     problems::{ProblemInputs, ProblemSource, ReportedProblem, Urgency, urgency_of_finding},
     shared::FindingGroup,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_manifest::Place;
 use redis_conformance_verdicts::{Guarantee, Outcome, ScenarioResult, finding::Finding, id_order};
 
@@ -254,7 +254,7 @@ impl<'a> Card<'a> {
     }
 
     /// The link from a row: `Error 1`.
-    pub(super) fn link(&self) -> Markup {
+    pub(super) fn link(&self) -> Html {
         html! {
             a href={ "#problem_" (self.number) } {
                 @if self.explains_untested { "Reason" } @else { (self.urgency_label()) " " (self.number) }
@@ -297,7 +297,7 @@ impl<'a> Card<'a> {
         CardNotes { shown, folded }
     }
 
-    fn render(&self, rows: &[&PageRow<'_>]) -> Markup {
+    fn render(&self, rows: &[&PageRow<'_>]) -> Html {
         // If the first line is too long to be the lead, the whole text becomes a note.
         let lead = self
             .text
@@ -347,7 +347,7 @@ impl<'a> Card<'a> {
 }
 
 /// Renders links to rows after `verb`. The link to a single guarantee also quotes its text.
-fn links(verb: &str, rows: &[&PageRow<'_>]) -> Markup {
+fn links(verb: &str, rows: &[&PageRow<'_>]) -> Html {
     html! {
         @if !rows.is_empty() {
             span {
@@ -373,7 +373,7 @@ pub(super) fn section(
     rows: &[&PageRow<'_>],
     max_unfolded: usize,
     hints: Option<&str>,
-) -> Markup {
+) -> Html {
     html! {
         @for group in cards.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
             @let (first, others) = group.split_at(max_unfolded.min(group.len()));

@@ -7,7 +7,7 @@ use super::{
     text::{plain, prose},
 };
 use crate::{coverage::summary, nearby};
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_plan::spec::{Coverage, Markdown};
 
 /// Returns every document of the run as (element id, system, document).
@@ -30,7 +30,7 @@ pub(super) fn title(document: &Markdown) -> String {
     }
 }
 
-pub(super) fn render_all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
+pub(super) fn render_all(page: &Page<'_>, coverage: &[Coverage]) -> Html {
     html! {
         @for (id, system, document) in with_ids(coverage) {
             section.document id=(id) {
@@ -46,7 +46,7 @@ pub(super) fn render_all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
     }
 }
 
-fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> Markup {
+fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> Html {
     let section = &document.sections[index];
     let row_of_id = |id: &str| find_row(page, system, id);
     let not_run: Vec<&str> = section
@@ -87,7 +87,7 @@ fn find_row<'p, 'a>(page: &'p Page<'a>, system: &str, id: &str) -> Option<&'p Pa
 
 /// Renders a guarantee's verdict in one line. The browser cuts a long line at its end, so the
 /// qualifiers come before the guarantee's text.
-fn verdict(row: &PageRow<'_>) -> Markup {
+fn verdict(row: &PageRow<'_>) -> Html {
     let mut parts: Vec<&str> = row.qualifiers.iter().map(String::as_str).collect();
     parts.push(&row.text);
     let text = parts.join(" · ");

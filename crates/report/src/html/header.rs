@@ -10,7 +10,7 @@ use crate::{
     style::{plural, seconds},
     survival,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_manifest::{GitRevision, LoadOptions, sources};
 use redis_conformance_plan::spec::System;
 use redis_conformance_verdicts::{Ending, Exit};
@@ -71,8 +71,8 @@ pub(super) fn frame(
     verdict: &str,
     ending: &Ending,
     is_flawless: bool,
-    facts: &Markup,
-) -> Markup {
+    facts: &Html,
+) -> Html {
     let mark = match ending.exit {
         Exit::Conformant if is_flawless => OutcomeMark::Holds,
         Exit::Conformant => OutcomeMark::Warning,
@@ -92,7 +92,7 @@ pub(super) fn frame(
     }
 }
 
-pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
+pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Html {
     let run = page.run;
     let ending = run.exit();
     let redis_names: Vec<String> =
@@ -128,15 +128,16 @@ fn date_and_minute(time: &str) -> String {
 }
 
 /// Renders a named value, or nothing if the value is empty.
-fn fact(name: &str, value: &Markup) -> Markup {
-    html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
+fn fact(name: &str, value: &Html) -> Html {
+    let is_empty = value.clone().into_string().is_empty();
+    html! { @if !is_empty { div { dt { (name) } dd { (value) } } } }
 }
 
 /// Renders the titles of the design documents that the guarantees cite.
 ///
 /// The page includes the documents that are in `extras.coverage`, so their titles are links. For a
 /// system that has no entry there, the titles come from its citations and are plain text.
-fn documents(extras: Extras<'_>) -> Markup {
+fn documents(extras: Extras<'_>) -> Html {
     let links = document::with_ids(extras.coverage)
         .map(|(id, _system, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
     let has_documents_on_page = |origin: &&SystemOrigin| {
@@ -156,7 +157,7 @@ fn documents(extras: Extras<'_>) -> Markup {
 }
 
 /// Renders one commit if all systems share it, or else the commit of each system.
-fn revisions(origins: &[SystemOrigin]) -> Markup {
+fn revisions(origins: &[SystemOrigin]) -> Html {
     let known: Vec<(&str, &GitRevision)> = origins
         .iter()
         .filter_map(|origin| Some((origin.system.as_str(), origin.revision.as_ref()?)))
@@ -175,7 +176,7 @@ fn revisions(origins: &[SystemOrigin]) -> Markup {
     }
 }
 
-fn commit_label(commit: &str, has_changes: bool) -> Markup {
+fn commit_label(commit: &str, has_changes: bool) -> Html {
     html! {
         code title=(commit) { (commit.get(..COMMIT_DIGITS).unwrap_or(commit)) }
         @if has_changes { " " strong { "with uncommitted changes" } }
@@ -189,7 +190,7 @@ fn to_float(count: usize) -> f64 {
 /// Renders a bar with one segment for each outcome, as wide as its share of the page's rows. Each
 /// row is a guarantee or an event (a built-in disruption), and its mark is its outcome. The list
 /// below the bar repeats the same counts as text.
-fn bar(page: &Page<'_>) -> Markup {
+fn bar(page: &Page<'_>) -> Html {
     let counts = page.counts_by_mark();
     let (guarantees, events) = page.guarantee_and_event_counts();
     let share = |count: usize| svg::percent(to_float(count) / to_float(guarantees + events));

@@ -1,10 +1,10 @@
 //! Renders Markdown as HTML that is only text: no element has an attribute, so nothing is loaded,
 //! linked or run.
 
-use maud::{Markup, PreEscaped, Render as _};
+use maud::{Html, ToHtml as _};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 
-pub(super) fn render(text: &str) -> Markup {
+pub(super) fn render(text: &str) -> Html {
     let mut out = String::new();
     let mut open_elements = Vec::new();
     for event in Parser::new_ext(text, Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH) {
@@ -19,13 +19,13 @@ pub(super) fn render(text: &str) -> Markup {
                 }
             }
             Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
-                text.render_to(&mut out);
+                out += &text.to_html().into_string();
             }
-            Event::Code(text) => maud::html! { code { (&*text) } }.render_to(&mut out),
+            Event::Code(text) => out += &maud::html! { code { (&*text) } }.into_string(),
             _ => out.push('\n'),
         }
     }
-    PreEscaped(out)
+    Html::from_already_escaped(out)
 }
 
 fn element(tag: &Tag<'_>) -> &'static str {
@@ -53,7 +53,7 @@ mod tests {
 
         #[test]
         fn no_markup_of_the_document_becomes_an_element(text in r"(<script>|<img src=x>|!?\[a\]\(//b\)|<a://b>|&lt;|```|[`*>|\n -]){0,20}") {
-            for rest in super::render(&text).0.split('<').skip(1) {
+            for rest in super::render(&text).into_string().split('<').skip(1) {
                 let name = rest.split_once('>').expect("a whole tag").0.trim_start_matches('/');
                 assert!("p blockquote pre ul li table tr td em strong span code".split(' ').any(|known| known == name), "{name}");
             }

@@ -27,7 +27,7 @@ use super::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
 pub use header::SystemOrigin;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use redis_conformance_verdicts::{Ending, Guarantee, Reported};
 use row::{PageRow, RowGroup};
 use sha2::{Digest as _, Sha256};
@@ -104,7 +104,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
         }
         (footer(&page))
     };
-    html_document(&header::page_name(&page.systems()), &run.exit(), &body)
+    html_document(&header::page_name(&page.systems()), &run.exit(), body)
 }
 
 /// Renders the page of `check`, which predicts findings without running anything. It has no rows.
@@ -123,7 +123,7 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
         (header::frame(&name, "checked", &ending, is_flawless, &no_facts))
         main { (card::section(&cards, &[], max_unfolded, hints.as_deref())) }
     };
-    html_document(&name, &ending, &body)
+    html_document(&name, &ending, body)
 }
 
 /// Renders the page of `gate` and `fix`: the verdict, a card for each finding, and the text report.
@@ -145,10 +145,12 @@ pub(super) fn comparison(
             section { h2 { "The whole report" } div.card { pre { (text_report.trim()) } } }
         }
     };
-    html_document(name, ending, &body)
+    html_document(name, ending, body)
 }
 
-fn html_document(name: &str, ending: &Ending, body: &Markup) -> String {
+fn html_document(name: &str, ending: &Ending, body: Html) -> String {
+    let body = with_line_breaks(&strip_control_chars(&body.into_string()));
+
     // The Content Security Policy allows only our own style and script, by their hashes. Even if
     // text from a manifest got into the page unescaped, it could not load, run or send anything.
     let [style_hash, script_hash] =
@@ -165,11 +167,11 @@ fn html_document(name: &str, ending: &Ending, body: &Markup) -> String {
                 meta http-equiv="Content-Security-Policy" content=(policy);
                 meta name="viewport" content="width=device-width";
                 title { (strip_control_chars(&plain(&format!("{name}: {}", ending.reason)))) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
-                (PreEscaped(with_line_breaks(&strip_control_chars(&body.0))))
-                script { (PreEscaped(SCRIPT)) }
+                (Html::from_already_escaped(body))
+                script { (Html::from_already_escaped_const(SCRIPT)) }
             }
         }
     };
@@ -202,7 +204,7 @@ fn with_line_breaks(page: &str) -> String {
 /// Renders the section with what limits the verdicts. Examples are a scenario that was retried, a
 /// claim of a design document that the run refuted, and a test that used this program's example
 /// servers instead of the user's images.
-fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
+fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Html {
     let sections = Vec::from_iter(caveats::sections(guarantees));
     let link = |guarantee: &Guarantee<'_>| {
         page.rows()
@@ -247,7 +249,7 @@ fn rerun_command(page: &Page<'_>) -> String {
 }
 
 /// Renders the footer: the command that repeats the run, the evidence folder, and the remarks.
-fn footer(page: &Page<'_>) -> Markup {
+fn footer(page: &Page<'_>) -> Html {
     let run = page.run;
     // Each scenario keeps its logs in a folder of its own, inside the run's evidence folder.
     let evidence =

@@ -9,7 +9,7 @@ use super::{
     text::{prose, unstressed},
 };
 use crate::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes};
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_verdicts::{
     Guarantee, NoteKind, Reported, ScenarioResult, is_generic, survival::Survivals,
 };
@@ -189,13 +189,13 @@ impl<'a> PageRow<'a> {
             .is_some_and(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
     }
 
-    pub(super) fn link(&self) -> Markup {
+    pub(super) fn link(&self) -> Html {
         html! { a href={ "#" (self.anchor) } { (self.name) } }
     }
 }
 
 /// Renders the section with the filter bar and all rows.
-pub(super) fn section(page: &Page<'_>) -> Markup {
+pub(super) fn section(page: &Page<'_>) -> Html {
     let (guarantees, events) = page.guarantee_and_event_counts();
     let title = match (guarantees, events) {
         (0, 0) => return html! {},
@@ -228,7 +228,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
 }
 
 /// Renders the filter bar, which is hidden until the script shows it.
-fn filter_bar(page: &Page<'_>) -> Markup {
+fn filter_bar(page: &Page<'_>) -> Html {
     let mut marks: Vec<OutcomeMark> = page.counts_by_mark().into_keys().collect();
     // The filter works by CSS class. Two marks share the class `not-tested`, and get one button.
     marks.dedup_by_key(|mark| mark.class());
@@ -255,7 +255,7 @@ fn filter_bar(page: &Page<'_>) -> Markup {
 ///
 /// `has_room_to_unfold` says that the page has few guarantees. A guarantee with a chart then starts
 /// unfolded.
-fn render_row(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Markup {
+fn render_row(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Html {
     // A history is the record of a fault over time. That of the longest outage is drawn as a small
     // chart beside the downtime.
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());

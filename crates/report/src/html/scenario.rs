@@ -10,7 +10,7 @@ use crate::{
     RunReport, causes::step_and_message, command_line, effects, mark::OutcomeMark, nearby,
     style::seconds, violation,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_verdicts::{
     History, Outcome, ScenarioResult, Standing,
     history::{Contents, State},
@@ -21,7 +21,7 @@ use std::{collections::BTreeSet, time::Duration};
 /// collapsible details start unfolded.
 pub(super) const MAX_EXPANDED: usize = 5;
 
-pub(super) fn render_all(run: &RunReport, scenarios: &[&ScenarioResult]) -> Markup {
+pub(super) fn render_all(run: &RunReport, scenarios: &[&ScenarioResult]) -> Html {
     html! {
         @for repetitions in group_repetitions(scenarios) {
             @for scenario in representatives(&repetitions) {
@@ -87,7 +87,7 @@ fn render_scenario(
     run: &RunReport,
     scenario: &ScenarioResult,
     repetitions: &[&ScenarioResult],
-) -> Markup {
+) -> Html {
     let (standing, failed_step) = ending(scenario);
     let same_ending_count =
         repetitions.iter().filter(|other| ending(other) == ending(scenario)).count();
@@ -173,7 +173,7 @@ fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static st
 
 /// Renders the chart of a fault with a caption and a timeline. The caption and the timeline state
 /// in text all facts of the chart.
-fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) -> Markup {
+fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) -> Html {
     let picture = Picture::from_history(history);
     let mut legend_states: Vec<State> = history
         .servers
@@ -232,7 +232,7 @@ fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) 
 /// Renders a table with a row for each application, such as a database server. The row lists the
 /// items that the application held before the fault, such as its tenants, and whether each one is
 /// still there.
-fn before_and_after(applications: &[Contents]) -> Markup {
+fn before_and_after(applications: &[Contents]) -> Html {
     html! {
         @if let Some(first) = applications.first() {
             table.contents {

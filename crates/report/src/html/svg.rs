@@ -5,7 +5,7 @@ use super::{
     picture::{ChartLabel, Flag, LABEL_GAP, Lane, MeasuredSpan, Picture, WriteHistogram, XRange},
     text::plain,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_verdicts::history::{EventKind, State};
 use std::fmt::Write as _;
 
@@ -28,8 +28,8 @@ const TICK_LENGTH: u32 = 4;
 /// go over the shapes and under the texts.
 #[derive(Default)]
 struct Canvas {
-    shapes: Vec<Markup>,
-    texts: Vec<Markup>,
+    shapes: Vec<Html>,
+    texts: Vec<Html>,
     /// The y coordinate at which the next element is drawn.
     y: u32,
 }
@@ -38,7 +38,7 @@ struct Canvas {
 /// writes, the brackets for periods such as the outage, the servers and the time axis.
 ///
 /// Each event is drawn as a flag: a label at the top, with a vertical line down to the axis.
-pub(super) fn draw(picture: &Picture) -> Markup {
+pub(super) fn draw(picture: &Picture) -> Html {
     // The rows at the top stay free for the flags, which are drawn last.
     let top = flag_row_top(picture.flag_rows) + GAP;
     let mut canvas = Canvas { y: top, ..Canvas::default() };
@@ -89,7 +89,7 @@ fn tick_anchor(at: f64) -> &'static str {
 
 /// Draws only the first histogram, that of the acknowledged writes, small enough for a line of
 /// text.
-pub(super) fn sparkline(picture: &Picture) -> Markup {
+pub(super) fn sparkline(picture: &Picture) -> Html {
     let acknowledged = picture.histograms.first().filter(|histogram| !histogram.columns.is_empty());
     html! {
         @if let Some(WriteHistogram { columns, .. }) = acknowledged {
@@ -102,7 +102,7 @@ pub(super) fn sparkline(picture: &Picture) -> Markup {
 }
 
 /// Draws a sample of a server's state for the legend.
-pub(super) fn swatch(state: State) -> Markup {
+pub(super) fn swatch(state: State) -> Html {
     html! {
         svg.swatch width="26" height=(STRIP_HEIGHT) aria-hidden="true" {
             (strip(state, XRange { from: 0.0, until: 1.0 }, 0))
@@ -122,7 +122,7 @@ fn width_percent(range: XRange) -> String {
 /// Defines the striped fills for all charts of a page. Their stripes keep their angle at any chart
 /// width. They fill the bars of writes that were lost or had no answer (`unknown`), and the strips
 /// of a master that refuses writes or a replica that does not hear from its master (`unlinked`).
-pub(super) fn patterns() -> Markup {
+pub(super) fn patterns() -> Html {
     html! {
         svg.patterns width="0" height="0" aria-hidden="true" {
             @for name in ["lost", "unknown"] {
@@ -268,7 +268,7 @@ fn bar_top(fraction: f64) -> u8 {
 }
 
 /// Draws one state of a server. Height and fill distinguish the states; colour only helps.
-fn strip(state: State, range: XRange, y: u32) -> Markup {
+fn strip(state: State, range: XRange, y: u32) -> Html {
     let from = percent(range.from);
     let strip_width = width_percent(range);
     html! {
@@ -308,7 +308,7 @@ fn symbol_y(flag: &Flag) -> u32 {
     flag_row_top(flag.row) + SYMBOL_OFFSET
 }
 
-fn flag_line(flag: &Flag, bottom: u32) -> Markup {
+fn flag_line(flag: &Flag, bottom: u32) -> Html {
     let (class, _symbol) = marker(flag.kind);
     let at = percent(flag.label.at);
     html! {
@@ -317,7 +317,7 @@ fn flag_line(flag: &Flag, bottom: u32) -> Markup {
 }
 
 /// Draws an event's symbol and label at the top of its line.
-fn flag_label(flag: &Flag) -> Markup {
+fn flag_label(flag: &Flag) -> Html {
     let (class, symbol) = marker(flag.kind);
     let (anchor, offset) =
         if flag.label.is_right_aligned { ("end", -LABEL_GAP) } else { ("start", LABEL_GAP) };

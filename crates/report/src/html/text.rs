@@ -1,7 +1,7 @@
 //! Turns the sentences of a report, which are written for a terminal, into text for a page.
 
 use crate::{capitalize, nearby};
-use maud::{Markup, html};
+use maud::{Html, html};
 use redis_conformance_manifest::Place;
 use redis_conformance_verdicts::title::capitalized;
 
@@ -19,7 +19,7 @@ const STRESSED: [&str; 9] = [
 ];
 
 /// Renders text, with the parts between backticks as code.
-pub(super) fn prose(text: &str) -> Markup {
+pub(super) fn prose(text: &str) -> Html {
     let mut parts = Vec::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('`')
@@ -32,7 +32,7 @@ pub(super) fn prose(text: &str) -> Markup {
 }
 
 /// Renders text like [`prose`], with a capital letter and a full stop.
-pub(super) fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Html {
     let text = text.trim_end();
     html! { (prose(&capitalized(text))) @if !text.ends_with(['.', ':', '!', '?', '…']) { "." } }
 }
@@ -48,13 +48,13 @@ pub(super) fn unstressed(text: &str) -> String {
 }
 
 /// Renders a file and its line, such as `redis.yaml:12`.
-pub(super) fn place(place: &Place) -> Markup {
+pub(super) fn place(place: &Place) -> Html {
     html! { code.place { (nearby(&place.file)) @if place.line > 0 { ":" (place.line) } } }
 }
 
 /// Renders named values as a definition list. Neighbours with the same name share it. Logs, YAML
 /// and commands keep every character.
-pub(super) fn facts(rows: &[(&str, String)]) -> Markup {
+pub(super) fn facts(rows: &[(&str, String)]) -> Html {
     html! {
         @if !rows.is_empty() {
             dl.facts { @for same_name in rows.chunk_by(|one, next| one.0 == next.0) {
@@ -84,6 +84,6 @@ mod tests {
         #[case] text: &str,
         #[case] expected: &str,
     ) {
-        assert_eq!(sentence(text).0, expected);
+        assert_eq!(sentence(text).into_string(), expected);
     }
 }

@@ -25,8 +25,8 @@ pub(crate) const RULE: CauseRule = CauseRule {
 fn explain_loose_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::Missing { reference, similar } = loose_end else { return None };
 
-    let key = reference.entry.as_ref().map(|key| format!("the key {key} of ")).unwrap_or_default();
-    let suggestion = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+    let key = reference.entry.as_ref().map_or_default(|key| format!("the key {key} of "));
+    let suggestion = similar.map_or_default(|name| format!("; did you mean {name}?"));
     let why = format!(
         "the pod needs {key}{} {}, which no file has{suggestion}",
         reference.to.kind, reference.to.name

@@ -108,10 +108,8 @@ fn unknown_lines_may_resolve(facts: &ManifestFacts<'_>, server: &Server) -> bool
         return false;
     }
 
-    let environment = facts
-        .container(server)
-        .map(|container| facts.objects.environment(&container))
-        .unwrap_or_default();
+    let environment =
+        facts.container(server).map_or_default(|container| facts.objects.environment(&container));
     let has_external_variable =
         environment.iter().any(|variable| variable.value.is_none() && variable.source.is_some());
     let may_come_from_outside = !server.id.image.is_official()

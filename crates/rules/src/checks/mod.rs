@@ -367,8 +367,7 @@ impl<'a> ManifestFacts<'a> {
     /// Returns the commands that an `exec` probe runs. Empty for any other probe.
     pub(super) fn probe_commands(&self, probe: &str) -> Vec<ScriptCommand> {
         self.field_value(probe)
-            .map(|probe| commands_of(json::list(probe, "/exec/command")))
-            .unwrap_or_default()
+            .map_or_default(|probe| commands_of(json::list(probe, "/exec/command")))
     }
 }
 

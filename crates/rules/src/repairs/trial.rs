@@ -694,7 +694,7 @@ impl AppliedAdvice<'_> {
 
     /// Names the Redis of a site, with its deployment if that is not the one of the advice.
     fn name_of(&self, site: &RedisSite<'_>) -> String {
-        let subject = site.own_workload().map(Object::report_name).unwrap_or_default();
+        let subject = site.own_workload().map_or_default(Object::report_name);
         if site.deployment.name == self.site.deployment.name {
             subject
         } else {

@@ -172,10 +172,7 @@ impl Environments {
     /// empty one.
     pub(crate) fn interventions(&self, case: &Case) -> SharedInterventions {
         let Some(key) = SharingKey::for_case(case) else { return Arc::default() };
-        self.lock_shared()
-            .get(&key)
-            .map(|shared| Arc::clone(&shared.interventions))
-            .unwrap_or_default()
+        self.lock_shared().get(&key).map_or_default(|shared| Arc::clone(&shared.interventions))
     }
 
     /// Releases the environment of a case. It is removed unless other cases still share it.

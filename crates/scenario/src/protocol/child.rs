@@ -14,7 +14,6 @@ use redis_conformance_base::trust::Trust;
 use redis_conformance_report::escape_ci_commands;
 use redis_conformance_verdicts::Exit;
 use std::{
-    convert::Infallible,
     env,
     io::{self, Write as _},
     path::Path,
@@ -143,7 +142,7 @@ fn exit_with_code(code: i32) -> Option<Exit> {
 
 /// Sends SIGTERM to the child once `stop` is cancelled. Never returns, so that the caller keeps
 /// reading while the child cleans up.
-async fn terminate_when_cancelled(stop: &CancellationToken, child: &Child) -> Infallible {
+async fn terminate_when_cancelled(stop: &CancellationToken, child: &Child) -> ! {
     stop.cancelled().await;
     if let Some(id) = child.id()
         && let Err(error) = kill(Pid::from_raw(id.cast_signed()), Signal::SIGTERM)

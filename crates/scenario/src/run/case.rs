@@ -352,7 +352,7 @@ fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assump
 /// Fills in the result: how the scenario ended, the data that its steps left in the world, and the
 /// advice for its failure.
 fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mut ScenarioResult) {
-    let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
+    let advice = end.failure.as_ref().map_or_default(|failure| world.advice(failure));
     let old_manifests_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
     // The measurements do not count if a difference from production may have decided the verdict.
     if end.is_due_to(Circumstance::Assumption) {

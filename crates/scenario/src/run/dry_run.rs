@@ -129,7 +129,7 @@ impl DryRun<'_> {
         for line in lines {
             self.redactor.learn_from_step(&line.text);
         }
-        let place = lines.last().map(|line| line.place.clone()).unwrap_or_default();
+        let place = lines.last().map_or_default(|line| line.place.clone());
         self.add_mistake(place, format_problem(lines, problem));
     }
 

@@ -69,7 +69,7 @@ impl ScenarioEnd {
 
     /// Records that the scenario as a whole has failed. Reports name its first step.
     pub(super) fn fail(&mut self, failure: Failure) {
-        let first_step = self.steps.first().map(|step| step.text.clone()).unwrap_or_default();
+        let first_step = self.steps.first().map_or_default(|step| step.text.clone());
         self.outcome = failure.clone().at(first_step);
         self.failure = Some(failure);
     }

@@ -72,7 +72,7 @@ impl ScenarioKeeper {
 
     /// Tears down the interrupted scenarios that are still up.
     pub async fn clean_up(&self) -> anyhow::Result<()> {
-        let mut worlds = self.interrupted().map(RefCell::take).unwrap_or_default();
+        let mut worlds = self.interrupted().map_or_default(RefCell::take);
         let teardowns = futures::future::join_all(worlds.iter_mut().map(World::down)).await;
 
         teardowns.into_iter().collect::<StepResult>().map_err(|failure| {

@@ -53,7 +53,6 @@ use redis_conformance_verdicts::{Outcome, ScenarioResult, SurvivalLimits};
 pub use side_checks::mark_untried;
 use std::{
     collections::VecDeque,
-    convert::Infallible,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -301,7 +300,7 @@ impl Runner {
         &self,
         case_index: usize,
         clients: Option<watch::Receiver<Progress>>,
-    ) -> Infallible {
+    ) -> ! {
         if let Some(clients) = clients {
             self.report_writes(case_index, clients).await;
         }

@@ -53,7 +53,7 @@ fn map_to_original_lines(case: &Case, result: &mut ScenarioResult, advice: &mut 
 /// Fails a scenario that checks whether the manifests deploy, because only a repaired copy does.
 fn fail_because_of_repair(case: &Case, result: &mut ScenarioResult, error: &Finding) {
     let verb = if case.subject.build_repairs().is_empty() { "starts" } else { "builds" };
-    let step = result.steps.first().map(|step| step.text.clone()).unwrap_or_default();
+    let step = result.steps.first().map_or_default(|step| step.text.clone());
 
     result.outcome =
         Outcome::Failed { step, message: format!("only a repaired copy of the manifests {verb}") };

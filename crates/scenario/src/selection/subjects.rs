@@ -164,8 +164,7 @@ impl Selection {
         subjects: &mut Subjects,
     ) -> Result<(), CommandError> {
         // All paths have the same generic features.
-        let documents =
-            path_systems.first().map(|system| system.documents.clone()).unwrap_or_default();
+        let documents = path_systems.first().map_or_default(|system| system.documents.clone());
 
         let mut plain_paths = Vec::new();
         for System { manifests: path, .. } in path_systems {

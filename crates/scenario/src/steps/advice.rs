@@ -84,7 +84,7 @@ impl World {
             return join_applicable(candidates, |_| false);
         };
 
-        let run_traits = self.engine.run.as_deref().map(RunTraits::from_run).unwrap_or_default();
+        let run_traits = self.engine.run.as_deref().map_or_default(RunTraits::from_run);
         let traits = DeploymentTraits {
             manifests: &set,
             roles: &roles,

@@ -321,8 +321,7 @@ impl World {
         let summary = format!("clients could not write for {:.2} s", outage_time.as_secs_f64());
 
         if outage.is_some_and(|outage| !outage.recovered) {
-            let reason =
-                ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
+            let reason = ledger.outage().map_or_default(|failed| format!(": {}", failed.reason));
             let message = format!("{summary}, and writes never came through again{reason}");
             let failure =
                 Failure::violated(message).titled("clients cannot write any more after the fault");

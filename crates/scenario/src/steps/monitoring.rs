@@ -93,8 +93,7 @@ fn watches_another_redis(
     let id = &exporter.id;
     let container = set.get(&id.workload).and_then(|workload| workload.at(&id.pointer));
     let settings = container
-        .map(|json| format!("{} {} {}", json["command"], json["args"], json["env"]))
-        .unwrap_or_default();
+        .map_or_default(|json| format!("{} {} {}", json["command"], json["args"], json["env"]));
     // The scheme of a URL must not count as a Service that is named `redis`.
     let settings = settings.replace("redis://", "");
     let words: Vec<&str> = settings

@@ -237,7 +237,7 @@ impl Source {
 
     fn location(&self, offset: usize) -> Location {
         let next_line = self.lines.partition_point(|(start, _)| *start <= offset);
-        self.lines[..next_line].last().map(|(_, location)| location.clone()).unwrap_or_default()
+        self.lines[..next_line].last().map_or_default(|(_, location)| location.clone())
     }
 }
 

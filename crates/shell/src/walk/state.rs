@@ -291,7 +291,7 @@ fn has_same_text(one: &Value, other: &Value) -> bool {
 /// Returns the items with which all values begin, and an unresolved item for the rest.
 fn common_value(name: &str, values: &[Value]) -> Value {
     let rest = mark_unresolved(name);
-    let first = values.first().map(Vec::as_slice).unwrap_or_default();
+    let first = values.first().map_or_default(Vec::as_slice);
     let is_common = |(index, word): &(usize, &Word)| {
         let has_word = |value: &Value| value.get(*index).is_some_and(|it| it.text == word.text);
         word.text != rest && values.iter().all(has_word)

@@ -181,7 +181,7 @@ impl ServerAccess {
             return granted.prefix.clone();
         }
         let earlier = self.earlier_login.borrow();
-        earlier.as_ref().map(|earlier| earlier.granted.prefix.clone()).unwrap_or_default()
+        earlier.as_ref().map_or_default(|earlier| earlier.granted.prefix.clone())
     }
 
     /// Makes one attempt to log in to a running pod. Once a login has worked at any pod, returns it

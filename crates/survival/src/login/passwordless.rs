@@ -173,7 +173,7 @@ impl AclUsers {
         let has_requirepass = is_requirepass_set(config_get_reply, config);
 
         let acl_list_reply = command_replies.get(1);
-        let acl_list = acl_list_reply.map(replies::items).unwrap_or_default();
+        let acl_list = acl_list_reply.map_or_default(replies::items);
         let mut acl_lines: Vec<String> = acl_list.iter().filter_map(Value::text).collect();
         let are_listed = !acl_lines.is_empty();
         if !are_listed {
@@ -207,7 +207,7 @@ impl AclUsers {
 /// Whether `requirepass` is set, according to the reply to `CONFIG GET` or else to the
 /// configuration.
 fn is_requirepass_set(reply: Option<&Reply>, config: &Config) -> bool {
-    let reported = replies::pairs(reply.map(replies::items).unwrap_or_default());
+    let reported = replies::pairs(reply.map_or_default(replies::items));
     if let Some(password) = reported.get("requirepass") {
         return !password.is_empty();
     }

@@ -361,7 +361,7 @@ impl SurvivalRun {
 
     /// Deletes a set-up and applies it again, as its owner would once the nodes are up.
     async fn rerun_setup(&self, setup: &Object) -> Result<EarlyStart> {
-        let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();
+        let log = self.first_failure(&[setup]).await?.map_or_default(|failed| failed.log);
 
         self.remove_setup(setup).await?;
         self.start_setup(setup).await?;
@@ -479,7 +479,7 @@ impl SurvivalRun {
         let until_ms = self.deployment.now_ms() + self.timeouts.margin_ms;
         for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
             let master_node = master.redis().and_then(RedisStatus::myself);
-            let master_id = master_node.map(|node| node.id.clone()).unwrap_or_default();
+            let master_id = master_node.map_or_default(|node| node.id.clone());
 
             // A replica that never meets its master is left as it is. It is reported later as a
             // split cluster.

@@ -89,7 +89,7 @@ impl SurvivalRun {
     /// Calls `update` with the record of the latest fault, and returns its result. If there is no
     /// fault, returns the default value instead.
     pub fn update_fault<T: Default>(&self, update: impl FnOnce(&mut InjectedFault) -> T) -> T {
-        self.observation.borrow_mut().faults.last_mut().map(update).unwrap_or_default()
+        self.observation.borrow_mut().faults.last_mut().map_or_default(update)
     }
 
     /// Sends SIGKILL to the containers of all these members at once.

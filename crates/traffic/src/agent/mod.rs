@@ -61,7 +61,6 @@ pub fn is_called() -> bool {
 }
 
 /// Runs the agent until its standard input ends.
-#[must_use]
 pub fn main() -> ExitCode {
     // With a single thread, a command never waits for another core to wake up.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

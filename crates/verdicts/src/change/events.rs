@@ -251,7 +251,7 @@ impl Changes {
     ) -> usize {
         let first_cause = cause_indices.first().map(|index| &self.findings[*index]);
         let system = first_cause.map_or(system, |cause| cause.system.as_str()).to_owned();
-        let wording = first_cause.map(|cause| cause.wording.clone()).unwrap_or_default();
+        let wording = first_cause.map_or_default(|cause| cause.wording.clone());
 
         let text = "Redis does not start, so nothing shows what the change does to its data. \
                     Correct the error that stops it"

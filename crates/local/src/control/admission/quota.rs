@@ -79,7 +79,7 @@ fn check_hard_limits(
 ) -> Result<(), ApiRefusal> {
     let key = json::key(object);
     // An update requests only the difference. A new object has no usage before.
-    let usage_before = store.get(&key).map(|live| usage(&live)).unwrap_or_default();
+    let usage_before = store.get(&key).map_or_default(|live| usage(&live));
     let usage_after = usage(object);
     // The test's own client pods do not count, because they are not part of the manifests.
     let stored_usages: Vec<QuotaUsage> = store

@@ -353,8 +353,7 @@ fn is_overdue_or_requeue(context: &ControllerContext<'_>, deployment: &Value) ->
         .unwrap_or(DEFAULT_PROGRESS_DEADLINE_SECONDS);
     let deadline = Duration::from_secs(seconds);
     let stalled_for = json::condition(deployment, "Progressing")
-        .map(|condition| clock::since(&condition["lastUpdateTime"]))
-        .unwrap_or_default();
+        .map_or_default(|condition| clock::since(&condition["lastUpdateTime"]));
 
     if stalled_for >= deadline {
         return true;

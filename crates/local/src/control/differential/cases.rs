@@ -238,7 +238,7 @@ fn plain_object(file: &Value, topic: &Value, kind: &str) -> Value {
 /// Applies a patch to the part of the object that the topic names in `at`.
 fn patched_object(object: &Value, topic: &Value, patch: &Value) -> Value {
     let mut object = Object::made(object.clone(), Place::default());
-    let pod_spec = Workload::of(&object).map(|workload| workload.pod_spec()).unwrap_or_default();
+    let pod_spec = Workload::of(&object).map_or_default(|workload| workload.pod_spec());
     let pointer = match text(topic, "/at") {
         "pod" => pod_spec,
         "container" => format!("{pod_spec}/containers/0"),

@@ -65,9 +65,7 @@ pub(super) fn resource_value(
 
     let amount = match container["resources"][section].get(name).and_then(positive_quantity) {
         Some(declared) => declared,
-        None if section == "limits" => {
-            machine::allocatable(name).map(Quantity::from).unwrap_or_default()
-        }
+        None if section == "limits" => machine::allocatable(name).map_or_default(Quantity::from),
         None => Quantity::default(),
     };
     let divisor = reference.get("divisor").and_then(positive_quantity);

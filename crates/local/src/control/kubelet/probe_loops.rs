@@ -11,7 +11,7 @@ use super::{
 };
 use redis_conformance_base::wait::pause;
 use serde_json::Value;
-use std::{convert::Infallible, future::pending, sync::PoisonError, time::Duration};
+use std::{future::pending, sync::PoisonError, time::Duration};
 use tokio::{sync::Notify, time::Instant};
 
 /// A kubelet reports a container as running within this time of its start.
@@ -55,9 +55,7 @@ impl PodWorker {
         let has_readiness_probe = configured_probe(container, "readinessProbe").is_some();
         self.report_readiness(probed, !has_readiness_probe);
 
-        let Some(liveness) = configured_probe(container, "livenessProbe") else {
-            return pending().await;
-        };
+        let Some(liveness) = configured_probe(container, "livenessProbe") else { pending().await };
         let timing = ProbeTiming::from_probe(liveness);
         let mut streak = ProbeStreak::default();
         let mut next_run = started_at + age_at_first_run(timing);
@@ -127,12 +125,12 @@ impl PodWorker {
     }
 
     /// Keeps the container's readiness in step with its readiness probe.
-    pub(super) async fn track_readiness(&self, probed: &Probed<'_>) -> Infallible {
+    pub(super) async fn track_readiness(&self, probed: &Probed<'_>) -> ! {
         let Probed { container, process, started_at, .. } = *probed;
         let clock = &self.cluster.clock;
         let name = text(container, "/name");
         let Some(readiness) = configured_probe(container, "readinessProbe") else {
-            return pending().await;
+            pending().await
         };
         let timing = ProbeTiming::from_probe(readiness);
 
@@ -140,7 +138,7 @@ impl PodWorker {
         let mut changes = self.cluster.store.state_changes();
         while !self.read_status(name, |status| status.started).unwrap_or(false) {
             if changes.changed().await.is_err() {
-                return pending().await;
+                pending::<()>().await;
             }
         }
 

@@ -11,7 +11,7 @@ use super::{
 };
 use redis_conformance_base::wait::pause;
 use redis_conformance_manifest::{ManifestSet, Object, Place, roles::Roles};
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ impl PodWorker {
         &self,
         probed: &Probed<'_>,
         mut hold: Entry,
-    ) -> Infallible {
+    ) -> ! {
         loop {
             self.until_at_rest(probed).await;
             drop(hold);

@@ -4,11 +4,8 @@
 //! YAML has two styles: "flow" is `{a: 1}` on one line, and "block" has one indented entry per
 //! line.
 
-use crate::{
-    Place,
-    object::{tree::YamlMark, yaml::quotes::BlankedText},
-};
-use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
+use crate::{Place, object::tree::YamlMark};
+use granit_parser::{Event, Parser, Span, StructureStyle};
 use std::{collections::BTreeMap, ops::Range};
 
 /// The anchor ID that the parser gives to a value without an anchor.
@@ -51,19 +48,12 @@ impl SyntaxTree {
     /// Parses the text. Helm's `{{ … }}` actions are not YAML, so they are masked first. If the
     /// masked text does not parse, the original text is tried.
     pub(super) fn parse(text: &str) -> Self {
-        Self::parse_leniently(&mask_template_actions(text))
-            .or_else(|| Self::parse_leniently(text))
+        Self::parse_yaml(&mask_template_actions(text))
+            .or_else(|| Self::parse_yaml(text))
             .unwrap_or_default()
     }
 
-    /// Parses the text, and also accepts a quoted value whose later lines are indented too little,
-    /// as kubectl does. Our parser refuses such a value, so the second try has it replaced with
-    /// spaces.
-    fn parse_leniently(text: &str) -> Option<Self> {
-        Self::parse_strictly(text).or_else(|| Self::parse_strictly(&BlankedText::new(text)?.text))
-    }
-
-    fn parse_strictly(text: &str) -> Option<Self> {
+    fn parse_yaml(text: &str) -> Option<Self> {
         let mut options = granit_parser::Options::default();
         options.set_emit_comments(false);
 
@@ -135,23 +125,23 @@ impl SyntaxBuilder {
             SyntaxNode { range, mark: YamlMark::from_marker(&span.start), ..SyntaxNode::default() };
 
         match event {
-            Event::SequenceStart(style, anchor, ..) | Event::MappingStart(style, anchor, ..) => {
+            Event::SequenceStart { style, anchor_id, .. }
+            | Event::MappingStart { style, anchor_id, .. } => {
                 node.is_flow = *style == StructureStyle::Flow;
-                node.is_list = matches!(event, Event::SequenceStart(..));
-                self.unfinished.push(UnfinishedNode { node, anchor: *anchor });
+                node.is_list = matches!(event, Event::SequenceStart { .. });
+                self.unfinished.push(UnfinishedNode { node, anchor: *anchor_id });
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let mut collection = self.unfinished.pop()?;
                 collection.node.finish_collection(text, node.range.start)?;
                 self.add(collection.node, collection.anchor);
             }
-            Event::Scalar(_, style, anchor, ..) => {
-                node.is_quoted =
-                    matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted);
-                self.add(node, *anchor);
+            Event::Scalar { style, anchor_id, .. } => {
+                node.is_quoted = style.is_single_quoted() || style.is_double_quoted();
+                self.add(node, *anchor_id);
             }
-            Event::Alias(anchor) => {
-                if let Some(anchored) = self.anchors.get(anchor) {
+            Event::Alias { anchor_id, .. } => {
+                if let Some(anchored) = self.anchors.get(anchor_id) {
                     self.syntax.aliased.push(anchored.clone());
                 }
                 self.add(node, NO_ANCHOR);
@@ -195,8 +185,7 @@ impl SyntaxNode {
     /// parser's end event, which in flow style is the closing bracket.
     fn finish_collection(&mut self, text: &str, end_offset: usize) -> Option<()> {
         if !self.is_flow && !self.is_list {
-            for pair in self.children.chunks_exact_mut(2) {
-                let [key, value] = pair else { continue };
+            for [key, value] in self.children.as_chunks_mut().0 {
                 value.link_to_key(text, key)?;
             }
         }
@@ -242,7 +231,7 @@ impl SyntaxNode {
 
     /// Returns the keys of this map, each with its value.
     fn fields(&self) -> impl Iterator<Item = (&Self, &Self)> {
-        self.children.chunks_exact(2).map(|pair| (&pair[0], &pair[1]))
+        self.children.as_chunks().0.iter().map(|[key, value]| (key, value))
     }
 
     /// Returns the value of a key of this map.

@@ -5,7 +5,7 @@
 //! with the place of each field. `docs/decisions/0001-yaml.md` explains why this uses events and
 //! not serde.
 
-pub(super) mod quotes;
+mod quotes;
 
 use super::{
     error::TEMPLATE_HINT,
@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{Object, Place};
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
-use quotes::BlankedText;
 use serde_json::Value;
 use std::{
     borrow::Cow,
@@ -67,7 +66,7 @@ pub fn only_document(text: &str, file: &Arc<PathBuf>) -> Option<Object> {
 
 /// Returns the documents of a text that is not a manifest itself, or none if it is not YAML.
 pub(crate) fn documents(text: &str, file: &Arc<PathBuf>) -> Vec<Object> {
-    read(text, file).map(|(documents, _)| documents).unwrap_or_default()
+    read(text, file).map_or_default(|(documents, _)| documents)
 }
 
 /// Reads all documents of a file as kubectl does.
@@ -160,23 +159,13 @@ fn parse_with_workarounds(
     let text: Cow<'_, str> =
         if is_json_with_tabs { text.replace('\t', " ").into() } else { text.into() };
 
-    // kubectl accepts a quoted value whose later lines are indented too little, and our parser does
-    // not. After an error, such values are replaced with spaces and the text is parsed again.
-    let no_blanked_values = BTreeMap::new();
-    parse_documents(dialect, &text, &no_blanked_values, file).or_else(|error| {
-        let blanked = BlankedText::new(&text).ok_or(error)?;
-        parse_documents(dialect, &blanked.text, &blanked.values, file)
-    })
+    parse_documents(dialect, &text, file)
 }
 
 /// Parses the text, and converts each non-empty document to JSON.
-///
-/// `blanked_values` has the quoted values that [`BlankedText`] replaced with spaces, by the offset
-/// of their opening quote. They are put back here.
 fn parse_documents(
     dialect: Dialect,
     text: &str,
-    blanked_values: &BTreeMap<usize, String>,
     file: &Arc<PathBuf>,
 ) -> Result<ParsedYaml, YamlError> {
     let mut options = granit_parser::Options::default();
@@ -190,25 +179,19 @@ fn parse_documents(
     for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|error| builder.explain_parser_error(&error))?;
         match event {
-            Event::DocumentStart(..) => {
+            Event::DocumentStart { .. } => {
                 document_start = YamlMark::from_marker(&span.start);
                 builder.anchors.clear();
             }
-            Event::DocumentEnd => {
+            Event::DocumentEnd { .. } => {
                 let Some(root) = builder.root.take() else { continue };
                 let document = expand_document(&root, document_start, &expansion_guard, file)?;
                 if !document.json.is_null() {
                     documents.push(document);
                 }
             }
-            Event::Scalar(mut value, style, anchor, tag) => {
-                if matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted)
-                    && let Some(offset) = span.start.byte_offset()
-                    && let Some(original) = blanked_values.get(&offset)
-                {
-                    value = Cow::Owned(original.clone());
-                }
-                builder.add_scalar(value, style, anchor, tag.as_deref(), &span)?;
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
+                builder.add_scalar(value, style, anchor_id, tag.as_deref(), &span)?;
             }
             event => builder.handle_structure(&event, YamlMark::from_marker(&span.start))?,
         }
@@ -327,17 +310,17 @@ impl<'t> YamlTreeBuilder<'t> {
     /// Handles the start or end of a collection, or an alias.
     fn handle_structure(&mut self, event: &Event<'_>, mark: YamlMark) -> Result<(), YamlError> {
         match event {
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id, tag, .. } => {
                 let content = CollectionContent::List(Vec::new());
-                self.open_collection(content, mark, *anchor, tag.as_deref())
+                self.open_collection(content, mark, *anchor_id, tag.as_deref())
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id, tag, .. } => {
                 let content = CollectionContent::Map { entries: Vec::new(), pending_key: None };
-                self.open_collection(content, mark, *anchor, tag.as_deref())
+                self.open_collection(content, mark, *anchor_id, tag.as_deref())
             }
-            Event::SequenceEnd | Event::MappingEnd => self.close_collection(),
-            Event::Alias(anchor) => self.add_alias(*anchor, mark),
-            Event::UnresolvedAlias(_) => Err(self.error_at(mark, UNKNOWN_ANCHOR)),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.close_collection(),
+            Event::Alias { anchor_id, .. } => self.add_alias(*anchor_id, mark),
+            Event::UnresolvedAlias { .. } => Err(self.error_at(mark, UNKNOWN_ANCHOR)),
             _ => Ok(()),
         }
     }
@@ -351,7 +334,7 @@ impl<'t> YamlTreeBuilder<'t> {
         tag: Option<&Tag>,
         span: &Span,
     ) -> Result<(), YamlError> {
-        let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
+        let is_block = style.is_literal() || style.is_folded();
         let mark = if is_block {
             self.block_header_mark(span)
         } else {
@@ -604,7 +587,7 @@ impl<'t> YamlTreeBuilder<'t> {
         tag: Option<&Tag>,
         mark: YamlMark,
     ) -> Result<YamlKey<'t>, YamlError> {
-        let is_merge_key = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
+        let is_merge_key = style.is_plain() && tag.is_none() && text == "<<";
         let text = match self.resolve_scalar(text, style, tag, mark)? {
             YamlContent::Text(text) => text,
             YamlContent::Scalar(Value::Null) => {
@@ -626,7 +609,7 @@ impl<'t> YamlTreeBuilder<'t> {
         tag: Option<&Tag>,
         mark: YamlMark,
     ) -> Result<YamlContent<'t>, YamlError> {
-        if tag.is_none() && (style != ScalarStyle::Plain || scalar::is_certainly_string(&text)) {
+        if tag.is_none() && (!style.is_plain() || scalar::is_certainly_string(&text)) {
             return Ok(YamlContent::Text(text));
         }
 
@@ -649,7 +632,7 @@ impl<'t> YamlTreeBuilder<'t> {
         }
 
         let resolved = match tag {
-            None if style == ScalarStyle::Plain => scalar::resolve(text),
+            None if style.is_plain() => scalar::resolve(text),
             Some(tag) if is_non_string_tag(tag) => scalar::resolve(text),
             Some(tag) if is_binary_tag(tag) => decode_base64_text(text).map(Value::String),
             _ => return Ok(Value::String(text.to_owned())),

@@ -181,7 +181,7 @@ fn a_comma_or_a_bracket_may_follow_an_unindented_quote() {
 
 #[test]
 fn an_unclosed_quote_is_named_where_it_opens() {
-    for rest in ["", "d: 1\n", "d: \"e\"\n", "d: 1\n---\ne\"\n"] {
+    for rest in ["", "d: 1\n", "d: \"e\"\n", "\\\nd: \"e\"\n", "d: 1\n---\ne\"\n"] {
         let error = read_all(&format!("a: 'x\ny'\nb: \"c\n{rest}")).unwrap_err();
         assert_eq!(error.place.to_string(), "a.yaml:3:4", "{rest:?}: {}", error.message);
         assert!(error.message.contains("not closed"), "{rest:?}: {}", error.message);

@@ -116,7 +116,7 @@ impl Config {
     /// in order.
     #[must_use]
     pub fn settings(&self, name: &str) -> &[Setting] {
-        self.settings.get(usual_setting_name(name).as_ref()).map(Vec::as_slice).unwrap_or_default()
+        self.settings.get(usual_setting_name(name).as_ref()).map_or_default(Vec::as_slice)
     }
 
     /// Returns the first value of the line in force: `yes` for `appendonly yes`.
@@ -368,7 +368,7 @@ impl Config {
             let place = Place { line, ..origin.clone() };
 
             if name.eq_ignore_ascii_case("include") {
-                let path = values.first().map(String::as_str).unwrap_or_default();
+                let path = values.first().map_or_default(String::as_str);
                 self.include(path, &place, guard, open_file);
                 continue;
             }

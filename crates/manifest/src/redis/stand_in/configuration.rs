@@ -252,7 +252,7 @@ pub fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet
     let mut changed = BTreeSet::new();
     for object in stand_ins {
         let key = object.key();
-        let other_entries = other.get(&key).map(Object::entries).unwrap_or_default();
+        let other_entries = other.get(&key).map_or_default(Object::entries);
         for (entry, (own_value, _)) in object.entries() {
             let Some((other_value, _)) = other_entries.get(&entry) else { continue };
             if is_invented(&key, &entry, &own_value) && !is_invented(&key, &entry, other_value) {

@@ -313,7 +313,7 @@ fn replace_anonymous_volume(deployment: &mut Object, redis: &Redis) -> Option<Ob
     }
 
     let mount = deployment.at(&redis.data.mount);
-    let volume_name = mount.map(|mount| mount["name"].clone()).unwrap_or_default();
+    let volume_name = mount.map_or_default(|mount| mount["name"].clone());
     let (volume_at, _) = deployment
         .items_at(&format!("{POD_POINTER}/volumes"))
         .find(|(_, volume)| volume["name"] == volume_name && volume["emptyDir"].is_object())?;

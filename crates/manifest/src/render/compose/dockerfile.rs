@@ -106,7 +106,7 @@ impl RedisBuild {
                 hash.update(format!("{line}\n"));
             }
         }
-        format!("{:x}", hash.finalize())
+        hex::encode(hash.finalize())
     }
 }
 
@@ -124,7 +124,7 @@ pub(super) fn digest_of_options(build: &Value) -> String {
         };
         hash.update(Value::from_iter(values).to_string());
     }
-    format!("{:x}", hash.finalize())
+    hex::encode(hash.finalize())
 }
 
 /// Cuts the source of a `COPY` before its first wildcard or variable, so that a pattern stands for

@@ -495,7 +495,7 @@ impl Project {
     /// Records that the field with this key is ignored, with a digest of `value`.
     pub(super) fn record_ignored_field(&self, object: &mut Object, key: &str, value: &Value) {
         let annotation = format!("{IGNORED_PREFIX}{key}");
-        let digest = format!("{:.12x}", Sha256::digest(value.to_string()));
+        let digest = hex::encode(&Sha256::digest(value.to_string())[..6]);
         annotate(object, &annotation, digest);
 
         let place = self.place(object.service_name(), &field_path(key), "");

@@ -83,7 +83,7 @@ pub(super) fn merge(path: &[&str], lower: &mut Value, upper: Value) {
             }
         }
         Value::Array(upper) => {
-            let earlier = lower.as_array_mut().map(std::mem::take).unwrap_or_default();
+            let earlier = lower.as_array_mut().map_or_default(std::mem::take);
             *lower = deduplicate(service_field, earlier.into_iter().chain(upper)).into();
         }
         scalar => *lower = scalar,

@@ -208,7 +208,7 @@ pub(crate) fn mounted_folders(file: &Path, trust: &Trust) -> Vec<PathBuf> {
 /// other files that its Redis is made from.
 pub(crate) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet<PathBuf> {
     let mut source_paths: BTreeSet<PathBuf> = paths.iter().cloned().collect();
-    let folder = paths.first().map(|first| first.with_file_name("")).unwrap_or_default();
+    let folder = paths.first().map_or_default(|first| first.with_file_name(""));
     let Ok(Resolved { project, files: files_read, .. }) = resolve(paths, &folder, trust) else {
         return source_paths;
     };

@@ -191,7 +191,7 @@ fn kustomization_file(folder: &Path, root: &BaseFolder) -> PathBuf {
 /// Returns the error for a failed build of the copy in `copy_root`. It names the user's own paths,
 /// and hides the secrets in the patches of the edited kustomization.
 fn copy_build_error(build: &KustomizeBuild, copy_root: &Path, message: &str) -> ManifestError {
-    let patches = build.edited.as_ref().map(Kustomization::patches).unwrap_or_default();
+    let patches = build.edited.as_ref().map_or_default(Kustomization::patches);
     let redactor = ErrorRedactor::for_documents(patches.iter().map(|patch| &patch.object.json));
     let message = message.replace(&*copy_root.to_string_lossy(), "");
     build_error(&build.folder, &redactor.redacted(&message), build.trust.root())

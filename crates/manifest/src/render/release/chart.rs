@@ -121,8 +121,7 @@ impl Chart {
         guard: &Guard,
         options: &LoadOptions,
     ) -> Result<(), String> {
-        let lock =
-            self.parse_file(Path::new("Chart.lock")).map(|lock| lock.json).unwrap_or_default();
+        let lock = self.parse_file(Path::new("Chart.lock")).map_or_default(|lock| lock.json);
         for dependency in list(&self.metadata, "/dependencies") {
             let name = text(dependency, "/name");
             let repository = text(dependency, "/repository");

@@ -348,7 +348,7 @@ impl ReleaseDeclaration {
                 hash.update(object.hash());
             }
         }
-        format!("{:x}", hash.chain_update(text).chain_update(&self.owner.cluster).finalize())
+        hex::encode(hash.chain_update(text).chain_update(&self.owner.cluster).finalize())
     }
 
     fn is_file(&self, path: &Path) -> bool {

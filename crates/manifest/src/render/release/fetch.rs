@@ -61,7 +61,7 @@ impl Remote {
         let cache =
             charts.cache.as_deref().ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
         let digest = Sha256::digest(format!("{url} {} {}", self.name, self.version));
-        let archive = cache.join(format!("{digest:x}.tgz"));
+        let archive = cache.join(format!("{}.tgz", hex::encode(digest)));
         if archive.is_file() && (charts.offline || self.is_pinned()) {
             return Ok(archive);
         }

@@ -616,9 +616,9 @@ mod tests {
             is_dropped,
             None,
         );
-        let text = removal
-            .map(|one| one.kept_by_versions.map_or(one.why, |version| format!("unless {version}")))
-            .unwrap_or_default();
+        let text = removal.map_or_default(|one| {
+            one.kept_by_versions.map_or(one.why, |version| format!("unless {version}"))
+        });
         assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{text}");
     }
 }

@@ -217,7 +217,7 @@ fn collect_differing(
 
 /// Returns hexadecimal digits that depend only on the seed.
 fn text_from_seed(seed: &str, length: usize) -> String {
-    format!("{:x}", Sha256::digest(seed)).chars().cycle().take(length).collect()
+    hex::encode(Sha256::digest(seed)).chars().cycle().take(length).collect()
 }
 
 #[cfg(test)]

@@ -118,8 +118,7 @@ impl ScenarioStage {
         let PasswordSource { secret, key, .. } = self.password_source()?;
         let redis_object = self.redis_object()?;
         let modes = Workload::of(&redis_object)
-            .map(|workload| mounted_modes(&workload, &secret.name, &key))
-            .unwrap_or_default();
+            .map_or_default(|workload| mounted_modes(&workload, &secret.name, &key));
         if modes.is_empty() {
             let message = format!("{secret} is not mounted as a file");
             let fix = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with an \

@@ -296,7 +296,7 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
 
         // A Redis that is still frozen comes back only after its liveness probe has failed.
         if run.has_lasting_fault() {
-            limit += probe_limit(world, "livenessProbe")?.map(with_margin).unwrap_or_default();
+            limit += probe_limit(world, "livenessProbe")?.map_or_default(with_margin);
         }
     }
     check_ready_within_limit_from(world, limit, "the probes and grace period of its manifests")

@@ -80,8 +80,7 @@ fn selects(manifests: &ManifestSet, term: &Value, owner: &Value, other: &Value) 
     let mut namespace_labels = manifests
         .of_kind("Namespace")
         .find(|object| object.name() == namespace)
-        .map(|object| json::labels(&object.json).clone())
-        .unwrap_or_default();
+        .map_or_default(|object| json::labels(&object.json).clone());
     // Kubernetes gives each namespace a label with its name.
     namespace_labels.insert(NAMESPACE_NAME.into(), namespace.into());
     listed_namespaces.iter().any(|name| name == namespace)

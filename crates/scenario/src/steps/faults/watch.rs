@@ -29,7 +29,6 @@ use redis_conformance_survival::{
 use redis_conformance_target::Target;
 use serde_json::json;
 use std::{
-    convert::Infallible,
     fmt::Display,
     rc::Rc,
     sync::Arc,
@@ -209,12 +208,8 @@ fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fau
 }
 
 /// Polls the pods until the future is dropped. Without `pods`, it only waits until then.
-async fn poll_pods(
-    pods: Option<&mut PodWatch>,
-    target: &dyn Target,
-    evidence: &Evidence,
-) -> Infallible {
-    let Some(pods) = pods else { return std::future::pending().await };
+async fn poll_pods(pods: Option<&mut PodWatch>, target: &dyn Target, evidence: &Evidence) -> ! {
+    let Some(pods) = pods else { std::future::pending().await };
     loop {
         pause(POLL_INTERVAL).await;
         log_failed_poll(evidence, pods.poll(target).await);
@@ -330,8 +325,8 @@ impl RedisPoller {
         }
     }
 
-    async fn keep_polling(&self) -> Infallible {
-        let Some(run) = &self.run else { return std::future::pending().await };
+    async fn keep_polling(&self) -> ! {
+        let Some(run) = &self.run else { std::future::pending().await };
         loop {
             pause(POLL_INTERVAL).await;
             log_failed_poll(&self.evidence, run.poll().await);
@@ -456,8 +451,7 @@ fn pod_replacement_timeout(world: &World, key: &ObjectKey) -> StepResult<Duratio
     let Some(workload) = manifests.get(key).and_then(Workload::of) else {
         return Ok(world.stage.default_timeout());
     };
-    let grace =
-        workload.object.json.pointer(workload.template).map(grace_period).unwrap_or_default();
+    let grace = workload.object.json.pointer(workload.template).map_or_default(grace_period);
     Ok(world.stage.default_timeout() + allowed_start_duration(&workload) + grace)
 }
 

@@ -24,7 +24,6 @@ use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc,
@@ -284,9 +283,9 @@ pub(in crate::steps) async fn poll_and_update_routes(world: &mut World) -> StepR
 /// Never returns. If the scenario has injected a fault, it keeps polling Redis while the team's
 /// code runs, so that the connections of that code and the scenario's own clients follow the
 /// master.
-pub(super) async fn follow_master(world: &World) -> Infallible {
+pub(super) async fn follow_master(world: &World) -> ! {
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     loop {
         // A pause is normally reported as what the scenario is waiting for. This one happens in the

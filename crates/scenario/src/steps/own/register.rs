@@ -68,7 +68,7 @@ pub fn register(steps: Vec<RustStep>, timeout: Duration) -> bool {
 }
 
 pub fn rust_steps() -> &'static [RustStep] {
-    REGISTRY.get().map(|registry| registry.steps.as_slice()).unwrap_or_default()
+    REGISTRY.get().map_or_default(|registry| registry.steps.as_slice())
 }
 
 /// Returns how long each Rust step may take.
@@ -113,7 +113,7 @@ impl RustStep {
 
     /// Returns the values that the text of a step gives to the parameters of the expression.
     pub(super) fn arguments(&self, text: &str) -> Vec<String> {
-        self.pattern().map(|pattern| arguments(pattern, text)).unwrap_or_default()
+        self.pattern().map_or_default(|pattern| arguments(pattern, text))
     }
 
     /// Returns why the step cannot run, or `None` if it can.

@@ -88,7 +88,7 @@ impl StepWorker {
             requests: self.request_sender.clone(),
             arguments: rust_step.arguments(&step.value),
             doc_string: step.docstring.as_deref().map(doc_string_body),
-            table: step.table.as_ref().map(|table| table.rows.clone()).unwrap_or_default(),
+            table: step.table.as_ref().map_or_default(|table| table.rows.clone()),
         };
 
         let (result_sender, result) = oneshot::channel();
@@ -169,7 +169,7 @@ async fn run_jobs(mut jobs: UnboundedReceiver<StepJob>) {
 /// Passes a panic of the team's code to the scenario that owns this thread. The panic hook calls
 /// it. The report of the scenario removes secrets from the message.
 pub fn record_panic(panic: &PanicHookInfo<'_>) {
-    let location = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
+    let location = panic.location().map_or_default(|location| format!(" (at {location})"));
     let text = format!("{}{location}", panic.payload_as_str().unwrap_or("the step panicked"));
 
     let sender = PANIC_SENDER.try_with(|sender| sender.borrow().clone()).ok().flatten();

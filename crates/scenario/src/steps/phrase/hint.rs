@@ -43,7 +43,7 @@ pub fn nearest_step(step: &Step, built_ins: BuiltIns, definitions: &[Definition]
             strsim::osa_distance(&written_shape, &shape_of_expression(&candidate.expression));
         (distance, candidate.keyword != keyword)
     });
-    best.map(|best| format!("{} {}", best.keyword, best.expression)).unwrap_or_default()
+    best.map_or_default(|best| format!("{} {}", best.keyword, best.expression))
 }
 
 /// Returns all known steps, the user's own first. A step from `definitions` is offered with

@@ -19,9 +19,8 @@ use redis_conformance_rules as rules;
 /// recipient of a request.
 fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let function = StepFunction::with_attributes().find(|function| function.matches(step));
-    let expression = function
-        .map(|function| expression_of_pattern(function.pattern.as_str()))
-        .unwrap_or_default();
+    let expression =
+        function.map_or_default(|function| expression_of_pattern(function.pattern.as_str()));
     // A quoted string without a kind is no name.
     let strings = GRAMMAR.strings_in_forms(&expression, &step.value)?;
     Ok(strings.into_iter().filter_map(|(kind, name)| Some((kind?, name))).collect())

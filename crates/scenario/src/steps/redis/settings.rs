@@ -428,7 +428,11 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
 fn any_rule_fires(save: &str, seconds: u64, changes: u64) -> bool {
     let numbers: Vec<u64> =
         save.split_whitespace().map_while(|number| number.parse().ok()).collect();
-    numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
+    numbers
+        .as_chunks()
+        .0
+        .iter()
+        .any(|&[min_seconds, min_changes]| min_seconds <= seconds && min_changes <= changes)
 }
 
 #[cfg(test)]

@@ -346,7 +346,7 @@ pub(super) async fn service_endpoint(
     let pod_endpoint = backend_endpoint(world, backend, timeout).await?;
 
     // A Service may have one port with TLS and one without. Take the one that fits the pod.
-    let backend_services = backend.map(|server| &server.services[..]).unwrap_or_default();
+    let backend_services = backend.map_or_default(|server| &server.services[..]);
     let port_to_backend = backend_services
         .iter()
         .find(|service| service.key == key && service.tls == pod_endpoint.tls.is_some());

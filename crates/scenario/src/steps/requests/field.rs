@@ -207,8 +207,8 @@ fn values_named(value: &TypedValue, name: &str) -> Vec<TypedValue> {
     let Some(items) = value.items() else { return Vec::from_iter(value.get(name).cloned()) };
 
     // A script, or a server without RESP 3, writes a map as a list of names and values.
-    if let Some(pair) = items.chunks_exact(2).find(|pair| pair[0].text == name) {
-        return vec![pair[1].clone()];
+    if let Some([_, value]) = items.as_chunks().0.iter().find(|[key, _]| key.text == name) {
+        return vec![value.clone()];
     }
 
     let mut values = Vec::new();

@@ -716,7 +716,7 @@ mod tests {
             judge(&StepCheck::from_step_text(step).expect("a check"), &mut answers, 1, &redactor)
                 .map(drop)
         });
-        let message = judged.err().map(|failure| failure.to_string()).unwrap_or_default();
+        let message = judged.err().map_or_default(|failure| failure.to_string());
         assert!(
             message.contains(expected) && message.is_empty() == expected.is_empty(),
             "{message}"

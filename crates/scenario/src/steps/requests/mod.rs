@@ -296,7 +296,7 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     // If this step makes a backup, the snapshots of Redis are slowed down while it runs. Otherwise
     // a backup that does not wait for its `BGSAVE` would be complete by luck.
     let current_step = world.stage.case.scenario.steps.get(world.step_index);
-    let step_text = current_step.map(|step| step.value.clone()).unwrap_or_default();
+    let step_text = current_step.map_or_default(|step| step.value.clone());
     let slow_snapshots = Box::pin(SlowSnapshots::start_if_backup(world, &step_text)).await?;
 
     // If this request fails, the user's code must not get the answers to an earlier one.

@@ -360,7 +360,7 @@ async fn live_or_written_setting(
     }
 
     let setting = instance.server.config.setting(name);
-    Ok(setting.map(|setting| setting.values.concat()).unwrap_or_default())
+    Ok(setting.map_or_default(|setting| setting.values.concat()))
 }
 
 /// Reads the logs of all pods of a workload as one text, because a request may have reached any of

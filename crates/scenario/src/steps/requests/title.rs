@@ -204,7 +204,7 @@ pub(super) fn describe_expectation(check: &StepCheck) -> String {
         CheckComparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
         CheckComparison::Range(Some(low), None) => format!("at least {low}"),
         CheckComparison::Range(None, high) => {
-            format!("at most {}", high.as_ref().map(ExpectedValue::to_string).unwrap_or_default())
+            format!("at most {}", high.as_ref().map_or_default(ExpectedValue::to_string))
         }
         CheckComparison::Present => "it to be present".into(),
         CheckComparison::Absent => "it to be absent".into(),

@@ -102,9 +102,8 @@ impl TypedValue {
 
         let shape = match (tree, layout) {
             (ReplyTree::Map(_), _) | (_, Some(ReplyLayout::Pairs)) => {
-                // Each pair is a name and its value.
-                let pairs = items.chunks_exact(2);
-                Shape::Map(pairs.map(|pair| (pair[0].text.clone(), pair[1].clone())).collect())
+                let pairs = items.as_chunks().0.iter();
+                Shape::Map(pairs.map(|[name, value]| (name.text.clone(), value.clone())).collect())
             }
             (ReplyTree::Set(_), _) | (_, Some(ReplyLayout::Unordered)) => Shape::Set(items),
             _ => Shape::List(items),

@@ -111,7 +111,7 @@ async fn add_sentinel_variables(
 }
 
 fn password_or_empty(endpoint: &Endpoint) -> String {
-    endpoint.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default()
+    endpoint.password.as_ref().map_or_default(|password| password.expose().to_owned())
 }
 
 /// Returns a call of `redis-cli` that logs in with the password in this shell variable, unless the

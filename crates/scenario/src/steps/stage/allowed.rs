@@ -12,10 +12,7 @@ use std::{collections::BTreeSet, sync::Arc};
 impl ScenarioStage {
     /// Returns the workloads of the scenario's manifests that may not start.
     pub(in crate::steps) fn not_started_by_config(&self) -> BTreeSet<ObjectKey> {
-        self.set
-            .as_ref()
-            .map(|manifests| self.case.excluded_workloads(manifests))
-            .unwrap_or_default()
+        self.set.as_ref().map_or_default(|manifests| self.case.excluded_workloads(manifests))
     }
 
     /// Fails if the workload may not start. A step that needs it is then inconclusive ("broken"),
@@ -24,7 +21,7 @@ impl ScenarioStage {
         if !self.not_started_by_config().contains(workload) {
             return Ok(());
         }
-        let name_in_report = self.set()?.get(workload).map(Object::report_name).unwrap_or_default();
+        let name_in_report = self.set()?.get(workload).map_or_default(Object::report_name);
         Err(Failure::broken(not_started_message(&name_in_report)))
     }
 

@@ -200,8 +200,7 @@ impl ScenarioStage {
     /// default timeout.
     pub(in crate::steps) fn start_timeout(&self) -> StepResult<Duration> {
         let object = self.redis_object()?;
-        let allowed =
-            Workload::of(&object).as_ref().map(allowed_start_duration).unwrap_or_default();
+        let allowed = Workload::of(&object).as_ref().map_or_default(allowed_start_duration);
         Ok(allowed + self.default_timeout())
     }
 

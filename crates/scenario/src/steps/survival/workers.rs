@@ -441,7 +441,7 @@ fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) 
     let observation = run.observation.borrow();
     let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
 
-    let worker = world.stage.set()?.get(key).map(Object::report_name).unwrap_or_default();
+    let worker = world.stage.set()?.get(key).map_or_default(Object::report_name);
     let mut other_databases: BTreeSet<u64> = BTreeSet::new();
     for connection in &run.plan.usage.connections {
         let has_other_client = connection.clients.iter().any(|client| *client != worker);

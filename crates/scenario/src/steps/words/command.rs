@@ -173,10 +173,7 @@ impl StepCommand {
 
     /// Returns the word at this index in upper case; empty beyond the last word.
     fn upper_case_word(&self, index: usize) -> String {
-        self.0
-            .get(index)
-            .map(|word| String::from_utf8_lossy(word).to_uppercase())
-            .unwrap_or_default()
+        self.0.get(index).map_or_default(|word| String::from_utf8_lossy(word).to_uppercase())
     }
 
     pub(in crate::steps) fn name(&self) -> String {

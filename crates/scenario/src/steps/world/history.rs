@@ -337,7 +337,7 @@ impl HistorySources<'_> {
         }
 
         let covering_span = spans.into_iter().reduce(UnixSpan::union);
-        covering_span.map(|span| self.span_from_unix_ns(span.from, span.until)).unwrap_or_default()
+        covering_span.map_or_default(|span| self.span_from_unix_ns(span.from, span.until))
     }
 
     /// Converts two Unix times to a span of the history.
@@ -376,8 +376,7 @@ impl HistorySources<'_> {
                 refused.push(write.answered_unix_ns);
             }
         }
-        let lost =
-            self.comparison.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
+        let lost = self.comparison.map_or_default(|compared| compared.missed_unix_ns.as_slice());
 
         let acknowledged = self.count_by_bin(&acknowledged, span, bin_width);
         let lost = self.count_by_bin(lost, span, bin_width);

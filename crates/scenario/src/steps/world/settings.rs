@@ -152,7 +152,7 @@ async fn setting_of_sentinel(
     name: &str,
 ) -> StepResult<Option<String>> {
     let reply = world.command(&instance.endpoint, &["SENTINEL", "MASTERS"]).await?;
-    let masters = reply.as_array().map(Vec::as_slice).unwrap_or_default();
+    let masters = reply.as_array().map_or_default(Vec::as_slice);
     let mut values: Vec<String> =
         masters.iter().filter_map(|master| field_of_master(master, name)).collect();
     values.dedup();
@@ -175,8 +175,8 @@ async fn setting_of_sentinel(
 /// Returns a field of one entry of `SENTINEL MASTERS`. An entry is a list in which names and values
 /// alternate.
 fn field_of_master(master: &Value, name: &str) -> Option<String> {
-    let pair = master.as_array()?.chunks_exact(2).find(|pair| pair[0] == name)?;
-    pair[1].as_str().map(str::to_owned)
+    let [_, value] = master.as_array()?.as_chunks().0.iter().find(|[key, _]| key == name)?;
+    value.as_str().map(str::to_owned)
 }
 
 /// Returns the single value in a reply to `CONFIG GET`; `None` if the reply is empty.

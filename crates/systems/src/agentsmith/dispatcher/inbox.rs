@@ -4,7 +4,7 @@
 use super::{jobs::Jobs, settings::DispatcherSettings};
 use redis::{AsyncConnectionConfig, Client};
 use redis_conformance_plan::example_server::{error_with_causes, ticker};
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// How long one `BLPOP` waits for an entry.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ async fn take_jobs(
     jobs: &Arc<Jobs>,
     settings: &DispatcherSettings,
     has_listened: &mut bool,
-) -> anyhow::Result<Infallible> {
+) -> anyhow::Result<!> {
     let config = AsyncConnectionConfig::new().set_response_timeout(Some(2 * BLOCK_TIMEOUT));
     let mut connection = Client::open(settings.redis_url.as_str())?
         .get_multiplexed_async_connection_with_config(&config)

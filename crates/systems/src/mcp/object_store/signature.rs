@@ -106,7 +106,7 @@ impl S3Account<'_> {
         let string_to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{request_hash}");
 
         let tag = hmac::sign(&self.signing_key(scope), string_to_sign.as_bytes());
-        Some(hex(tag.as_ref()))
+        Some(hex::encode(tag.as_ref()))
     }
 
     /// Derives the key from the secret, with one HMAC for each part of the scope.
@@ -155,15 +155,7 @@ fn canonical_parameter(parameter: &str) -> String {
 }
 
 fn sha256_hex(bytes: &[u8]) -> String {
-    hex(digest(&SHA256, bytes).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    hex::encode(digest(&SHA256, bytes).as_ref())
 }
 
 #[cfg(test)]

@@ -273,7 +273,7 @@ async fn check_next_database(world: &mut World, file_name: &str) -> StepResult<N
     let (path, text) = world.stage.read_system_file(file_name).await?;
     let page = Document::parse(&text, &path);
     let table = page.tables.iter().find(|table| find_column(table, DATABASE_HEADING).is_some());
-    let assigned_numbers = table.map(assigned_databases).unwrap_or_default();
+    let assigned_numbers = table.map_or_default(assigned_databases);
 
     let next = if let Some((number, line)) = stated_next_database(&text) {
         NextDatabase { number, place: Place { line, ..Place::of_file(&path) } }

@@ -9,7 +9,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{ServerConfig, crypto::ring, pki_types::PrivateKeyDer},
+    rustls::{ServerConfig, pki_types::PrivateKeyDer},
     server::TlsStream,
 };
 
@@ -19,7 +19,7 @@ const NAME: &str = "redis.test";
 async fn connected() -> (Transport, TlsStream<TcpStream>) {
     let certified = rcgen::generate_simple_self_signed([NAME.to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).expect("its key");
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(redis_conformance_base::tls::provider())
         .with_safe_default_protocol_versions();
     let config = config
         .expect("versions")

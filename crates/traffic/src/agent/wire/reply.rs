@@ -147,11 +147,7 @@ impl Content {
             return Self::Literal(Bytes(value.to_vec()));
         }
 
-        let mut sha256 = String::with_capacity(64);
-        for byte in Sha256::digest(value) {
-            sha256.push_str(&format!("{byte:02x}"));
-        }
-        Self::Digest { sha256, bytes: value.len() }
+        Self::Digest { sha256: hex::encode(Sha256::digest(value)), bytes: value.len() }
     }
 }
 

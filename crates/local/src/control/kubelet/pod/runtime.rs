@@ -63,7 +63,7 @@ impl PodRuntime {
     /// power, from which the logs and restart counts are kept.
     pub(in super::super) fn new(node: &str, previous: Option<&Self>) -> Self {
         let mut containers =
-            previous.map(|previous| previous.parts().containers.clone()).unwrap_or_default();
+            previous.map_or_default(|previous| previous.parts().containers.clone());
         for instance in containers.values_mut() {
             instance.running = None;
         }

@@ -46,8 +46,7 @@ impl HostCall {
         // mounted scripts that the start may run in a way that cannot be followed.
         let possible_commands = Script::read_up_to(set, container)
             .pop()
-            .map(|script| script.possible_at_start)
-            .unwrap_or_default();
+            .map_or_default(|script| script.possible_at_start);
 
         let mut calls = Vec::new();
         for command in Script::all_commands(set, container) {

@@ -419,7 +419,7 @@ fn host_source(setting: &ContainerSetting, address: &ParsedAddress) -> FactSourc
 }
 
 fn source_of(part: Option<&ContainerSetting>) -> FactSource {
-    part.map(|setting| setting.source.clone()).unwrap_or_default()
+    part.map_or_default(|setting| setting.source.clone())
 }
 
 /// Returns the source of an optional part of an address: TLS, the user or the database. A URL is

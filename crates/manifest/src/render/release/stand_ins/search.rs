@@ -153,7 +153,7 @@ impl<'c> StandInSearch<'c> {
 
         let mut suspects: Vec<SuspectValue> = Vec::new();
         for (file, line) in &locations {
-            let text = self.chart.file(file).map(|(_, text)| text).unwrap_or_default();
+            let text = self.chart.file(file).map_or_default(|(_, text)| text);
             for action in actions::parse(&text) {
                 if action.lines.contains(line) {
                     suspects.extend(self.suspects_in_action(&action, &prefix, is_failed_check));
@@ -313,8 +313,8 @@ fn values_prefix(template: &Path) -> String {
     let components: Vec<_> = template.iter().collect();
     let mut prefix = String::new();
     // Each subchart adds the two components `charts/NAME` to the path.
-    for pair in components.chunks_exact(2).take_while(|pair| pair[0] == "charts") {
-        prefix = pointer::join(&prefix, &pair[1].to_string_lossy());
+    for [_, name] in components.as_chunks().0.iter().take_while(|[folder, _]| *folder == "charts") {
+        prefix = pointer::join(&prefix, &name.to_string_lossy());
     }
     prefix
 }

@@ -189,7 +189,7 @@ fn restore_refused_fields(
         let Some(written) = retyped.remove(&refusal.pointer) else { continue };
         let reason = "Flux drops the quotes around it, and the API server refuses the result; put \
                       quotes into the variable's value";
-        let version = object.at(&refusal.pointer).map(as_text).unwrap_or_default();
+        let version = object.at(&refusal.pointer).map_or_default(as_text);
 
         pointer::set(&mut object.json, &refusal.pointer, written.as_str().into());
         unresolved.insert(&written, Unknown { reason: reason.into(), version });

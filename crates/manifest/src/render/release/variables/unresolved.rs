@@ -107,7 +107,7 @@ impl UnresolvedVariables {
             format!("the Flux variable {name} cannot be substituted: {}", first.unknown.reason);
 
         let versions: String = uses.iter().map(|used| used.unknown.version.as_str()).collect();
-        let version = format!("{:x}", Sha256::digest(versions));
+        let version = hex::encode(Sha256::digest(versions));
         Some(VariableObstacle { place: first.place.clone(), reason, version })
     }
 
