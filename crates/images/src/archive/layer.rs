@@ -166,8 +166,12 @@ impl Layer {
         for library in libraries.files {
             self.add_host_file(&library)?;
         }
+
+        // These become hard links. A pod of the Docker target sees only the usual folders of
+        // libraries, so a symbolic link to one such as `/opt/gcc/lib` would lead nowhere.
         for (link, library) in libraries.links {
-            self.add_symlink(&link, library);
+            let index = self.register_host_file(&library)?.index;
+            self.insert_if_absent(&link, LayerEntry::HostFile(index));
         }
         Ok(())
     }
@@ -295,4 +299,22 @@ fn entry_path(path: &Path) -> PathBuf {
         return Path::new("run").join(rest);
     }
     path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_library_from_another_folder_is_a_file_beside_the_c_library() {
+        let library = tempfile::NamedTempFile::new().expect("a temporary file");
+        let files = vec![library.path().to_owned()];
+        let links = vec![("/lib/libx.so.1".into(), library.path().to_owned())];
+
+        let mut layer = Layer::default();
+        layer.add_libraries(Libraries { files, links }).expect("readable");
+
+        assert!(matches!(layer.entries[Path::new("lib/libx.so.1")], LayerEntry::HostFile(0)));
+        assert_eq!(layer.host_files.len(), 1);
+    }
 }

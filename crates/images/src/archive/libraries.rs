@@ -36,8 +36,8 @@ pub(super) enum ProgramKind {
 pub(super) struct Libraries {
     /// Their paths, which are the same on this machine and in the image.
     pub(super) files: Vec<PathBuf>,
-    /// Symbolic links as (link, target). On this machine, the loader finds some libraries only
-    /// through the machine's own settings. In the image, these links lead it to them.
+    /// Links as (link, target). On this machine, the loader finds some libraries only through
+    /// the machine's own settings. In the image, these links lead it to them.
     pub(super) links: Vec<(PathBuf, PathBuf)>,
 }
 
