@@ -34,7 +34,7 @@ pub use object::{
         is_kustomization_file, is_manifest_name, kustomization_in, normalize_path, parallel_map,
         relative,
     },
-    git::GitRevision,
+    git::{GitRevision, tracked_files},
     guard,
     image::ImageFamily,
     index::{ObjectIndex, service_selects},

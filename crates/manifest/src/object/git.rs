@@ -117,6 +117,12 @@ fn affects_files(entry: &[u8], repository: &Path, files: &BTreeSet<PathBuf>) -> 
     is_deleted_manifest || files.iter().any(|file| file.starts_with(&changed_path))
 }
 
+/// Returns the files below `top` that git tracks, with those of submodules.
+pub fn tracked_files(top: &Path) -> Vec<PathBuf> {
+    let output = run_git(top, &["ls-files", "--recurse-submodules", "-z"].map(OsStr::new));
+    split_at_nul(&output).map(|path| top.join(OsStr::from_bytes(path))).collect()
+}
+
 /// Returns the files and folders below `top` that git ignores; none if `top` itself is ignored.
 pub(crate) fn ignored_below(top: &Path, root: &BaseFolder) -> HashSet<PathBuf> {
     let arguments =
