@@ -1,6 +1,6 @@
 //! A limit of the machine is never the fault of the manifests, and never a pass.
 
-use crate::executable;
+use crate::{executable, trace::Trace};
 use rstest::rstest;
 use std::{fs, process::Command};
 
@@ -183,11 +183,13 @@ fn only_an_outage_that_was_measured_alone_is_too_long(#[case] jobs: u8, #[case] 
 fn a_late_scenario_runs_again_unless_a_later_step_fails(#[case] command: &str, #[case] exit: i32) {
     let folder = tempfile::tempdir().expect("a folder");
     let once = folder.path().join("once");
+    let mut first_attempt = Trace::at(&once);
+    first_attempt.write("yes\n");
     let steps = format!(
         r#"And clients keep writing keys
 When the document's procedure is run
 """
-if mkdir {once:?}; then
+if read -r -t 0.2 <{once:?}; then
   kubectl exec redis-0 -- redis-cli {command}
   kubectl exec redis-0 -- redis-cli CLIENT PAUSE 5000
   kubectl exec redis-0 -- redis-cli PING

@@ -41,6 +41,7 @@ mod runbook;
 mod servers;
 mod shards;
 mod survival;
+mod trace;
 mod traffic;
 mod twins;
 mod unproven;

@@ -35,12 +35,12 @@ pub struct ScriptCalls {
 }
 
 impl ScriptCalls {
-    /// Scans a script. `working_dir` is `None` if the script's directory is only created by the
-    /// run. Only files below that directory or below the repository's `root` are read.
-    pub fn in_script(script: &str, root: &Path, working_dir: Option<&Path>) -> Self {
+    /// Scans a script. Only files below its `working_dir` or below the repository's `root` are
+    /// read.
+    pub fn in_script(script: &str, root: &Path, working_dir: &Path) -> Self {
         let mut scanner = CallScanner {
             root,
-            working_dir: working_dir.map(Into::into),
+            working_dir: Some(working_dir.into()),
             has_real_docker: false,
             scanned_files: BTreeSet::new(),
         };
@@ -261,7 +261,7 @@ mod tests {
         #[test]
         fn each_unsupported_call_is_found_and_no_other(lines in vec(select(&LINES[..]), 0..5)) {
             let (texts, counts): (Vec<&str>, Vec<usize>) = lines.into_iter().unzip();
-            assert_eq!(ScriptCalls::in_script(&texts.join("\n"), Path::new("."), None).unsupported.len(), counts.iter().sum::<usize>());
+            assert_eq!(ScriptCalls::in_script(&texts.join("\n"), Path::new("."), Path::new(".")).unsupported.len(), counts.iter().sum::<usize>());
         }
     }
 }

@@ -5,10 +5,11 @@
 //! `/usr/bin/kubectl`.
 //!
 //! There are three measures. Environment variables point Docker and Kubernetes clients to a port
-//! that refuses them. Bash functions redirect the Redis clients. On Linux, bind mounts hide the
-//! installed tools.
+//! that refuses them. Bash functions redirect the Redis clients. Where the run can mount, the
+//! built-in tools lie over the installed ones.
 //!
-//! This prevents accidents but is not a sandbox: a runbook still has the user's files and network.
+//! This prevents accidents but is not a sandbox: a runbook still reads the user's files, and has
+//! the network.
 
 use super::{server::ToolServer, tools::BuiltInTool};
 use serde_json::json;
@@ -16,7 +17,7 @@ use std::{
     collections::BTreeSet,
     env, fs, io,
     net::{Ipv4Addr, SocketAddr},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -25,7 +26,7 @@ use std::{
 use tokio::{
     io::AsyncWriteExt as _,
     net::{TcpListener, TcpStream},
-    process::{Child, Command},
+    process::Command,
     task::JoinSet,
 };
 
@@ -52,7 +53,6 @@ struct InstalledTool {
 
 /// The isolation of one running block.
 pub(super) struct BlockIsolation {
-    installed: Vec<InstalledTool>,
     /// Set once a client has connected to the refusing port.
     has_refused: Arc<AtomicBool>,
     /// The task that refuses connections. Dropping the set stops it.
@@ -91,51 +91,25 @@ impl BlockIsolation {
         let has_refused = Arc::default();
         let mut listener_task = JoinSet::new();
         listener_task.spawn(refuse_all(listener, Arc::clone(&has_refused)));
-        Ok(Self { installed, has_refused, _listener_task: listener_task })
+        Ok(Self { has_refused, _listener_task: listener_task })
     }
 
     /// Whether a client has connected to the refusing port.
     pub(super) fn has_refused(&self) -> bool {
         self.has_refused.load(Ordering::Relaxed)
     }
+}
 
-    /// Starts the command. If this process is allowed to mount, the command finds `tool_executable`
-    /// at the path of each installed tool, so that even `/usr/bin/kubectl` is the built-in tool. It
-    /// then also cannot write to the `read_only_folders`, which hold the data of the user's own
-    /// Redis.
-    pub(super) fn spawn(
-        &self,
-        command: &mut Command,
-        tool_executable: &Path,
-        read_only_folders: &[PathBuf],
-    ) -> io::Result<Child> {
-        let runtime = tokio::runtime::Handle::current();
-
-        // A mount namespace belongs to one thread and its children, so use a new thread.
-        let thread_result = std::thread::scope(|scope| {
-            let thread = scope.spawn(|| -> io::Result<Child> {
-                // Tokio can start a child only on a thread that has entered its runtime.
-                let _runtime_guard = runtime.enter();
-                isolate_mounts(&self.files_to_hide(), tool_executable, read_only_folders)?;
-                command.spawn()
-            });
-            thread.join()
-        });
-        thread_result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    }
-
-    /// Returns the files that the installed tools resolve to, if they still have the name of a
-    /// tool.
-    ///
-    /// For example, `/snap/bin/kubectl` is a link to `snap`. A file such as `snap` or `busybox`
-    /// serves other commands too, and hiding it would break them.
-    fn files_to_hide(&self) -> BTreeSet<PathBuf> {
-        self.installed
-            .iter()
-            .filter_map(|installed| installed.path.canonicalize().ok())
-            .filter(|file| BuiltInTool::named(&file.to_string_lossy()).is_some())
-            .collect()
-    }
+/// Returns the files that the installed tools resolve to, if they still have the name of a tool.
+///
+/// For example, `/snap/bin/kubectl` is a link to `snap`. A file such as `snap` or `busybox` serves
+/// other commands too, and hiding it would break them.
+pub(super) fn installed_tool_files() -> BTreeSet<PathBuf> {
+    installed_tools()
+        .iter()
+        .filter_map(|installed| installed.path.canonicalize().ok())
+        .filter(|file| BuiltInTool::named(&file.to_string_lossy()).is_some())
+        .collect()
 }
 
 /// Returns a kubeconfig whose only cluster is at `address`.
@@ -194,57 +168,6 @@ fn redis_client_functions(installed: &[InstalledTool]) -> String {
 
 fn needs_no_quotes(word: &str) -> bool {
     word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-@+".contains(letter))
-}
-
-/// Mounts `tool_executable` over each of the `files_to_hide` and protects the `read_only_folders`,
-/// for this thread only. Does nothing if this process is not allowed to mount.
-#[cfg(target_os = "linux")]
-fn isolate_mounts(
-    files_to_hide: &BTreeSet<PathBuf>,
-    tool_executable: &Path,
-    read_only_folders: &[PathBuf],
-) -> io::Result<()> {
-    use nix::{
-        mount::{MsFlags, mount},
-        sched::{CloneFlags, unshare},
-        sys::statvfs::statvfs,
-    };
-    // `mount` is generic over its optional arguments, so a plain `None` would have no type.
-    const NONE: Option<&str> = None;
-
-    // Without `MS_SLAVE`, our mounts could propagate to the rest of the machine.
-    let unshared = unshare(CloneFlags::CLONE_NEWNS)
-        .and_then(|()| mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE));
-    if let Err(error) = unshared {
-        tracing::debug!(%error, "a procedure gets no mount namespace");
-        return Ok(());
-    }
-
-    for file in files_to_hide {
-        mount(Some(tool_executable), file, NONE, MsFlags::MS_BIND, NONE)?;
-    }
-
-    for folder in read_only_folders.iter().filter(|folder| folder.is_dir()) {
-        // Only a mount can be made read-only, so first mount the folder onto itself.
-        mount(Some(folder), folder, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
-
-        // In a user namespace, a remount must keep these flags.
-        let current_flags = MsFlags::from_bits_truncate(statvfs(folder)?.flags().bits());
-        let kept_flags =
-            current_flags & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
-        let read_only = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-        mount(NONE, folder, NONE, kept_flags | read_only, NONE)?;
-    }
-    Ok(())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn isolate_mounts(
-    _files_to_hide: &BTreeSet<PathBuf>,
-    _tool_executable: &Path,
-    _read_only_folders: &[PathBuf],
-) -> io::Result<()> {
-    Ok(())
 }
 
 /// Refuses every client that connects, and records in `has_refused` that one did.

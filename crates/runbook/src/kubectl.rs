@@ -7,6 +7,7 @@
 //! harness.
 
 use super::{
+    scratch::launcher,
     tools::BuiltInTool,
     wire::{self, CallHeader, FrameTag, HEAD_LENGTH, SOCKET_FILE, SOCKET_VARIABLE},
 };
@@ -31,10 +32,12 @@ const LONG_SOCKET_PATH: usize = 100;
 const INPUT_BUFFER_SIZE: usize = 64 * 1024;
 const INVALID_FRAME: &str = "the harness sent what is no frame";
 
-/// Whether this program was started under the name of a runbook's tool, such as `kubectl`.
+/// Whether this program was started under the name of a runbook's tool, such as `kubectl`, or
+/// in order to start a block.
 #[must_use]
 pub fn is_called() -> bool {
-    BuiltInTool::named(&program_name()).is_some()
+    let name = program_name();
+    name == launcher::NAME || BuiltInTool::named(&name).is_some()
 }
 
 /// Returns the file name by which this program was called.
@@ -43,9 +46,15 @@ fn program_name() -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Forwards this process's command line to the harness, and returns the call's exit code.
+/// Forwards this process's command line to the harness, and returns the call's exit code. As the
+/// launcher, starts a block instead.
 pub fn main() -> ExitCode {
-    match forward_call() {
+    let result = if program_name() == launcher::NAME {
+        launcher::run().map(|()| 0).map_err(|error| format!("{error:#}"))
+    } else {
+        forward_call()
+    };
+    match result {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             let _ = writeln!(io::stderr(), "error: {error}");

@@ -7,9 +7,10 @@
 
 use super::{
     blocks::Block,
-    isolation::BlockIsolation,
+    isolation::{BlockIsolation, installed_tool_files},
     output::BoundedOutput,
     scope::ToolScope,
+    scratch::Scratch,
     server::{KubectlCall, ToolServer, Trouble},
     wire::{SOCKET_FILE, SOCKET_VARIABLE},
 };
@@ -223,6 +224,8 @@ impl Runbook {
         };
 
         let bash = which::which("bash").map_err(RunbookError::NoBash)?;
+        let mut env = env.clone();
+        env.extend(self.scope.scratch.as_deref().map_or_default(Scratch::variables));
         let scope = ToolScope { variables: env.clone(), ..self.scope.clone() };
         let server = ToolServer::start(target, &self.parent_dir, "runbook", &self.program, scope)
             .await
@@ -230,8 +233,10 @@ impl Runbook {
         let failed_line_file = server.file("failed-line");
 
         let started_at = Instant::now();
-        let mut command = bash_command(&bash, block, env, &server);
-        command.env(FAILED_LINE_VARIABLE, &failed_line_file).current_dir(directory);
+        let (mut command, launch) =
+            self.scope.command(&bash, directory, installed_tool_files()).map_err(setup_error)?;
+        configure_bash(&mut command, block, &env, &server);
+        command.env(FAILED_LINE_VARIABLE, &failed_line_file);
         // Isolation keeps real Docker and Kubernetes clients away from the user's own containers
         // and cluster. It is left out if the user has asked for the programs of this machine.
         let isolation = if self.scope.is_on_this_machine {
@@ -239,7 +244,7 @@ impl Runbook {
         } else {
             Some(BlockIsolation::set_up(&mut command, &server).await.map_err(setup_error)?)
         };
-        let mut child = self.spawn(&mut command, isolation.as_ref()).map_err(shell_error)?;
+        let mut child = command.spawn().map_err(shell_error)?;
         let processes = BlockProcesses::led_by(&child);
 
         let mut readers = JoinSet::new();
@@ -250,6 +255,8 @@ impl Runbook {
         // otherwise keep the output streams open.
         drop(processes);
         wait_for_remaining_output(&mut readers).await;
+        let stderr = captured_text(stderr);
+        launch.check(&stderr).map_err(shell_error)?;
 
         // The file may name a line even if the block has succeeded, as after `set +e`.
         let last_failed_line = read_line_number(&failed_line_file).await;
@@ -258,7 +265,7 @@ impl Runbook {
         Ok(RunbookOutput {
             ended,
             stdout: captured_text(stdout),
-            stderr: captured_text(stderr),
+            stderr,
             failed_line,
             took: started_at.elapsed(),
             calls: server.calls(),
@@ -266,31 +273,15 @@ impl Runbook {
             refusal: was_refused.then(|| Trouble::Broken(REAL_CLIENT_MESSAGE.into())),
         })
     }
-
-    /// Starts the shell. With `isolation`, the folders in which the user's own Redis keeps its data
-    /// are protected from writes.
-    fn spawn(
-        &self,
-        command: &mut Command,
-        isolation: Option<&BlockIsolation>,
-    ) -> io::Result<Child> {
-        match isolation {
-            Some(isolation) => {
-                isolation.spawn(command, &self.program, &self.scope.manifests.bound_data_folders())
-            }
-            None => command.spawn(),
-        }
-    }
 }
 
-/// Builds the command that runs the block in a process group of its own.
-fn bash_command(
-    bash: &Path,
+/// Makes a command for bash run the block, in a process group of its own.
+fn configure_bash(
+    command: &mut Command,
     block: &Block,
     env: &BTreeMap<String, String>,
     server: &ToolServer,
-) -> Command {
-    let mut command = Command::new(bash);
+) {
     // The argument after the script becomes `$0`, which bash names in its error messages.
     command.args(["-euo", "pipefail", "-c", &script(block)]).arg(&*block.place.file);
     command
@@ -305,7 +296,6 @@ fn bash_command(
         .stderr(Stdio::piped())
         .process_group(0)
         .kill_on_drop(true);
-    command
 }
 
 /// Returns the block's text, padded with empty lines so that bash's line numbers are those of the

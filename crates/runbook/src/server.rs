@@ -46,6 +46,9 @@ pub struct KubectlCall {
     pub(crate) program: String,
     /// The arguments, without the program's name.
     pub argv: Vec<String>,
+    /// The caller's working directory.
+    #[doc(hidden)]
+    pub cwd: PathBuf,
     /// The exit code. `None` if the caller disconnected before the call finished.
     pub code: Option<u8>,
     /// How long it took.
@@ -257,9 +260,9 @@ async fn serve(
     let (input_sender, input_receiver) = mpsc::channel(INPUT_QUEUE_LENGTH);
     let call = ToolCall {
         target,
-        cwd: header.cwd,
+        cwd: header.cwd.clone(),
         umask: header.umask,
-        variables: header.variables,
+        variables: header.variables.clone(),
         output: output_sender,
         input: input_receiver,
         applied: Applied::default(),
@@ -281,7 +284,7 @@ async fn serve(
     let took = started_at.elapsed();
 
     let Some((outcome, mut writer)) = finished else {
-        add_call(&calls, abandoned_call(header.program, header.argv, took, &stderr));
+        add_call(&calls, abandoned_call(header, took, &stderr));
         return;
     };
 
@@ -290,6 +293,7 @@ async fn serve(
     let record = KubectlCall {
         program: header.program,
         argv: header.argv,
+        cwd: header.cwd,
         code: Some(code),
         took,
         stderr: stderr.text(),
@@ -307,15 +311,11 @@ async fn serve(
 }
 
 /// Returns the record of a call whose caller disconnected before it finished.
-fn abandoned_call(
-    program: String,
-    argv: Vec<String>,
-    took: Duration,
-    stderr: &BoundedOutput,
-) -> KubectlCall {
+fn abandoned_call(header: CallHeader, took: Duration, stderr: &BoundedOutput) -> KubectlCall {
     KubectlCall {
-        program,
-        argv,
+        program: header.program,
+        argv: header.argv,
+        cwd: header.cwd,
         code: None,
         took,
         stderr: stderr.text(),

@@ -58,7 +58,9 @@ fn files_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
     // A step that the user has written in Rust does not declare its files. Like a command, it may
     // read any file that its text names.
     let is_built_in_step = has_step_function(step);
-    let command = if is_built_in_step {
+    let command = if Property::RunsDocString.applies_to(step) {
+        step.docstring.as_deref()
+    } else if is_built_in_step {
         Property::RunsLocalCommand.first_argument(step)
     } else {
         Some(step.value.as_str())

@@ -2,6 +2,7 @@
 //! machine.
 
 use super::{CLAIM, Files, answer, between, command, expect, history, quick};
+use crate::trace::Trace;
 use rstest::rstest;
 use std::fs;
 use tempfile::TempDir;
@@ -107,6 +108,7 @@ fn a_shell_step(
     #[case] trace: Option<&str>,
 ) {
     let outside = Outside::new();
+    let mut written = Trace::at(&outside.0.path().join("trace"));
     let feature = |word: &str| {
         outside.fill(&format!(
             "Feature: Jobs\n  @JOB-1\n  Rule: It runs\n    Scenario: a step\n      Given Redis runs from the manifests
@@ -127,7 +129,7 @@ fn a_shell_step(
     let output = with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat());
     expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
     // The base's step runs on both versions of the manifests.
-    assert_eq!(outside.trace(), trace.map(|line| line.repeat(2)));
+    assert_eq!(Some(written.read()), trace.map(|line| line.repeat(2)));
 }
 
 #[rstest]

@@ -2,6 +2,7 @@
 //! record that they were called.
 
 use super::{Answer, Repository};
+use crate::trace::Trace;
 use rstest::rstest;
 
 const COMPOSE: &str = "name: till
@@ -30,13 +31,14 @@ fn verify(compose: &str, steps: &str) -> (Answer, bool) {
     for tool in ["docker", "docker-compose", "podman", "helm", "keydb-cli", "sudo", "ssh"] {
         repository.write(&[(
             &format!("tools/{tool}"),
-            "#!/bin/sh\n[ -z \"$REPOSITORY_ROOT\" ] || touch \"$REPOSITORY_ROOT/called\"\n",
+            "#!/bin/sh\n[ -z \"$REPOSITORY_ROOT\" ] || echo >\"$TOOLS/called\"\n",
         )]);
     }
+    let mut called = Trace::at(&repository.root().join("tools/called"));
     let answer =
         repository.shell("chmod +x tools/*; TOOLS=$PWD/tools PATH=$PWD/tools:$PATH DOCKER_HOST=unix://$PWD/none $PROGRAM verify till");
     assert_eq!(repository.shell("cat data/dump.rdb").output, "own");
-    (answer, repository.root().join("called").exists())
+    (answer, !called.read().is_empty())
 }
 
 #[track_caller]

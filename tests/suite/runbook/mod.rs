@@ -2,6 +2,7 @@
 
 mod blocks;
 mod fake;
+mod scratch;
 mod verbs;
 
 use crate::executable;

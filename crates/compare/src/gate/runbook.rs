@@ -18,10 +18,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::spec::{GherkinStep, Property, System};
 use redis_conformance_runbook::Document;
-use redis_conformance_scenario::{
-    case::Subject,
-    steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
-};
+use redis_conformance_scenario::{case::Subject, steps::runbook::CERTIFICATE_PROCEDURE};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -31,8 +28,6 @@ use std::{
 pub(super) struct RunbookProcedure {
     id: String,
     pub(super) script: String,
-    /// The path of the `README.md` that contains the block.
-    runbook: PathBuf,
 }
 
 /// Returns all procedures of the system's runbooks. Empty if no step runs a runbook.
@@ -47,11 +42,7 @@ pub(super) fn procedures(system: &System, root: &BaseFolder) -> Vec<RunbookProce
         let Ok(document) = Document::read(&runbook) else { continue };
         for block in document.blocks {
             if let Some(id) = block.id {
-                procedures.push(RunbookProcedure {
-                    id,
-                    script: block.text,
-                    runbook: runbook.clone(),
-                });
+                procedures.push(RunbookProcedure { id, script: block.text });
             }
         }
     }
@@ -129,11 +120,9 @@ pub(super) fn shell_files(
         return ShellFiles::default();
     }
 
-    // A command in a step runs in the root folder of the config file. A procedure runs in the root
-    // folder of its runbook.
-    let mut working_folders =
-        vec![normalize_path(&version.working_folder.join(subject.config.repository_root()))];
-    working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
+    // Commands and procedures start in the repository's root.
+    let working_folders =
+        [normalize_path(&version.working_folder.join(subject.config.repository_root()))];
     // Follow a link only if it leads to a file within the repository.
     let mut repository_files =
         files_below(&version.repository_top, version.working_folder_as_root());

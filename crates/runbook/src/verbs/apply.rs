@@ -113,7 +113,7 @@ pub(super) async fn load_objects(
         (None, []) => return Err(CallError::error("must specify one of -f and -k")),
         (None, _) => load_files(call, args, &files).await?,
         (Some(folder), []) => {
-            load_kustomization(&call.cwd.join(folder), &call.scope.options).await?
+            load_kustomization(&call.local_path(folder), &call.scope.options).await?
         }
         (Some(_), _) => return Err(CallError::error("only one of -f or -k can be specified")),
     };
@@ -196,7 +196,7 @@ async fn read_files(
         return Ok(vec![(PathBuf::from("STDIN"), input)]);
     }
 
-    let path = call.cwd.join(given_path);
+    let path = call.local_path(given_path);
     let recursive = args.switch_or("recursive", false)?;
     let files = list_manifests(&path, recursive).await.map_err(|_| missing_path(given_path))?;
 

@@ -6,6 +6,7 @@
 use super::{CallError, FrameTag, ToolCall, exec::exit_code_to_result, flags::Args, pods};
 use redis_conformance_target::{ContainerRef, ExecOutput};
 use std::{
+    ffi::OsString,
     fs::{Metadata, Permissions},
     io::{self, ErrorKind},
     os::unix::fs::PermissionsExt,
@@ -56,10 +57,10 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
         }
         (Some(source), None) => {
             let container = find_container(call, &args, &source).await?;
-            copy_from_container(call, &container, source.path, &call.cwd.join(to)).await
+            copy_from_container(call, &container, source.path, &call.local_path(to)).await
         }
         (None, Some(destination)) => {
-            let local = call.cwd.join(from);
+            let local = call.local_path(from);
             let metadata = fs::metadata(&local).await.map_err(|_| {
                 CallError::error(format!("{from} doesn't exist in local filesystem"))
             })?;
@@ -116,6 +117,8 @@ pub(super) async fn copy_from_container(
     path: &str,
     local: &Path,
 ) -> Result<(), CallError> {
+    call.require_writable(local)?;
+
     let folder_test = exec_script_on_path(call, container, "test -d \"$1\"", path).await?;
     let is_folder = folder_test.code == 0;
 
@@ -165,22 +168,45 @@ pub(super) async fn copy_to_container(
     metadata: &Metadata,
     path: &str,
 ) -> Result<(), CallError> {
+    if metadata.is_dir() {
+        let left_out = &[];
+        return copy_folder_to_container(call, container, local, left_out, path).await;
+    }
+
+    let content = fs::read(local).await.map_err(|error| open_error(local, &error))?;
+    let mode = metadata.permissions().mode() & 0o777;
+    let script = format!("cat > \"$1\" && chmod {mode:o} \"$1\"");
+    upload(call, container, local, path, &script, &content).await
+}
+
+/// Copies the folder `local`, without its entries with these names, to `path` in the container.
+pub(super) async fn copy_folder_to_container(
+    call: &ToolCall,
+    container: &ContainerRef,
+    local: &Path,
+    left_out: &[OsString],
+    path: &str,
+) -> Result<(), CallError> {
+    let archive = pack(local, left_out).await?;
+    let script = "mkdir -p \"$1\" && tar xmf - -C \"$1\"";
+    upload(call, container, local, path, script, &archive).await
+}
+
+/// Sends the content of `local` to a script in the container, which writes it to `$1`.
+async fn upload(
+    call: &ToolCall,
+    container: &ContainerRef,
+    local: &Path,
+    path: &str,
+    script: &str,
+    content: &[u8],
+) -> Result<(), CallError> {
     // If the destination `$1` is a folder, the source goes inside it, under its own name `$2`.
     // `set --` replaces `$1`, so copying `dump.rdb` to `/data/` writes `/data/dump.rdb`.
     let name = name_at_destination(&local.to_string_lossy()).to_owned();
-    let resolve_destination = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
+    let script = format!("if [ -d \"$1\" ]; then set -- \"${{1%/}}/$2\"; fi; {script}");
 
-    let output = if metadata.is_dir() {
-        let archive = pack(local).await?;
-        let script = format!("{resolve_destination}mkdir -p \"$1\" && tar xmf - -C \"$1\"");
-        exec_shell_script(call, container, &script, [path, &name], &archive).await?
-    } else {
-        let content = fs::read(local).await.map_err(|error| open_error(local, &error))?;
-        let mode = metadata.permissions().mode() & 0o777;
-        let script = format!("{resolve_destination}cat > \"$1\" && chmod {mode:o} \"$1\"");
-        exec_shell_script(call, container, &script, [path, &name], &content).await?
-    };
-
+    let output = exec_shell_script(call, container, &script, [path, &name], content).await?;
     checked_stdout(call, output).await?;
     Ok(())
 }
@@ -194,10 +220,14 @@ pub(super) fn name_at_destination(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().filter(|part| *part != "..").unwrap_or(".")
 }
 
-/// Returns a tar archive of a local folder's content.
-async fn pack(folder: &Path) -> Result<Vec<u8>, CallError> {
+/// Returns a tar archive of a local folder's content, without the entries with these names.
+async fn pack(folder: &Path, left_out: &[OsString]) -> Result<Vec<u8>, CallError> {
     let mut command = Command::new("tar");
-    command.args(["cf", "-", "-C"]).arg(folder).arg(".").kill_on_drop(true);
+    command.args(["cf", "-"]);
+    for name in left_out {
+        command.arg("--exclude").arg(Path::new(".").join(name));
+    }
+    command.arg("-C").arg(folder).arg(".").kill_on_drop(true);
 
     let output = command.output().await.map_err(|error| cannot_run_tar(&error))?;
     if !output.status.success() {

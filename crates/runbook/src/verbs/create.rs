@@ -5,10 +5,10 @@
 //! the target.
 
 use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
+use crate::scratch::{READ_ONLY_ERROR, WRITE_REMEDY};
 use redis_conformance_manifest::{ManifestSet, Object, Place, Workload, kubectl};
 use redis_conformance_target::{Capability, TargetError, Unsupported};
-use std::{path::Path, process::Stdio};
-use tokio::process::Command;
+use std::{collections::BTreeSet, path::Path, process::Stdio};
 
 /// Creates objects, which must not exist yet. With `--dry-run=client`, only prints them.
 pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
@@ -128,18 +128,28 @@ pub(super) async fn run_without_cluster(
     program: &Path,
     arguments: &[String],
 ) -> Result<Vec<u8>, CallError> {
-    let mut command = Command::new(program);
+    let host_problem =
+        |error| CallError::HostProblem(format!("cannot run {}: {error}", program.display()));
+
+    // The program keeps the user's `HOME`, because a version manager needs that to find it.
+    let replaced_tools = BTreeSet::new();
+    let (mut command, launch) =
+        call.scope.command(program, &call.cwd, replaced_tools).map_err(host_problem)?;
     command
         .args(arguments)
-        .current_dir(&call.cwd)
         .env_remove("KUBERNETES_SERVICE_HOST")
         .env_remove("HELM_KUBEAPISERVER")
         .env("KUBECONFIG", "/dev/null")
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = command.output().await.map_err(|error| {
-        CallError::HostProblem(format!("cannot run {}: {error}", program.display()))
-    })?;
+    let output = command.output().await.map_err(host_problem)?;
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    launch.check(&stderr).map_err(host_problem)?;
+    // Go writes this message in lower case.
+    if !output.status.success() && stderr.contains(&READ_ONLY_ERROR.to_lowercase()) {
+        return Err(CallError::Refused(format!("{}; {WRITE_REMEDY}", stderr.trim())));
+    }
 
     call.send_frame(FrameTag::Err, output.stderr).await?;
     match output.status.code() {

@@ -3,6 +3,7 @@
 //! scenario has no releases.
 
 use super::{CallError, ToolCall, create::run_without_cluster};
+use crate::scratch::Scratch;
 use std::io::Write as _;
 
 /// The Helm commands that need no cluster.
@@ -40,7 +41,8 @@ pub(super) async fn run(call: &mut ToolCall, words: &[String]) -> Result<(), Cal
     // its other file descriptors. Standard input reaches it through a temporary file.
     let file_error =
         |error| CallError::HostProblem(format!("the values for Helm cannot be stored: {error}"));
-    let mut stdin_file = tempfile::NamedTempFile::new().map_err(file_error)?;
+    let temp_dir = call.scope.scratch.as_deref().map_or_else(std::env::temp_dir, Scratch::temp_dir);
+    let mut stdin_file = tempfile::NamedTempFile::new_in(temp_dir).map_err(file_error)?;
     let mut words = words.to_vec();
     for word in &mut words {
         if word == "-" || word == "/dev/stdin" {

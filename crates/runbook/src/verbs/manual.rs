@@ -50,7 +50,7 @@ These act on the Compose services of the scenario, and never reach a Docker daem
 * Refused outside `kubectl exec` and `docker exec`: {clients}.
 * Refused, because they would act outside the scenario: {outside}.
 
-Any other program is that of your machine.
+Any other program is that of your machine. Like `cp` and `run --volume`, it [works on a copy of your files](../guarantees/runbooks.md#your-files-stay-as-they-are). Helm starts without your chart repositories, so a block adds those that it needs.
 ",
         kubectl = verb_table(VERBS),
         everywhere = flag_list(global_flags),

@@ -37,14 +37,18 @@ mod table;
 mod wait;
 mod yaml;
 
-use super::{scope::ToolScope, tools::BuiltInTool, wire::FrameTag};
+use super::{scope::ToolScope, scratch::WRITE_REMEDY, tools::BuiltInTool, wire::FrameTag};
 pub(super) use docker::refusal as refusal_by_docker;
 pub(super) use error::CallError;
 use flags::Args;
 use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_plan::config_file::not_started_message;
 use redis_conformance_target::{Applied, ContainerRef, Target};
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use tokio::sync::mpsc;
 
 /// The effects of a call on containers.
@@ -81,6 +85,28 @@ pub(super) struct ToolCall {
 }
 
 impl ToolCall {
+    /// Returns where this process finds the file that the caller names by this path.
+    fn local_path(&self, path: &str) -> PathBuf {
+        let path = self.cwd.join(path);
+        match &self.scope.scratch {
+            Some(scratch) => scratch.locate(&path),
+            None => path,
+        }
+    }
+
+    /// Refuses to write to a local path outside the scratch folder.
+    fn require_writable(&self, path: &Path) -> Result<(), CallError> {
+        let Some(scratch) = &self.scope.scratch else { return Ok(()) };
+        match scratch.prepare_write(path) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(CallError::Refused(format!(
+                "it would write {}; {WRITE_REMEDY}",
+                path.display()
+            ))),
+            Err(error) => Err(CallError::error(format!("{}: {error}", path.display()))),
+        }
+    }
+
     /// Whether the object is a workload that the `start` key of the config file leaves out.
     fn is_excluded(&self, object: &Object) -> bool {
         self.scope.not_started.contains(&object.key())

@@ -33,7 +33,7 @@ async fn read_patch(call: &ToolCall, args: &Args) -> Result<Value, CallError> {
     let text = match (args.value("patch"), args.value("patch-file")) {
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => {
-            let file = call.cwd.join(file);
+            let file = call.local_path(file);
             tokio::fs::read_to_string(&file).await.map_err(|error| {
                 CallError::error(format!("unable to read patch file: {}: {error}", file.display()))
             })?

@@ -91,6 +91,8 @@ pub struct SubjectParts {
     pub(crate) is_variant: bool,
     /// Whether several paths were joined into this system, and it is named after one of them.
     pub(crate) is_joined: bool,
+    /// For a built-in system, the folder with the `features/` and `k8s/` of this program.
+    pub(crate) built_ins_folder: Option<PathBuf>,
 }
 
 /// A system under test. Its manifests are rendered at most once.

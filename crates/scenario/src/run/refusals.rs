@@ -6,7 +6,7 @@
 
 use crate::{
     case::Case,
-    steps::{requests::form, runbook::runbook_root, stage::file_near, words::unescaped},
+    steps::{requests::form, stage::file_near, words::unescaped},
 };
 use cucumber::gherkin::Step;
 use redis_conformance_plan::spec::Property;
@@ -44,11 +44,12 @@ pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
 /// Scans the script that a step runs on this machine for calls of `kubectl` and `docker`. Returns
 /// `None` if the step runs no script, or if its runbook cannot be read, which the real run reports.
 fn scan_script_of_step(case: &Case, step: &Step) -> Option<ScriptCalls> {
-    let root = case.subject.config.repository_root();
+    let root = case.subject.root_of_features();
     if Property::RunsDocString.applies_to(step) {
-        return Some(ScriptCalls::in_script(step.docstring.as_ref()?, &root, None));
+        return Some(ScriptCalls::in_script(step.docstring.as_ref()?, &root, &root));
     }
     if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
+        let root = case.subject.config.repository_root();
         return Some(ScriptCalls::on_this_machine(&unescaped(command), &root));
     }
 
@@ -57,5 +58,5 @@ fn scan_script_of_step(case: &Case, step: &Step) -> Option<ScriptCalls> {
     let markdown = fs::read_to_string(&path).ok()?;
     let document = Document::parse(&markdown, &path);
     let block = document.block(block_id).ok()?;
-    Some(ScriptCalls::in_script(&block.text, &root, Some(&runbook_root(&path))))
+    Some(ScriptCalls::in_script(&block.text, &root, &case.subject.root_of_runbook()))
 }

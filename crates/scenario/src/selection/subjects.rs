@@ -55,6 +55,8 @@ struct SystemWithRemarks {
     /// Notes for the report on features and manifests that the user may expect to run, but that do
     /// not.
     remarks: Vec<String>,
+    /// For a built-in system, the folder with the `features/` and `k8s/` of this program.
+    built_ins_folder: Option<PathBuf>,
 }
 
 /// Converts an error from loading manifests. A missing path is a usage problem.
@@ -279,7 +281,9 @@ impl Selection {
 
     /// Creates the subject of a resolved name, and passes its remarks on to the report.
     fn system_subject(&self, resolved: SystemWithRemarks, config: &Config) -> Arc<Subject> {
-        let subject = self.subject_with_variants(resolved.system, config, SubjectParts::default());
+        let parts =
+            SubjectParts { built_ins_folder: resolved.built_ins_folder, ..SubjectParts::default() };
+        let subject = self.subject_with_variants(resolved.system, config, parts);
         for remark in resolved.remarks {
             subject.remark(remark);
         }
@@ -427,7 +431,7 @@ impl Selection {
 
         let manifests = self.last_manifests_path().unwrap_or(&paths.manifests).to_owned();
         let system = System { name: name.into(), documents, tree: manifests.clone(), manifests };
-        Ok(SystemWithRemarks { system, remarks })
+        Ok(SystemWithRemarks { system, remarks, built_ins_folder: None })
     }
 
     fn resolve_built_in_or_path(
@@ -462,7 +466,8 @@ impl Selection {
         } else {
             Vec::new()
         };
-        Ok(SystemWithRemarks { system, remarks })
+        let built_ins_folder = is_built_in.then(|| built_ins_dir.to_owned());
+        Ok(SystemWithRemarks { system, remarks, built_ins_folder })
     }
 
     /// Returns a remark for each of the user's folders that is named like this built-in system, but

@@ -35,7 +35,6 @@ use std::{
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
-use tempfile::TempPath;
 
 /// The state that steps leave for later steps of the same scenario.
 #[derive(Debug, Default)]
@@ -46,8 +45,6 @@ pub(super) struct ScenarioData {
     pub(super) address: Option<String>,
     /// The outcome of an earlier step that filled the memory of Redis.
     pub(super) pressure: Option<PressureOutcome>,
-    /// Files that are deleted when the scenario ends.
-    pub(super) files_to_delete: Vec<TempPath>,
     /// The steps whose writes are recorded, in order.
     writing_steps: Vec<WritingStep>,
     /// The index of the step that started the clients that keep writing. It is 0, the start of the

@@ -7,21 +7,23 @@
 use super::{
     super::{
         CallError, ToolCall,
-        cp::{copy_from_container, copy_to_container, exec_script_on_path},
+        cp::{copy_folder_to_container, copy_from_container, exec_script_on_path},
     },
-    copy::{is_inside_users_redis_data, resolve_links},
+    copy::is_inside_users_redis_data,
 };
+use crate::scratch::{SizeBudget, resolve_links};
 use redis_conformance_target::ContainerRef;
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
+    ffi::OsString,
     fs, io,
     path::{Component, Path, PathBuf},
 };
 
 /// The size limit of a bound folder.
-const MAX_BYTES: u64 = 256 << 20;
-/// The maximum number of files and subfolders in a bound folder.
-const MAX_FILES: u64 = 5000;
+const MAX_SIZE: SizeBudget = SizeBudget { files: 5000, bytes: 256 << 20 };
+const TOO_LARGE: &str = "it is too large to be copied; bind a folder that has only the backup";
 
 /// A folder of this machine that is bound into a container.
 pub(super) struct BoundFolder {
@@ -29,6 +31,8 @@ pub(super) struct BoundFolder {
     /// The mount path in the container.
     mount_path: String,
     is_read_only: bool,
+    /// The names of the entries that are too large to be copied in.
+    left_out: Vec<OsString>,
     /// The checksums of the files when they were copied in, by relative path. It is empty until
     /// `copy_in` has run.
     initial_checksums: BTreeMap<String, String>,
@@ -43,11 +47,9 @@ impl BoundFolder {
         is_read_only: bool,
     ) -> Result<Self, CallError> {
         let refused = |why: &str| CallError::refused(format!("run -v {source}:{mount_path}"), why);
-        let local = resolve_links(&call.cwd.join(source));
+        let local = resolve_links(&call.local_path(source));
 
-        // If the user's Redis keeps its data in `./data`, neither `.` nor `./data/old` may be
-        // bound.
-        if encloses_users_redis_data(call, &local) || is_inside_users_redis_data(call, &local) {
+        if is_inside_users_redis_data(call, &local) {
             return Err(refused(
                 "it holds the data of your own Redis; use `--volumes-from`, or `docker compose \
                  run`",
@@ -59,17 +61,24 @@ impl BoundFolder {
 
         // Docker creates a folder that is missing.
         let io_error = |error: io::Error| CallError::error(format!("{source}: {error}"));
-        fs::create_dir_all(&local).map_err(io_error)?;
-        if is_too_large(&local).map_err(io_error)? {
-            return Err(refused(
-                "it is too large to be copied; bind a folder that has only the backup",
-            ));
+        if !local.exists() {
+            call.require_writable(&local)?;
+            fs::create_dir_all(&local).map_err(io_error)?;
+        }
+
+        // `-v "$PWD:/backup"` binds the whole repository, but is about a few new files in it.
+        let left_out = entries_over_budget(&local).map_err(io_error)?;
+        let is_repository =
+            call.scope.scratch.as_ref().is_some_and(|it| it.is_copy_of_root(&local));
+        if !left_out.is_empty() && !is_repository {
+            return Err(refused(TOO_LARGE));
         }
 
         Ok(Self {
             local,
             mount_path: mount_path.to_owned(),
             is_read_only,
+            left_out,
             initial_checksums: BTreeMap::new(),
         })
     }
@@ -80,13 +89,20 @@ impl BoundFolder {
         call: &ToolCall,
         container: &ContainerRef,
     ) -> Result<(), CallError> {
-        let metadata = fs::metadata(&self.local)
-            .map_err(|error| CallError::error(format!("{}: {error}", self.local.display())))?;
         // With the trailing `.`, the content is copied, and not the folder itself.
         let content = self.local.join(".");
-        copy_to_container(call, container, &content, &metadata, &self.mount_path).await?;
+        copy_folder_to_container(call, container, &content, &self.left_out, &self.mount_path)
+            .await?;
         self.initial_checksums = self.checksums(call, container).await?;
         Ok(())
+    }
+
+    /// Refuses the run if a part of the folder was left out, which may be why its command failed.
+    pub(super) fn require_complete(&self) -> Result<(), CallError> {
+        if self.left_out.is_empty() {
+            return Ok(());
+        }
+        Err(CallError::refused(format!("run -v $PWD:{}", self.mount_path), TOO_LARGE))
     }
 
     /// Copies new and changed files back to this machine. Fails if a file was deleted, or if
@@ -179,31 +195,17 @@ impl BoundFolder {
     }
 }
 
-/// Whether an existing data folder of the user's own Redis is inside `local`.
-fn encloses_users_redis_data(call: &ToolCall, local: &Path) -> bool {
-    let data_folders = call.scope.manifests.bound_data_folders();
-    data_folders.iter().any(|folder| folder.exists() && resolve_links(folder).starts_with(local))
-}
-
-fn is_too_large(root: &Path) -> io::Result<bool> {
-    let mut bytes = 0;
-    let mut files = 0;
-    let mut folders = vec![root.to_owned()];
-
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder)? {
-            let entry = entry?;
-            let metadata = entry.metadata()?;
-            if metadata.is_dir() {
-                folders.push(entry.path());
-            }
-
-            bytes += metadata.len();
-            files += 1;
-            if bytes > MAX_BYTES || files > MAX_FILES {
-                return Ok(true);
-            }
-        }
+/// Returns the names of the entries of a folder that do not fit into [`MAX_SIZE`]. The newest
+/// entries come first, because an earlier command may have written them.
+fn entries_over_budget(folder: &Path) -> io::Result<Vec<OsString>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        entries.push((Reverse(entry.metadata()?.modified()?), entry.file_name()));
     }
-    Ok(false)
+    entries.sort();
+
+    let mut budget = MAX_SIZE;
+    let names = entries.into_iter().map(|(_, name)| name);
+    Ok(names.filter(|name| !budget.take(&folder.join(name))).collect())
 }

@@ -17,6 +17,7 @@ use super::{
     containers::{self, ComposeContainer, DockerNameKind},
     helper::IdlePod,
 };
+use crate::scratch::resolve_links;
 use redis_conformance_manifest::guard::canonical_path;
 use redis_conformance_target::ContainerRef;
 use serde_json::{Value, json};
@@ -60,10 +61,10 @@ pub(super) async fn run(
 
     let (name, transfer) = match (split_container_path(from), split_container_path(to)) {
         (Some((name, remote)), None) => {
-            (name, FileTransfer::new(call.cwd.join(to), remote, CopyDirection::Download))
+            (name, FileTransfer::new(call.local_path(to), remote, CopyDirection::Download))
         }
         (None, Some((name, remote))) => {
-            (name, FileTransfer::new(call.cwd.join(from), remote, CopyDirection::Upload))
+            (name, FileTransfer::new(call.local_path(from), remote, CopyDirection::Upload))
         }
         _ => {
             return Err(CallError::error(
@@ -208,18 +209,7 @@ impl FileTransfer {
 /// folder of Redis. That folder may hold real data, so a scenario must not write to it.
 pub(super) fn is_inside_users_redis_data(call: &ToolCall, path: &Path) -> bool {
     let path = resolve_links(path);
-    call.scope
-        .manifests
-        .bound_data_folders()
-        .iter()
-        .any(|folder| path.starts_with(canonical_path(folder)))
-}
-
-/// Resolves the symbolic links in a path, even if its last components do not exist.
-pub(super) fn resolve_links(path: &Path) -> PathBuf {
-    let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
-    let missing = path.strip_prefix(existing).unwrap_or(path);
-    canonical_path(existing).join(missing).components().collect()
+    call.scope.user_data_folders().iter().any(|folder| path.starts_with(canonical_path(folder)))
 }
 
 /// Returns the innermost volume mount of the container that contains this path.

@@ -89,6 +89,9 @@ async fn run_with_binds(
     }
     let output = execute(call, name_kind, args, &helper.container, command).await?;
     for bind in binds.iter() {
+        if output.code != 0 {
+            bind.require_complete()?;
+        }
         bind.copy_out(call, &helper.container).await?;
     }
     Ok(output)

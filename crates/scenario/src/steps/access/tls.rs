@@ -22,7 +22,6 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_runbook::Block;
 use redis_conformance_traffic::{Answer, Client, Endpoint, TlsVerification, was_not_sent};
 use std::collections::BTreeSet;
-use tempfile::TempPath;
 
 /// A shell script that writes a self-signed certificate to `$CERTIFICATE` and its key to `$KEY`.
 const CERTIFICATE_FILES_SCRIPT: &str = "\
@@ -54,7 +53,7 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
     // The commands of the later step may put the files into a Secret, which needs its namespace.
     world.stage.apply_only_namespaces().await?;
 
-    let folder = world.stage.evidence().folder().to_owned();
+    let folder = world.stage.folder_of_blocks().await?;
     // The scenario may come from an untrusted change, such as a pull request. The run is then
     // "confined", and a name such as `../tls.key` must not let it write outside the folder.
     for file in [&certificate, &key] {
@@ -63,11 +62,6 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
             return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
         }
     }
-
-    // The key must not stay among the evidence, so its file is temporary.
-    let key_file = TempPath::try_from_path(folder.join(&key))
-        .map_err(|error| Failure::broken(error.to_string()))?;
-    world.data.files_to_delete.push(key_file);
 
     let block = script_block(&world.stage, CERTIFICATE_FILES_SCRIPT.to_owned());
     runbook::run_block(
@@ -118,7 +112,8 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
         .collect();
 
     let script = format!(
-        "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
+        "cd \"$(mktemp -d)\"\n\
+         printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
          openssl req -config openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 \
          -nodes -days 2 -subj /CN=redis -addext \"subjectAltName=DNS:localhost$NAMES\" \
          -keyout tls.key -out tls.crt\n\
@@ -127,8 +122,7 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
          --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
     );
     let block = script_block(&world.stage, script);
-    let folder = tempfile::tempdir()
-        .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
+    let folder = world.stage.folder_of_blocks().await?;
 
     // Record that the run invented the certificate. With `Hinders`, a later failure may be put
     // down to that certificate, and then does not count against the manifests.
@@ -155,7 +149,7 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
         world,
         "generating a certificate",
         &block,
-        folder.path(),
+        &folder,
         &[("NAMES", &alternative_names), ("NAMESPACE", &namespace)],
     )
     .await

@@ -176,7 +176,7 @@ async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult
         return Err(Failure::skipped(world.stage.trust().refuse_path(&path)));
     }
 
-    let bytes = match tokio::fs::read(&path).await {
+    let bytes = match tokio::fs::read(world.stage.newest_version(&path)).await {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == ErrorKind::NotFound && may_be_absent => {
             return Ok(answer_for_absence(

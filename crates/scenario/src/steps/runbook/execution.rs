@@ -21,7 +21,9 @@ use redis_conformance_base::{
     root::Under as _,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, Roles};
-use redis_conformance_runbook::{Block, KubectlCall, Runbook, RunbookOutput};
+use redis_conformance_runbook::{
+    Block, KubectlCall, READ_ONLY_ERROR, Runbook, RunbookOutput, Scratch, ToolScope, WRITE_REMEDY,
+};
 use redis_conformance_shell::KeyDeletion;
 use redis_conformance_survival::run::{SurvivalRun, tracker};
 use redis_conformance_target::{Applied, Target, WithoutProgram};
@@ -39,7 +41,8 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(300);
 const SHOWN_CHARACTERS: usize = 300;
 
 /// Runs a block, which must succeed. Where Sentinels watch the master, the block may cause a
-/// failover. Messages call the block `name`, such as "the runbook's backup".
+/// failover. Messages call the block `name`, such as "the runbook's backup". `directory` is in the
+/// scenario's scratch folder.
 pub(in crate::steps) async fn run_block(
     world: &mut World,
     name: &str,
@@ -53,22 +56,25 @@ pub(in crate::steps) async fn run_block(
     {
         return Err(refuse_user_data(name, folder));
     }
+    let scratch = world.stage.scratch().await?;
+    let environment = block_environment(world, variables).await?;
     // The commands are kept to explain a failed restore later.
     restore::record_procedure(world, &block.text);
     let slow_snapshots = begin_fault(world, name, &block.text).await?;
 
     let target = world.stage.target_of_runbooks().await?;
     let block = &with_target_hosts(block, target.as_ref());
-    let runbook = Runbook::with_scope(std::env::temp_dir(), world.stage.scope_of_runbooks())
+    let scope =
+        ToolScope { scratch: Some(Arc::clone(&scratch)), ..world.stage.scope_of_runbooks() };
+    let runbook = Runbook::with_scope(scratch.temp_dir(), scope)
         .map_err(|error| Failure::broken(error.to_string()))?;
-    let environment = block_environment(world, variables);
     let execution = async {
         let result = runbook.run(block, target, directory, &environment, BLOCK_TIMEOUT).await;
-        result.map_err(|error| Failure::broken(error.to_string()))
+        result.map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))
     };
 
     let was_redis_stopped = is_redis_stopped(world).await?;
-    let files_before = project_files(world);
+    let files_before = project_files(world, &scratch);
     let started_at = Instant::now();
     let watched_execution = watch::RedisPoller::new(world).during(Box::pin(execution));
     let output = unless_known_fault_returns(world, block, Box::pin(watched_execution)).await?;
@@ -77,14 +83,17 @@ pub(in crate::steps) async fn run_block(
     record_changed_files(world, name, &files_before);
     save_transcript(world, name, block, &output);
     let location = failure_location(world, block, &output);
-    require_unhindered_by_test(world, name, &output, &location, &user_data_folders)?;
+    if let Some(obstacle) = obstacle_from_scratch(&output, &scratch, &user_data_folders) {
+        return Err(not_tested(name, &obstacle, location));
+    }
+    require_unhindered_by_test(world, name, &output, &location)?;
     record_effects(world, &output.calls).await;
     if !output.succeeded() {
         let failure = explain_failure(world, name, &output, location).await?;
         return Err(failure);
     }
 
-    adopt_applied_folders(&mut world.stage, &output.calls, directory).await?;
+    adopt_applied_folders(&mut world.stage, &output.calls, &scratch).await?;
     if was_redis_stopped && !is_redis_stopped(world).await? {
         faults::restart_recovery_clock(world, started_at);
     }
@@ -107,11 +116,12 @@ fn may_lead_into(path: &Path, folder: &Path) -> bool {
 }
 
 fn refuse_user_data(name: &str, folder: &Path) -> Failure {
+    Failure::broken(format!("{name} was refused: {}", user_data_message(folder)))
+}
+
+fn user_data_message(folder: &Path) -> String {
     let remedy = "reach the scenario's data with `docker compose cp` or `docker compose exec`";
-    Failure::broken(format!(
-        "{name} was refused: {} holds the data of your own Redis; {remedy}",
-        folder.display()
-    ))
+    format!("{} holds the data of your own Redis; {remedy}", folder.display())
 }
 
 /// Records that a fault begins with this script, and starts to watch Redis if it is running. If the
@@ -218,14 +228,17 @@ fn namespaces_in_hosts(text: &str) -> BTreeSet<&str> {
 }
 
 /// Returns the step's variables, and `REPOSITORY_ROOT`.
-fn block_environment(world: &World, variables: &[(&str, &str)]) -> BTreeMap<String, String> {
+async fn block_environment(
+    world: &mut World,
+    variables: &[(&str, &str)],
+) -> StepResult<BTreeMap<String, String>> {
     let mut environment = BTreeMap::new();
     for &(name, value) in variables {
         environment.insert(name.to_owned(), value.to_owned());
     }
-    let root = world.stage.case.subject.config.repository_root();
+    let root = world.stage.folder_of_blocks().await?;
     environment.insert("REPOSITORY_ROOT".to_owned(), root.display().to_string());
-    environment
+    Ok(environment)
 }
 
 /// Whether Redis is stopped, deleted or scaled to zero. A block that starts such a Redis again
@@ -250,7 +263,7 @@ struct ProjectFile {
 }
 
 /// Reads the Compose files, their env files, and the files that a service mounts.
-fn project_files(world: &World) -> Vec<ProjectFile> {
+fn project_files(world: &World, scratch: &Scratch) -> Vec<ProjectFile> {
     let manifests = world.stage.scope_of_runbooks().manifests;
     let services: Vec<&Object> =
         manifests.objects.iter().filter(|object| object.is_of_compose()).collect();
@@ -274,7 +287,8 @@ fn project_files(world: &World) -> Vec<ProjectFile> {
     let trust = world.stage.trust();
     let mut files = Vec::new();
     for file in all_files.union(&files_for_redis).filter(|file| trust.admits_path(file)) {
-        let path = file.under(trust.root());
+        let original = file.under(trust.root());
+        let path = scratch.find_copy(&original).unwrap_or(original);
         let topic = if files_for_redis.contains(file) {
             VerdictTopic::Any
         } else {
@@ -365,25 +379,47 @@ fn failure_location(world: &World, block: &Block, output: &RunbookOutput) -> Pla
     world.stage.original_place(location)
 }
 
+fn not_tested(name: &str, reason: &str, location: Place) -> Failure {
+    Failure::broken(format!("{name} could not be tested: {reason}")).standing_at([location])
+}
+
+/// Returns how the scratch folder has kept the block from working, if it has. `user_data_folders`
+/// hold the data of the user's own Redis, and their copies are read-only too.
+fn obstacle_from_scratch(
+    output: &RunbookOutput,
+    scratch: &Scratch,
+    user_data_folders: &[PathBuf],
+) -> Option<String> {
+    // A script that fails may have sent its errors to standard output.
+    let stdout = if output.succeeded() { "" } else { &output.stdout };
+    // The same error from a command in a container is a fault of the runbook or the manifests.
+    let is_from_container = |line: &str| output.calls.iter().any(|call| call.stderr.contains(line));
+    let mut lines = output.stderr.lines().chain(stdout.lines());
+    if let Some(error) = lines.find(|it| it.contains(READ_ONLY_ERROR) && !is_from_container(it)) {
+        let data = user_data_folders.first().map(|folder| user_data_message(folder));
+        let data_hint = data.map_or_default(|message| format!("; {message}"));
+        return Some(format!("{}; {WRITE_REMEDY}{data_hint}", error.trim()));
+    }
+
+    if output.succeeded() {
+        return None;
+    }
+    let path = scratch.left_out_path_in(&output.stderr)?.display();
+    Some(format!(
+        "{path} is too large for the copy of the repository, and this machine allows no mounts; \
+         use --target local, or run the command on this machine"
+    ))
+}
+
 /// Fails if a limit of the test, and not the runbook, has kept the block from working.
-/// `user_data_folders` hold the data of the user's own Redis.
 fn require_unhindered_by_test(
     world: &World,
     name: &str,
     output: &RunbookOutput,
     location: &Place,
-    user_data_folders: &[PathBuf],
 ) -> StepResult {
-    // These folders are mounted read-only for the block, so this error means that it has tried to
-    // write to one.
-    if let Some(folder) = user_data_folders.first()
-        && output.stderr.contains("Read-only file system")
-    {
-        return Err(refuse_user_data(name, folder));
-    }
     if let Some(problem) = output.trouble() {
-        let failure = Failure::broken(format!("{name} could not be tested: {problem}"));
-        return Err(failure.standing_at([location.clone()]));
+        return Err(not_tested(name, &problem.to_string(), location.clone()));
     }
     for call in output.calls.iter().filter(|call| call.code != Some(0)) {
         require_named_workloads_may_start(&world.stage, &call.argv)?;
@@ -461,10 +497,11 @@ fn record_stops(run: &SurvivalRun, call: &KubectlCall) {
 async fn adopt_applied_folders(
     stage: &mut ScenarioStage,
     calls: &[KubectlCall],
-    directory: &Path,
+    scratch: &Scratch,
 ) -> StepResult {
-    for path in calls.iter().filter_map(|call| applied_path(&call.argv)) {
-        let folder = directory.join(path);
+    for call in calls {
+        let Some(path) = applied_path(&call.argv) else { continue };
+        let folder = scratch.locate(&call.cwd.join(path));
         if folder.is_dir()
             && let Ok(redis) = stage.redis()
         {

@@ -8,14 +8,13 @@ mod execution;
 mod procedure;
 mod restore;
 
-use crate::steps::{Failure, StepResult, World, backup, blame, data};
+use crate::steps::{Failure, StepResult, World, backup, blame, data, stage::BACKUP_FILE};
 use cucumber::{gherkin, given, when};
 pub(super) use execution::run_block;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::{mutants::Change, spec::declare};
 use redis_conformance_runbook::{Block, Document, MarkdownError};
 use redis_conformance_target::ContainerRef;
-use std::path::{Path, PathBuf};
 
 /// The name of the runbook's block that creates the TLS certificates.
 pub const CERTIFICATE_PROCEDURE: &str = "tls-certificates";
@@ -37,19 +36,17 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     world.stage.trust().check_script(&block.text).map_err(Failure::skipped)?;
     let block = apply_mutant(world, &id, block)?;
 
-    // Files that the runbook makes stay with the evidence of this scenario and out of the user's
-    // tree.
-    let backup_path =
-        world.stage.evidence().folder().join("redis-backup.rdb").display().to_string();
-    // Private keys must not stay with the evidence. They are deleted when the step ends; the
-    // cluster has the ones that it needs.
-    let keys_folder = tempfile::tempdir()
+    let scratch = world.stage.scratch().await?;
+    let backup_path = world.stage.folder_of_blocks().await?.join(BACKUP_FILE).display().to_string();
+    // Each procedure gets a new path for its keys, so that it can create that folder.
+    let keys_folder = tempfile::tempdir_in(scratch.temp_dir())
         .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
     let certificates_path = keys_folder.path().join("redis-tls").display().to_string();
     let variables = [("BACKUP", backup_path.as_str()), ("CERTIFICATES", &certificates_path)];
 
     let name = format!("the runbook's {id}");
-    run_block(world, &name, &block, &runbook_root(&path), &variables).await?;
+    let folder = scratch.copy_of(&world.stage.case.subject.root_of_runbook());
+    run_block(world, &name, &block, &folder, &variables).await?;
     // If the next check fails, it points at this block.
     blame::record_procedure(world, name, block.place);
     Ok(())
@@ -83,16 +80,17 @@ fn apply_mutant(world: &mut World, id: &str, block: Block) -> StepResult<Block> 
 }
 
 declare!(the_runbook_is_carried_out_in_a_copy: MayAddPods, MayAddObjects, RunsRunbook);
-/// Runs these commands of the `README.md` in a copy of the manifests, because they change files.
+/// Runs these commands of the `README.md`. Later steps read the files of the manifests as the
+/// commands have left them.
 #[when(expr = "the runbook's {string} procedure is run in a copy of the manifests")]
 async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> StepResult {
-    world.stage.copy_the_tree()?;
+    world.stage.use_copy_of_tree().await?;
     the_runbook_is_carried_out(world, id).await
 }
 
 declare!(the_document_s_commands_are_carried_out: MayAddPods, MayAddObjects, RunsDocString);
-/// Runs the shell commands below the step. In them, `kubectl` and `docker` act on this scenario,
-/// and `$REPOSITORY_ROOT` is set.
+/// Runs the shell commands below the step, in a copy of the repository. In them, `kubectl` and
+/// `docker` act on this scenario.
 #[when("the document's commands are run")]
 async fn the_document_s_commands_are_carried_out(
     world: &mut World,
@@ -104,7 +102,7 @@ async fn the_document_s_commands_are_carried_out(
     world.stage.evidence().secret(&password);
 
     let name = format!("the document's command of line {}", step.position.line);
-    let folder = world.stage.evidence().folder().to_owned();
+    let folder = world.stage.folder_of_blocks().await?;
     run_block(world, &name, &block, &folder, &[("REDIS_PASSWORD", password.as_str())]).await
 }
 
@@ -128,14 +126,6 @@ fn quoted_block(world: &World, step: &gherkin::Step) -> StepResult<Block> {
     let place =
         Place { line: line_of_step + 1, column: 0, ..world.stage.case.scenario.place.clone() };
     Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
-}
-
-/// Returns the folder in which the commands of this runbook run: the repository's root. The
-/// manifests and their runbook are in `k8s/<system>` below it.
-pub fn runbook_root(runbook: &Path) -> PathBuf {
-    let folder = runbook.parent().unwrap_or(runbook);
-    let folder = std::fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
-    folder.ancestors().nth(2).unwrap_or(&folder).to_path_buf()
 }
 
 declare!(everything_is_deleted: InjectsFault);

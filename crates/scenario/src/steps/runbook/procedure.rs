@@ -82,7 +82,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     );
     let variables: Vec<(&str, &str)> =
         variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let folder = world.stage.evidence().folder().to_owned();
+    let folder = world.stage.folder_of_blocks().await?;
     let name = format!("the document's procedure of line {}", step.position.line);
     run_block(world, &name, &block, &folder, &variables).await
 }
@@ -130,7 +130,8 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> StepRes
         return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
 
-    let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
+    let path = world.stage.folder_of_blocks().await?.join(&file);
+    let backup = tokio::fs::read(world.stage.scratch().await?.locate(&path)).await;
     let backup = backup.map_err(|error| {
         Failure::violated(format!("the backup {file} cannot be read: {error}"))
             .titled("the procedure leaves no backup that can be read")

@@ -24,6 +24,7 @@ mod apply;
 mod changes;
 mod exporters;
 mod places;
+mod scratch;
 mod sets;
 mod stand_ins;
 mod start;
@@ -42,13 +43,13 @@ use redis_conformance_manifest::{
 use redis_conformance_observation::events::FilledResource;
 use redis_conformance_plan::built_in::BuiltIns;
 use redis_conformance_report::evidence::{Evidence, Recorded, diagnose};
-use redis_conformance_runbook::ToolScope;
+use redis_conformance_runbook::{Scratch, ToolScope};
 use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
 use redis_conformance_verdicts::{Note, NoteKind};
+pub(super) use scratch::BACKUP_FILE;
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
-use tempfile::TempDir;
 
 /// The manifests and the target of one scenario, with the notes and assumptions for its report.
 pub struct ScenarioStage {
@@ -102,14 +103,10 @@ pub struct ScenarioStage {
     pub(in crate::steps) absent_class: Option<String>,
     /// The pods whose processes the steps may kill or freeze.
     pub(in crate::steps) signalled: Option<redis_conformance_target::Signalled>,
-    tree_copy: Option<TreeCopy>,
-}
-
-/// A temporary copy of the folder with the user's manifests, which the scenario may change.
-struct TreeCopy {
-    path: PathBuf,
-    /// Deletes the copy when the scenario ends.
-    _folder: TempDir,
+    /// The folder in which blocks run. `None` until a step needs it.
+    scratch: Option<Arc<Scratch>>,
+    /// The copy of the manifests in that folder, if steps read it in place of the user's files.
+    tree_copy: Option<PathBuf>,
 }
 
 impl ScenarioStage {
@@ -142,6 +139,7 @@ impl ScenarioStage {
             refused_objects: Vec::new(),
             absent_class: None,
             signalled: None,
+            scratch: None,
             tree_copy: None,
         }
     }
@@ -180,10 +178,12 @@ impl ScenarioStage {
         }
     }
 
-    /// Releases the environment. That shuts the target down unless other scenarios still share it.
+    /// Releases the environment and the scratch folder. That shuts the target down unless other
+    /// scenarios still share it.
     pub(in crate::steps) async fn release_target(&mut self) -> StepResult {
         self.unrecorded_target = None;
-        Ok(self.environments.give_back(&self.case, self.target.take()).await?)
+        self.environments.give_back(&self.case, self.target.take()).await?;
+        self.remove_scratch().await
     }
 
     /// Returns the target without creating one. `None` if there is none yet, or if only the
@@ -309,6 +309,7 @@ impl ScenarioStage {
             not_started: self.not_started_by_config(),
             is_on_this_machine: false,
             variables: BTreeMap::new(),
+            scratch: None,
         }
     }
 

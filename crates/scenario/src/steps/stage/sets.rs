@@ -9,7 +9,7 @@ use crate::{
     case::{Rendered, Subject, Variant},
     steps::{
         Failure, StepResult,
-        stage::{ScenarioStage, TreeCopy, changes, stand_ins::SetStandIns, variants},
+        stage::{ScenarioStage, changes, stand_ins::SetStandIns, variants},
     },
 };
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
@@ -334,10 +334,7 @@ impl ScenarioStage {
     /// Reads a file of the tree that the system's document names, such as its README. Returns its
     /// path, and its text after the mutant's change.
     pub async fn read_system_file(&mut self, name: &str) -> StepResult<(PathBuf, String)> {
-        let tree = match &self.tree_copy {
-            Some(copy) => &copy.path,
-            None => &self.case.subject.system.tree,
-        };
+        let tree = self.tree_copy.as_ref().unwrap_or(&self.case.subject.system.tree);
         let path = file_near(tree, name);
         let may_leave_tree = name.starts_with('/') || name.contains("..");
         if may_leave_tree && !self.trust().admits_path(&path) {
@@ -368,61 +365,38 @@ impl ScenarioStage {
         text
     }
 
-    /// Copies the tree to a temporary folder, which a runbook may change. Later steps read the
-    /// files of that copy.
-    pub(in crate::steps) fn copy_the_tree(&mut self) -> StepResult {
+    /// Makes later steps read the files of the tree in the scratch folder, where a runbook may
+    /// change them.
+    pub(in crate::steps) async fn use_copy_of_tree(&mut self) -> StepResult {
         let copy_failure =
             |error: io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
         // `home` returns the folder that holds a kustomization and all those that it builds on.
         let source = home(&self.case.subject.system.tree).canonicalize().map_err(copy_failure)?;
-        let temporary_folder = tempfile::tempdir().map_err(copy_failure)?;
-
-        // The runbook's commands refer to the tree as `k8s/<system>`, so the copy keeps the last
-        // two components of the path.
-        let grandparent = source.ancestors().nth(2).unwrap_or(&source);
-        let destination =
-            temporary_folder.path().join(source.strip_prefix(grandparent).unwrap_or(&source));
-        copy_folder(&source, &destination).map_err(copy_failure)?;
-        // If file access is limited to the repository, the copy is allowed like its original.
-        if self.trust().is_inside_repository(&source) {
-            self.trust().record_copy(&destination);
-        }
+        let scratch = self.scratch().await?;
+        let destination = scratch.copy_of(&source);
 
         if let Some(mutant) = self.case.mutant
             && let Change::File { name, .. } = mutant.change
         {
             let file = destination.join(name);
             let text = fs::read_to_string(&file).map_err(copy_failure)?;
+            // The file may be in a large folder, whose copy is a link to the user's own.
+            if !scratch.prepare_write(&file).map_err(copy_failure)? {
+                return Err(copy_failure(io::ErrorKind::FileTooLarge.into()));
+            }
             fs::write(&file, self.mutate_file(name, text)).map_err(copy_failure)?;
         }
 
-        self.tree_copy = Some(TreeCopy { path: destination, _folder: temporary_folder });
+        self.tree_copy = Some(destination);
         Ok(())
     }
 
     /// Maps a location in the copy back to the user's tree. Other locations are returned unchanged.
     pub fn original_place(&self, place: Place) -> Place {
         let Some(copy) = &self.tree_copy else { return place };
-        let Ok(relative) = place.file.strip_prefix(&copy.path) else { return place };
+        let Ok(relative) = place.file.strip_prefix(copy) else { return place };
         let file = home(&self.case.subject.system.tree).join(relative);
         Place { file: Arc::new(file), ..place }
-    }
-
-    /// Renders a folder of the tree, as its files are now.
-    pub(in crate::steps) async fn render_folder(
-        &self,
-        folder: &Path,
-    ) -> StepResult<Arc<ManifestSet>> {
-        if let Some(copy) = &self.tree_copy {
-            let set = ManifestSet::load_with(folder, &self.case.subject.options)
-                .await
-                .map_err(|error| Failure::from(&error))?;
-            // Move the locations from the copy to the user's tree, because the copy is deleted
-            // before the report is read.
-            let original = home(&self.case.subject.system.tree);
-            return Ok(Arc::new(set.told_below(&copy.path, &original)));
-        }
-        self.case.subject.render(folder).await.map_err(|error| Failure::from(error.as_ref()))
     }
 }
 
@@ -443,19 +417,4 @@ fn unreadable_file(name: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::violated(message)
         .titled("a file that the document names cannot be read")
         .titled(&format!("the document names {name}, which cannot be read"))
-}
-
-fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let source = entry.path();
-        let destination = to.join(entry.file_name());
-        if source.is_dir() {
-            copy_folder(&source, &destination)?;
-        } else {
-            fs::copy(&source, &destination)?;
-        }
-    }
-    Ok(())
 }
