@@ -18,7 +18,7 @@ use std::{
     ffi::OsString,
     fs::File,
     io::{self, Write},
-    path::Path,
+    path::{Path, PathBuf},
     pin::pin,
     time::Duration,
 };
@@ -323,8 +323,13 @@ impl DockerContainer {
     }
 
     /// Copies a file, or the contents of a folder, from the container to the same path on this
-    /// machine. Files that the command did not write are left unchanged.
-    pub(super) async fn copy_out(&self, path: &Path) -> Result<(), DockerError> {
+    /// machine. Files that the command did not write are left unchanged, and so are the `protected`
+    /// paths.
+    pub(super) async fn copy_out(
+        &self,
+        path: &Path,
+        protected: &[PathBuf],
+    ) -> Result<(), DockerError> {
         let unwritable = |cause| DockerError::Unwritable { path: path.to_path_buf(), cause };
         let mut source = files::path_in_container(path).map_err(unwritable)?;
         if path.is_dir() {
@@ -339,7 +344,7 @@ impl DockerContainer {
         loop {
             match stream.try_next().await {
                 Ok(Some(bytes)) => archive.write_all(&bytes).map_err(unwritable)?,
-                Ok(None) => return files::unpack(archive, path).map_err(unwritable),
+                Ok(None) => return files::unpack(archive, path, protected).map_err(unwritable),
                 // The command did not write this path.
                 Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => {
                     return Ok(());

@@ -111,11 +111,11 @@ fn is_excluded(folder: &Path) -> bool {
 
 /// Unpacks an archive from the container into the folder `path`, or as the file `path`. The
 /// unpacked files belong to the current user.
-pub(super) fn unpack(mut archive: File, path: &Path) -> io::Result<()> {
+pub(super) fn unpack(mut archive: File, path: &Path, protected: &[PathBuf]) -> io::Result<()> {
     archive.rewind()?;
     let mut archive = Archive::new(archive);
     if path.is_dir() {
-        return unpack_into_folder(&mut archive, path);
+        return unpack_into_folder(&mut archive, path, protected);
     }
 
     let Some(first_entry) = archive.entries()?.next() else {
@@ -126,13 +126,18 @@ pub(super) fn unpack(mut archive: File, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Unpacks an archive without overwriting regular files. That loses nothing, because a run only
-/// adds new files and replaces the symbolic link to the last run.
-fn unpack_into_folder(archive: &mut Archive<File>, folder: &Path) -> io::Result<()> {
+/// Unpacks an archive without overwriting regular files or writing `protected` paths. That loses
+/// nothing, because a run only adds new files and replaces the symbolic link to the last run.
+fn unpack_into_folder(
+    archive: &mut Archive<File>,
+    folder: &Path,
+    protected: &[PathBuf],
+) -> io::Result<()> {
     for entry in archive.entries()? {
         let mut entry = entry?;
         let destination = folder.join(entry.path()?);
-        if destination.is_dir() || destination.is_symlink() || !destination.exists() {
+        let is_file = destination.is_file() && !destination.is_symlink();
+        if !is_file && !protected.contains(&destination) {
             entry.unpack_in(folder)?;
         }
     }
@@ -183,5 +188,23 @@ mod tests {
         ];
         expected.sort();
         assert_eq!(packed, expected);
+    }
+
+    #[test]
+    fn protected_paths_are_not_copied_back() -> io::Result<()> {
+        let (inside, here) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        fs::create_dir(inside.path().join("run"))?;
+        fs::write(inside.path().join(".gitignore"), "")?;
+        symlink("run", inside.path().join("latest"))?;
+        symlink("v2", here.path().join("latest"))?;
+        let mut archive = Builder::new(tempfile::tempfile()?);
+        archive.follow_symlinks(false);
+        archive.append_dir_all(".", inside.path())?;
+
+        let protected = [".gitignore", "latest"].map(|name| here.path().join(name));
+        unpack(archive.into_inner()?, here.path(), &protected)?;
+        assert!(here.path().join("run").is_dir() && !protected[0].exists());
+        assert_eq!(fs::read_link(&protected[1])?, Path::new("v2"));
+        Ok(())
     }
 }

@@ -46,6 +46,8 @@ pub struct ContainerCommand {
     pub reads: Vec<PathBuf>,
     /// Files and folders that the command writes. They are copied back.
     pub writes: Vec<PathBuf>,
+    /// Paths in the folders of `writes` that are not copied back.
+    pub protected: Vec<PathBuf>,
 }
 
 /// Returns the short id of the container if this process is the command inside it, and `None`
@@ -107,7 +109,7 @@ async fn run_in_container(
     let mut copied_back = Ok(());
     if exit_code.is_ok() {
         for path in &command.writes {
-            copied_back = copied_back.and(container.copy_out(path).await);
+            copied_back = copied_back.and(container.copy_out(path, &command.protected).await);
         }
     }
     let removed = container.remove().await;

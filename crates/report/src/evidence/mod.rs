@@ -4,6 +4,7 @@
 mod clock;
 mod diagnose;
 mod folder;
+mod ownership;
 mod recorded;
 mod slug;
 mod store;
@@ -12,6 +13,7 @@ mod writer;
 pub use clock::{Clock, run_id};
 pub use diagnose::diagnose;
 pub use folder::Evidence;
+pub use ownership::paths_of_user;
 pub use recorded::Recorded;
 pub use redis_conformance_base::redact::{REDACTED, Redactor};
 pub use slug::slug;

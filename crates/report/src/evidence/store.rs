@@ -4,7 +4,11 @@
 //!
 //! Throughout, `root` is the folder that holds one subfolder for each run.
 
-use super::{Clock, Evidence, EvidenceError, run_id, slug};
+use super::{
+    Clock, Evidence, EvidenceError,
+    ownership::{GITIGNORE, LATEST, LOCK_FILE, is_run_folder, paths_of_user},
+    run_id, slug,
+};
 use nix::{
     fcntl::{Flock, FlockArg},
     sys::statvfs::statvfs,
@@ -21,10 +25,6 @@ use std::{
 const KEPT_RUNS: usize = 10;
 /// Free space in MiB without which a run is not begun.
 const MIN_FREE_MIB: u64 = 32;
-/// Marks a folder as a run's; it is locked while the run lives.
-const LOCK_FILE: &str = ".run";
-/// The link to the newest run.
-const LATEST: &str = "latest";
 /// The maximum length in bytes of the guarantee's id and of the scenario's name in the name of a
 /// scenario's folder.
 const MAX_NAME_BYTES: usize = 48;
@@ -143,9 +143,6 @@ impl Store {
         // on the folder itself, because any user can lock that.
         let start_lock = File::open(root).map_err(unwritable)?;
         start_lock.lock().map_err(unwritable)?;
-        if !root.join(".gitignore").exists() {
-            fs::write(root.join(".gitignore"), "*\n").map_err(unwritable)?;
-        }
 
         let mut run_lock = File::create(folder.join(LOCK_FILE)).map_err(unwritable)?;
         run_lock
@@ -155,12 +152,16 @@ impl Store {
         let run_lock = Flock::lock(run_lock, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| unwritable(error.into()))?;
 
+        let protected = paths_of_user(root).map_err(unwritable)?;
+        hide_from_git(root, &folder, &protected).map_err(unwritable)?;
+
         let mut warnings = Vec::from_iter(remove_old_runs(root, run_id).map_err(unwritable)?);
         if contents == EvidenceContents::Scenarios
-            && let Err(error) = update_latest_link(root, run_id)
+            && let Err(error) = update_latest_link(root, run_id, &protected)
         {
             warnings.push(format!(
-                "{} does not lead to this run: {error}; remove it",
+                "{} does not lead to this run: {error}; remove it, or name another folder with \
+                 --evidence DIR",
                 root.join(LATEST).display()
             ));
         }
@@ -226,8 +227,17 @@ impl Store {
     }
 }
 
-/// Removes the oldest finished runs. A run is finished if its lock file can be locked. A folder
-/// without a lock file was not made by this program, and is left alone.
+/// Makes git ignore the run's folder. If `root` holds nothing else than runs, git ignores its link
+/// too, but no file that the user adds later.
+fn hide_from_git(root: &Path, folder: &Path, protected: &[PathBuf]) -> io::Result<()> {
+    fs::write(folder.join(GITIGNORE), "*\n")?;
+    if protected.contains(&root.join(GITIGNORE)) {
+        return Ok(());
+    }
+    fs::write(root.join(GITIGNORE), format!("/{GITIGNORE}\n/{LATEST}\n"))
+}
+
+/// Removes the oldest finished runs. A run is finished if its lock file can be locked.
 ///
 /// Returns a warning for the oldest run that could not be removed.
 fn remove_old_runs(root: &Path, current_run_id: &str) -> io::Result<Option<String>> {
@@ -235,7 +245,7 @@ fn remove_old_runs(root: &Path, current_run_id: &str) -> io::Result<Option<Strin
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
         let may_be_old_run =
-            path.file_name().is_some_and(|name| name != current_run_id) && !path.is_symlink();
+            path.file_name().is_some_and(|name| name != current_run_id) && is_run_folder(&path);
         if may_be_old_run
             && let Ok(lock) = File::open(path.join(LOCK_FILE))
             && Flock::lock(lock, FlockArg::LockExclusiveNonblock).is_ok()
@@ -263,9 +273,12 @@ fn remove_old_runs(root: &Path, current_run_id: &str) -> io::Result<Option<Strin
     Ok(warning)
 }
 
-/// Points the `latest` link to the run, atomically.
-fn update_latest_link(root: &Path, run_id: &str) -> io::Result<()> {
+/// Points the `latest` link to the run, atomically, unless that path is `protected`.
+fn update_latest_link(root: &Path, run_id: &str, protected: &[PathBuf]) -> io::Result<()> {
     let link = root.join(LATEST);
+    if protected.contains(&link) {
+        return Err(io::Error::other("no run has made it"));
+    }
     let temporary_link = root.join(format!(".{LATEST}-{run_id}"));
     symlink(run_id, &temporary_link)?;
     fs::rename(&temporary_link, &link).inspect_err(|_| drop(fs::remove_file(&temporary_link)))
