@@ -565,11 +565,13 @@ impl From<TargetError> for Failure {
         match error {
             TargetError::Unsupported(unsupported) => unsupported.into(),
             // Manifests that the API server refuses cannot be deployed, so this is a violation.
-            refused @ TargetError::Refused { .. } => {
-                let text = with_sources(refused);
+            TargetError::Refused { ref place, .. } => {
+                let place = place.clone();
+                let text = with_sources(error);
                 Self::violated(&text)
                     .titled("the API server refuses an object of the manifests")
                     .titled(&text)
+                    .standing_at([place])
             }
             other => Self::broken(with_sources(other)),
         }
