@@ -7,11 +7,11 @@ use super::{
     charts::ChartFlags,
     headings,
     list::{inventory, runtime},
-    output::{print, print_error},
+    output::{print, print_as, print_error, syntax_of},
     report_file::{ReportFile, report_parser},
 };
 use clap::{Args, builder::PossibleValuesParser};
-use redis_conformance_base::{redact::Redactor, root::BaseFolder};
+use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
     ManifestError, ManifestSet, ObjectIndex, Releases, RemarkKind, Roles, Untested,
     applications::{ApplicationAnalysis, RedisUsage},
@@ -115,7 +115,8 @@ impl CheckArgs {
         let predicted = checker.check_all(inventory)?;
 
         if let Some(format) = PREDICTED_FORMATS.iter().find(|format| format.name == self.format) {
-            print(&(format.render)(&predicted, &Style::of(&io::stdout(), arguments.color)))?;
+            let style = Style::of(&io::stdout(), arguments.color);
+            print_as(syntax_of(format.name), &(format.render)(&predicted, &style))?;
         }
         for report in &self.reports {
             report.write(&predicted)?;
@@ -126,9 +127,9 @@ impl CheckArgs {
     /// Returns the `verify` command that tests the same manifests.
     fn verify_command(&self) -> String {
         let mut words = vec!["verify".to_owned()];
-        words.extend(self.paths.iter().map(|path| path.display().to_string()));
+        words.extend(self.paths.iter().map(argument::from_path));
         for file in &self.values {
-            words.extend(["--values".to_owned(), file.display().to_string()]);
+            words.extend(["--values".to_owned(), argument::from_path(file)]);
         }
         let redact_secrets = true;
         words.extend(self.charts.charts().arguments(redact_secrets));

@@ -12,7 +12,10 @@ use super::{
 };
 use anyhow::Context as _;
 use clap::Args;
-use redis_conformance_base::wait::{at_most, pause};
+use redis_conformance_base::{
+    output::Stream,
+    wait::{at_most, pause},
+};
 use redis_conformance_images::{WITHOUT_REGISTRY_VARIABLE, is_without_registries};
 use redis_conformance_plan::config_file::Systems;
 use redis_conformance_report::{
@@ -158,8 +161,8 @@ async fn show_and_record(
     events: UnboundedReceiver<Event>,
     style: Style,
     is_tour: bool,
-) -> Recording<io::Stdout> {
-    let mut recording = Recording::of(io::stdout(), &style);
+) -> Recording<Stream> {
+    let mut recording = Recording::of(Stream::Stdout, &style);
     if is_tour {
         let screen = Tour::new(style, tour_stops().map(|stop| stop.title).collect());
         show(events, screen, &mut recording).await;
@@ -445,7 +448,7 @@ impl Demo {
         Ok(html_report.path)
     }
 
-    fn save_recording(&self, recording: &Recording<io::Stdout>) -> Result<(), CommandError> {
+    fn save_recording(&self, recording: &Recording<Stream>) -> Result<(), CommandError> {
         for path in &self.record {
             let is_picture = path.extension().is_some_and(|extension| extension == "svg");
             // `moments` gives an asciinema cast.

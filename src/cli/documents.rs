@@ -2,6 +2,7 @@
 
 use super::{CommandError, headings, session::RunSession};
 use clap::Args;
+use redis_conformance_base::argument;
 use redis_conformance_plan::{
     config_file::Config,
     spec::{Coverage, Markdown},
@@ -62,7 +63,7 @@ impl DocumentFlags {
 
     /// Returns the `--document` arguments, for a command that repeats the run.
     pub(super) fn arguments(&self) -> impl Iterator<Item = String> {
-        self.files.iter().flat_map(|file| ["--document".to_owned(), file.display().to_string()])
+        self.files.iter().flat_map(|file| ["--document".to_owned(), argument::from_path(file)])
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     CliArguments, CommandError, events, headings,
-    output::{print, print_error},
+    output::{print_as, print_error, syntax_of},
     progress::cancelled_by_signals,
     selection_args::SelectionArgs,
     whole_report,
@@ -77,7 +77,8 @@ impl FixArgs {
             runtime.block_on(Box::pin(redis_conformance_compare::fix::run(&request, &cancel)))?;
 
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
-            print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
+            let style = Style::of(&io::stdout(), arguments.color);
+            print_as(syntax_of(format.name), &(format.render)(&fixed, &style))?;
         }
         if let Some(whole_report) = WholeReport::for_fix(&fixed) {
             whole_report::save_in_new_folder(&whole_report, &self.what);

@@ -5,7 +5,7 @@ use super::{
     CliArguments, CommandError,
     applications::ApplicationFlags,
     events, headings, limits,
-    output::{print, print_error},
+    output::{print_as, print_error, syntax_of},
     progress::cancelled_by_signals,
     report_file::{ReportFile, report_parser},
     selection_args::SelectionArgs,
@@ -13,6 +13,7 @@ use super::{
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
+use redis_conformance_base::argument;
 use redis_conformance_compare::{gate, gate::GateRequest};
 use redis_conformance_report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line};
 use redis_conformance_scenario::selection::{EventChoice, Selection};
@@ -111,7 +112,8 @@ impl Gate {
         if prints_report
             && let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format)
         {
-            print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
+            let style = Style::of(&io::stdout(), arguments.color);
+            print_as(syntax_of(format.name), &(format.render)(&compared, &style))?;
         }
         if has_results && let Some(whole_report) = WholeReport::for_gate(&compared) {
             whole_report::save_in_new_folder(&whole_report, &self.what);
@@ -190,7 +192,8 @@ impl Gate {
                 words.push(flag);
             }
         }
-        words.extend(options.iter().chain(selection.names_given()).map(String::as_str));
+        let names: Vec<String> = selection.names_given().iter().map(argument::from_path).collect();
+        words.extend(options.iter().chain(&names).map(String::as_str));
         command_line(words.into_iter())
     }
 }

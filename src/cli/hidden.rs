@@ -1,7 +1,7 @@
 //! Dispatches the internal commands, which this program runs when it is started under another name
 //! or with a hidden first argument.
 
-use crate::cli::this_build;
+use crate::cli::{output::print, print_problem, this_build};
 use redis_conformance_images as image;
 use redis_conformance_local::node;
 use redis_conformance_plan::example_server;
@@ -37,6 +37,8 @@ fn identify() -> Option<ExitCode> {
         return None;
     }
 
-    println!("{}", this_build::identity());
-    Some(ExitCode::SUCCESS)
+    Some(match print(&format!("{}\n", this_build::identity())) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(problem) => print_problem(&problem).into(),
+    })
 }

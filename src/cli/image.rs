@@ -3,6 +3,7 @@
 
 use super::{CliArguments, CommandError, output::print};
 use clap::Args;
+use redis_conformance_base::argument;
 use redis_conformance_images::{Programs, archive};
 use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::Exit;
@@ -50,7 +51,7 @@ impl ImageArgs {
         let fixture_note =
             image.fixture.map_or_default(|fixture| format!(", with fixture {fixture}"));
         let name = &archived.name;
-        let file = self.output.display();
+        let file = argument::from_path(&self.output);
         let megabytes = archived.length.div_ceil(1_000_000);
         print(&format!(
             "{name}{fixture_note}: {file}, {megabytes} MB\nload it: docker load --input {file} · kind \

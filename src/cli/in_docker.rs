@@ -5,6 +5,7 @@ use super::{
     CliArguments, CliCommand, CommandError,
     own_code::forward,
     progress::{send, show_progress},
+    report_file::is_regular_file,
     selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
     target::{check_docker_host, supplier},
 };
@@ -17,7 +18,7 @@ use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_registry::Pull;
-use redis_conformance_report::{ColorWhen, Event, Style};
+use redis_conformance_report::{ColorWhen, Event, Style, evidence::paths_of_user};
 use redis_conformance_scenario::{
     named_files::named_files,
     protocol::RunRequest,
@@ -118,7 +119,7 @@ fn output_files(command: &CliCommand) -> Vec<PathBuf> {
         CliCommand::Demo(demo) => demo.files(),
         _ => Vec::new(),
     };
-    files.retain(|path| path.is_file());
+    files.retain(|path| is_regular_file(path));
     files
 }
 
@@ -144,6 +145,9 @@ fn fetch_evidence(
             evidence.display()
         )
     })?);
+    // In the container the folder is empty, so the run there cannot see the user's files.
+    container_command.protected = paths_of_user(evidence)
+        .with_context(|| format!("{} cannot be read", evidence.display()))?;
     container_command.writes.push(evidence.clone());
     Ok(())
 }

@@ -1,9 +1,14 @@
 //! `list`: the deployments with a Redis below a path.
 
-use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
+use super::{
+    CliArguments, CommandError,
+    charts::ChartFlags,
+    headings,
+    output::{print_as, syntax_of},
+};
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
-use redis_conformance_base::trust::Trust;
+use redis_conformance_base::{argument, trust::Trust};
 use redis_conformance_manifest::{
     LoadOptions, STANDARD_INPUT,
     inventory::{Inventory, OnBuildError},
@@ -53,14 +58,15 @@ impl List {
 
         let mut chart_arguments = Vec::new();
         for file in &self.values {
-            chart_arguments.extend(["--values".to_owned(), file.display().to_string()]);
+            chart_arguments.extend(["--values".to_owned(), argument::from_path(file)]);
         }
         let redact_secrets = true;
         chart_arguments.extend(self.charts.charts().arguments(redact_secrets));
 
         let listing = DeploymentList::new(&inventory, &chart_arguments);
         for format in LIST_FORMATS.iter().filter(|format| format.name == self.format) {
-            print(&(format.render)(&listing, &Style::of(&io::stdout(), arguments.color)))?;
+            let style = Style::of(&io::stdout(), arguments.color);
+            print_as(syntax_of(format.name), &(format.render)(&listing, &style))?;
         }
         Ok(if inventory.deployments.is_empty() { Exit::Undecided } else { Exit::Conformant })
     }

@@ -55,7 +55,11 @@ mod without_pods;
 
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
-use redis_conformance_base::{build, open_files, root::BaseFolder};
+use redis_conformance_base::{
+    build, open_files,
+    output::{Stream, Syntax},
+    root::BaseFolder,
+};
 use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{ColorWhen, Style};
@@ -138,6 +142,9 @@ pub fn main() -> ExitCode {
     }
     init_logging();
     open_files::raise_limit();
+    if let Err(problem) = report_file::empty_earlier_reports(env::args_os().skip(1)) {
+        return print_problem(&problem).into();
+    }
 
     let run = || match parse(env::args_os()) {
         Ok(arguments) => arguments.dispatch(),
@@ -175,7 +182,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CliArguments, Exit
             reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
         }
         // Clap returns help and version as errors too. A closed pipe is ignored.
-        if error.print().is_err() {
+        if print_parser_message(&error).is_err() {
             tracing::debug!("the answer could not be printed");
         }
         match error.kind() {
@@ -185,15 +192,28 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CliArguments, Exit
     })
 }
 
+/// Prints the help, the version or an error of the command line, which quotes the user's arguments.
+fn print_parser_message(message: &clap::Error) -> io::Result<()> {
+    let (stream, style) = if message.use_stderr() {
+        (Stream::Stderr, Style::of(&io::stderr(), ColorWhen::Auto))
+    } else {
+        (Stream::Stdout, Style::of(&io::stdout(), ColorWhen::Auto))
+    };
+    let styled = message.render();
+    let text = if style.color { styled.ansi().to_string() } else { styled.to_string() };
+    stream.print(&text, Syntax::Text)
+}
+
 impl CliArguments {
     /// Runs the command. One that starts pods is only checked here, and then handed to its target.
     fn dispatch(&self) -> ExitCode {
         let style = Style::of(&io::stdout(), self.color);
         let outcome = match &self.command {
             CliCommand::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
-            CliCommand::Verify(verify) => {
-                verify.check(self).and_then(|selection_args| self.run_on_target(&selection_args))
-            }
+            CliCommand::Verify(verify) => verify
+                .end_with_caller()
+                .and_then(|()| verify.check(self))
+                .and_then(|selection_args| self.run_on_target(&selection_args)),
             CliCommand::Mutate(mutate) => mutate
                 .check(self)
                 .and_then(|()| self.run_on_target(&mutate.what.or_everything(&self.config()?))),
@@ -287,7 +307,7 @@ fn enter_node() -> Result<ExitCode, CommandError> {
 }
 
 fn reply_failed(error: &str) {
-    reply(&RunMessage::Failed(redis_conformance_report::escape_ci_commands(error)));
+    reply(&RunMessage::Failed(error.to_owned()));
 }
 
 /// Sends a message to the program that started this process, such as `gate` or a test program.
@@ -321,7 +341,7 @@ fn init_logging() {
         *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp")
     });
     let output = tracing_subscriber::fmt::layer()
-        .with_writer(io::stderr)
+        .with_writer(|| Stream::Stderr)
         .with_filter(filter.and(is_rmcp_trace.not()));
     if tracing_subscriber::registry().with(output).try_init().is_err() {
         print_error("REDIS_CONFORMANCE_LOG is ignored: logging is set up already");

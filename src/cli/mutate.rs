@@ -13,13 +13,14 @@
 
 use super::{
     CliArguments, CommandError, headings,
-    output::{print, print_error},
+    output::{print, print_as, print_error},
     panics,
     progress::show_progress,
     selection_args::SelectionArgs,
     session::RunSession,
 };
 use clap::{Args, ValueEnum};
+use redis_conformance_base::output::Syntax;
 use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},
@@ -194,7 +195,7 @@ impl Mutate {
         }
         // The results are printed even if the cleanup fails.
         let cleanup_result = session.close();
-        print(&self.report(&run, took, arguments))?;
+        self.print_report(&run, took, arguments)?;
         print_error(&format!("evidence: {evidence}"));
         cleanup_result?;
         Ok(if panics::has_panicked() { Exit::Bug } else { run.exit().exit })
@@ -355,17 +356,21 @@ impl Mutate {
         }
     }
 
-    fn report(&self, run: &MutationRun, took: Duration, arguments: &CliArguments) -> String {
+    fn print_report(
+        &self,
+        run: &MutationRun,
+        took: Duration,
+        arguments: &CliArguments,
+    ) -> Result<(), CommandError> {
         match self.format {
             TableFormat::Text => {
-                mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color))
+                print(&mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color)))
             }
-            TableFormat::Json => mutation_run_json(
-                run,
-                &self.what.place.target,
-                took,
-                redis_conformance_base::build::version(),
-            ),
+            TableFormat::Json => {
+                let version = redis_conformance_base::build::version();
+                let json = mutation_run_json(run, &self.what.place.target, took, version);
+                print_as(Syntax::Json, &json)
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Shows the progress of a run, and cancels the run on Ctrl-C or another termination signal.
 
 use anyhow::Context as _;
+use redis_conformance_base::output::Stream;
 use redis_conformance_report::{ColorWhen, Event, Progress, Screen, Style, show};
 use redis_conformance_scenario::protocol::RunMessage;
 use std::{
@@ -28,7 +29,7 @@ pub(super) fn show_progress(
 ) -> anyhow::Result<JoinHandle<()>> {
     let style = Style::of(&io::stderr(), color);
     on_thread(runtime, async move {
-        show(events, Progress::new(style, Instant::now()), io::stderr()).await;
+        show(events, Progress::new(style, Instant::now()), Stream::Stderr).await;
     })
 }
 
@@ -40,7 +41,7 @@ pub(super) fn send_waits_to_caller(
 ) -> anyhow::Result<JoinHandle<()>> {
     on_thread(
         runtime,
-        show(events, WaitReporter(Progress::new(Style::PLAIN, Instant::now())), io::stdout()),
+        show(events, WaitReporter(Progress::new(Style::PLAIN, Instant::now())), Stream::Stdout),
     )
 }
 

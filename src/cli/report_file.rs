@@ -1,12 +1,21 @@
 //! `FORMAT=FILE`: where a report is written, and how.
 
-use super::CommandError;
+use super::{
+    CommandError,
+    output::{syntax_of, unless_closed},
+};
 use anyhow::Context as _;
+use redis_conformance_base::output::Stream;
 use redis_conformance_report::{Format, Style};
 use std::{
+    ffi::OsString,
     fs::{self, File},
-    path::PathBuf,
+    io,
+    path::{Path, PathBuf},
 };
+
+/// With one of these flags, a command tests nothing and leaves the reports alone.
+const FLAGS_WITHOUT_RUN: [&str; 3] = ["--dry-run", "--help", "-h"];
 
 /// A value of `--report`, such as `junit=report.xml`.
 #[derive(Debug)]
@@ -31,8 +40,11 @@ impl<T> ReportFile<T> {
     /// # Errors
     /// The file cannot be opened for writing.
     pub(super) fn check(&self) -> Result<(), CommandError> {
+        if Stream::at(&self.path).is_some() {
+            return Ok(());
+        }
         let opened = File::options().create(true).append(true).open(&self.path);
-        opened.with_context(|| format!("the report {} cannot be written", self.path.display()))?;
+        opened.with_context(|| unwritable(&self.path))?;
         Ok(())
     }
 
@@ -45,9 +57,56 @@ impl<T> ReportFile<T> {
     }
 
     pub(super) fn write_text(&self, text: &str) -> Result<(), CommandError> {
-        Ok(fs::write(&self.path, text)
-            .with_context(|| format!("the report {} cannot be written", self.path.display()))?)
+        let syntax = syntax_of(self.format.name);
+        let written = match Stream::at(&self.path) {
+            Some(stream) => unless_closed(stream.print(text, syntax)),
+            None => write_whole(&self.path, &syntax.escape(text)),
+        };
+        Ok(written.with_context(|| unwritable(&self.path))?)
     }
+}
+
+/// Writes a file, or else leaves it empty: the beginning of a report may look like a pass.
+fn write_whole(path: &Path, text: &str) -> io::Result<()> {
+    fs::write(path, text).or_else(|error| empty(path).and(Err(error)))
+}
+
+/// Empties the files that `--report` names, so that none keeps the verdict of an earlier run,
+/// however this one ends. It reads the raw arguments, because the parser may refuse them.
+pub(super) fn empty_earlier_reports(
+    arguments: impl Iterator<Item = OsString>,
+) -> Result<(), CommandError> {
+    let words: Vec<String> = arguments
+        .map(|argument| argument.to_string_lossy().into_owned())
+        .take_while(|word| word != "--")
+        .collect();
+    if words.iter().any(|word| FLAGS_WITHOUT_RUN.contains(&word.as_str())) {
+        return Ok(());
+    }
+
+    let separate = words.windows(2).filter(|pair| pair[0] == "--report").map(|pair| &*pair[1]);
+    let attached = words.iter().filter_map(|word| word.strip_prefix("--report="));
+    // Every file is tried, even after an error.
+    let mut outcome = Ok(());
+    for (_format, path) in separate.chain(attached).filter_map(|value| value.split_once('=')) {
+        let path = Path::new(path);
+        outcome = outcome.and(empty(path).with_context(|| unwritable(path)));
+    }
+    Ok(outcome?)
+}
+
+/// Empties a report in place, because the file may be a link or a mount.
+fn empty(path: &Path) -> io::Result<()> {
+    if is_regular_file(path) { fs::write(path, "") } else { Ok(()) }
+}
+
+/// Whether a file exists there, and is not the log that our own output is redirected to.
+pub(super) fn is_regular_file(path: &Path) -> bool {
+    path.is_file() && Stream::at(path).is_none()
+}
+
+fn unwritable(path: &Path) -> String {
+    format!("the report {} cannot be written", path.display())
 }
 
 /// Returns the parser for a `--report` value with one of these formats. Its error shows `example`.

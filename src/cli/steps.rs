@@ -4,9 +4,12 @@
 //! type are the wordings that it accepts, such as `the master` for an `{addressee}`. `GRAMMAR`
 //! lists all parameter types.
 
-use super::{CliArguments, CommandError, output::print};
+use super::{
+    CliArguments, CommandError,
+    output::{print, print_as, print_error},
+};
 use clap::{Args, ValueEnum};
-use redis_conformance_base::root::BaseFolder;
+use redis_conformance_base::{output::Syntax, root::BaseFolder};
 use redis_conformance_plan::spec::{Document, definitions};
 use redis_conformance_report::{Paint, Style};
 use redis_conformance_scenario::steps::{
@@ -106,9 +109,9 @@ pub(super) fn built_in() -> Vec<ListedStep> {
 /// because a user who looks up a step may have an unfinished feature.
 fn defined_in_features(arguments: &CliArguments) -> Vec<ListedStep> {
     let Ok(config) = arguments.config() else {
-        eprintln!(
+        print_error(
             "warning: your own steps are not listed, because the config file has an error; \
-             `verify --dry-run` shows it"
+             `verify --dry-run` shows it",
         );
         return Vec::new();
     };
@@ -126,7 +129,9 @@ fn defined_in_features(arguments: &CliArguments) -> Vec<ListedStep> {
                 topic: OWN_TOPIC,
                 is_general: true,
             })),
-            Err(error) => eprintln!("warning: the steps of {name} are not listed: {error}"),
+            Err(error) => {
+                print_error(&format!("warning: the steps of {name} are not listed: {error}"));
+            }
         }
     }
     steps
@@ -198,11 +203,11 @@ impl StepsArgs {
             )));
         }
 
-        print(&match self.format {
-            StepsFormat::Text => self.render(&steps, style),
-            StepsFormat::Json => format!("{:#}\n", as_json(&steps)),
-            StepsFormat::Cucumber => as_typescript(&steps),
-        })
+        match self.format {
+            StepsFormat::Text => print(&self.render(&steps, style)),
+            StepsFormat::Json => print_as(Syntax::Json, &format!("{:#}\n", as_json(&steps))),
+            StepsFormat::Cucumber => print(&as_typescript(&steps)),
+        }
     }
 
     /// Whether the step has all search words. Without words, `--all` decides.

@@ -6,13 +6,14 @@
 //!
 //! Several files are the only place for a decision. Only `wait/` sleeps, and its timeouts report
 //! the last state that was seen. Only `redact/names.rs` says which names hold a secret; a
-//! `Redactor` takes secrets out of text. Only `products.rs` lists what counts as Redis, and only
-//! `host/` lists what a machine must have.
+//! `Redactor` takes secrets out of text. Only `products.rs` lists what counts as Redis, only
+//! `host/` lists what a machine must have, and only `output.rs` prints.
 //!
 //! `Trust` limits what an untrusted change may use outside its repository. `BaseFolder` is where
 //! relative paths begin, because no command changes the current folder. An `Assumption` records how
 //! a run differs from production, and `check_against_assumptions` says what that does to a verdict.
 
+pub mod argument;
 pub mod assumption;
 pub mod build;
 pub mod glob;
@@ -22,6 +23,7 @@ pub mod glob;
 )]
 pub mod host;
 pub mod open_files;
+pub mod output;
 pub mod process;
 pub mod products;
 pub mod redact;

@@ -5,7 +5,10 @@
 //! [`DockerError::Here`] means that an operation on this machine failed.
 
 use super::{DockerError, error::no_image};
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    output::print_error,
+    wait::{Look, Until},
+};
 use redis_conformance_images::{NODE_IMAGE, build::build, cache};
 use std::{
     env,
@@ -60,7 +63,7 @@ impl NodeImage {
         if !exists(docker, &name).await?
             && let Err(error) = build(&name).await
         {
-            eprintln!("the image cannot be built: {error:#}");
+            print_error(&format!("the image cannot be built: {error:#}"));
             return Err(no_image());
         }
         Ok(Some(lock))

@@ -5,6 +5,7 @@
 
 use super::{Image, NODE_IMAGE, Programs, archive, tools};
 use anyhow::{Context as _, ensure};
+use redis_conformance_base::output::Stream;
 use redis_conformance_plan::built_in::BuiltIns;
 use std::{
     ffi::OsStr,
@@ -34,7 +35,7 @@ async fn build_from_source(name: &str) -> anyhow::Result<()> {
     );
 
     writeln!(
-        io::stderr(),
+        Stream::Stderr,
         "building the image {name} from the source in {}: once, about 15 minutes",
         source.display()
     )?;
@@ -43,7 +44,7 @@ async fn build_from_source(name: &str) -> anyhow::Result<()> {
 
 async fn build_from_local_programs(name: &str, mut image: Image) -> anyhow::Result<()> {
     writeln!(
-        io::stderr(),
+        Stream::Stderr,
         "building the image {name} from the programs of this machine: once, under a minute"
     )?;
     let busybox = add_tools(&mut image);

@@ -23,6 +23,7 @@ use nix::{
     unistd::{Pid, getppid},
 };
 use redis_conformance_base::{
+    output::print_error,
     process::read_start_time,
     wait::{Look, TimedOut, Until},
 };
@@ -97,7 +98,7 @@ pub(super) fn run(keeper_arguments: &KeeperArguments, command_line: &[OsString])
     let mut status_pipe = match status::open_inherited(status_fd, for_writing, keep_open) {
         Ok(pipe) => pipe,
         Err(error) => {
-            eprintln!("redis-conformance: the keeper cannot report: {error}");
+            print_error(&format!("redis-conformance: the keeper cannot report: {error}"));
             return ExitCode::FAILURE;
         }
     };
@@ -128,7 +129,7 @@ fn try_run(
     tracing::debug!(swept = ?removed_directories, failed = ?sweep_failures, "swept");
     let only_sweeps = keeper_arguments.sweep;
     if only_sweeps {
-        return Ok(report_sweep(&removed_directories, &sweep_failures));
+        return Ok(report_sweep(&sweep_failures));
     }
 
     let directory = RunDirectory::create(&keeper_arguments.base)
@@ -139,7 +140,9 @@ fn try_run(
     // Clean up even if the node failed, but report the node's failure first. The leftovers are the
     // files of interrupted image pulls.
     if let Err(error) = remove_leftovers() {
-        eprintln!("redis-conformance: the cache of images cannot be cleaned up: {error}");
+        print_error(&format!(
+            "redis-conformance: the cache of images cannot be cleaned up: {error}"
+        ));
     }
     let removal_result = directory.remove();
     let node_exit_code = node_result?;
@@ -360,13 +363,10 @@ fn exit_code(exit_status: ExitStatus) -> u8 {
     u8::try_from(code).unwrap_or(u8::MAX)
 }
 
-/// Prints the removed directories and the failures of a sweep, and returns the exit code for it.
-fn report_sweep(swept: &[PathBuf], failures: &[String]) -> ExitCode {
-    for path in swept {
-        println!("{}", path.display());
-    }
+/// Prints the failures of a sweep, and returns the exit code for it.
+fn report_sweep(failures: &[String]) -> ExitCode {
     for failure in failures {
-        eprintln!("{failure}");
+        print_error(failure);
     }
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

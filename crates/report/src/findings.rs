@@ -188,6 +188,11 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
         );
         annotations.push(CiAnnotation { is_error: true, ..annotation });
     }
+
+    if let Some(ending) = run.early_ending() {
+        let annotation = new_annotation("run", "The run did not finish", &ending.reason, None, ".");
+        annotations.push(CiAnnotation { is_error: true, ..annotation });
+    }
     relative_to_repository(annotations)
 }
 

@@ -3,7 +3,7 @@
 //!
 //! `fix` edits the manifests to remove findings, and tests the manifests again.
 
-use super::{Format, Paint, Style, diagnostic, escape_ci_commands, json, style::plural, survival};
+use super::{Format, Paint, Style, diagnostic, json, style::plural, survival};
 use redis_conformance_verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
 use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
@@ -60,7 +60,7 @@ pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
     }
 
     if !fix_report.diff.is_empty() {
-        out.extend(fix_report.diff.lines().map(|line| format!("\n{}", escape_ci_commands(line))));
+        out.extend(fix_report.diff.lines().map(|line| format!("\n{line}")));
         out.push('\n');
         let [(verdict_before, _), (verdict_after, _)] = &fix_report.results;
         write_comparison(&mut out, verdict_before, verdict_after, style);
@@ -84,7 +84,7 @@ pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
 /// Returns the line with the exit code of a run and its reason.
 fn uncoloured_summary(ending: &Ending) -> String {
     let no_colour = |label: String| label;
-    escape_ci_commands(&ending.summary_line(no_colour))
+    ending.summary_line(no_colour)
 }
 
 /// Writes the status of a fix, its finding, and the steps that its rollout needs.
@@ -110,15 +110,11 @@ fn write_fix(out: &mut String, fix: &VerifiedFix, style: &Style) {
         "{}: {} {}\n    {}",
         style.paint(paint, status),
         finding.id,
-        escape_ci_commands(&reported.subject()),
-        escape_ci_commands(&finding.text)
+        reported.subject(),
+        finding.text
     );
-    out.extend(
-        migration.iter().map(|step| format!("    migration  {}\n", escape_ci_commands(step))),
-    );
-    out.extend(
-        preparations.iter().map(|step| format!("    first      {}\n", escape_ci_commands(step))),
-    );
+    out.extend(migration.iter().map(|step| format!("    migration  {step}\n")));
+    out.extend(preparations.iter().map(|step| format!("    first      {step}\n")));
 }
 
 /// Writes a table for each Redis with the result of each event before and after the fixes. An event
@@ -142,12 +138,8 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
         }
 
         let has_one_system = results_after.iter().all(|other| other.system == redis.system);
-        let system = if has_one_system {
-            String::new()
-        } else {
-            format!(" in {}", escape_ci_commands(redis.system))
-        };
-        let name = style.paint(Paint::Strong, escape_ci_commands(&survival::redis_name(redis)));
+        let system = if has_one_system { String::new() } else { format!(" in {}", redis.system) };
+        let name = style.paint(Paint::Strong, survival::redis_name(redis));
         let _ = writeln!(out, "\n{name}{system}: before → after");
 
         for row in survival::rows(redis, &findings_after) {
@@ -181,8 +173,8 @@ fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, remaining_findings: &
         message = reported.wording.with_written_names(&message);
     }
 
-    let _ = writeln!(out, "\n{}.{next_step}", escape_ci_commands(&message));
-    out.extend(diff.lines().map(|line| format!("    {}\n", escape_ci_commands(line))));
+    let _ = writeln!(out, "\n{message}.{next_step}");
+    out.extend(diff.lines().map(|line| format!("    {line}\n")));
 }
 
 /// Returns the sentence that says whether files were changed.

@@ -55,6 +55,14 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
         suite.add_test_case(new_test_case(&class, "exempt", status, &[]));
         report.add_test_suite(suite);
     }
+
+    if let Some(ending) = run.early_ending() {
+        let mut status = Status::non_success(Error);
+        status.set_type(ending.exit.to_string()).set_message(ending.reason);
+        let mut suite = TestSuite::new("redis-conformance");
+        suite.add_test_case(new_test_case("run", "the run finishes", status, &[]));
+        report.add_test_suite(suite);
+    }
     xml(&report)
 }
 

@@ -69,7 +69,7 @@ pub use remarks::workers_not_run;
 pub use saved::WholeReport;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-pub use style::{ColorWhen, Paint, Style, capitalize, escape_ci_commands, plural};
+pub use style::{ColorWhen, Paint, Style, capitalize, plural};
 pub use terminal::{command_line, nearby, shell_words};
 pub use tour::Tour;
 
@@ -142,6 +142,12 @@ impl RunReport {
         }
     }
 
+    /// Returns the ending of a run that was cut short. Its results alone may look like a pass, so
+    /// formats without an exit code show this as an error.
+    fn early_ending(&self) -> Option<Ending> {
+        Some(self.exit()).filter(|ending| matches!(ending.exit, Exit::Interrupted | Exit::Bug))
+    }
+
     /// Returns the run's exit code with its reason.
     #[must_use]
     pub fn exit(&self) -> Ending {
@@ -194,10 +200,7 @@ pub const HTML: Format =
 
 /// Every format; `--report` and `--format` take their values from here.
 pub const FORMATS: &[Format] = &[
-    Format {
-        name: "text",
-        render: |run, style| escape_ci_commands(&terminal::render(run, style, Extras::default())),
-    },
+    Format { name: "text", render: |run, style| terminal::render(run, style, Extras::default()) },
     Format { name: "json", render: |run, _| json::render(run, &[]) },
     Format { name: "junit", render: junit::render },
     HTML,
@@ -243,7 +246,7 @@ impl Format {
     /// field `render` has no parameter for them, so those three formats are picked by name here.
     pub fn render_with(&self, run: &RunReport, extras: Extras<'_>, style: &Style) -> String {
         match self.name {
-            "text" => escape_ci_commands(&terminal::render(run, style, extras)),
+            "text" => terminal::render(run, style, extras),
             "json" => json::render(run, extras.coverage),
             "html" => html::render(run, extras),
             _ => (self.render)(run, style),

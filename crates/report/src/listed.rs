@@ -1,7 +1,7 @@
 //! Renders the result of the `list` command: the deployments with a Redis that were found in the
 //! user's files. The report of `check` describes a deployment in the same way.
 
-use super::{Format, Paint, Style, command_line, escape_ci_commands, json};
+use super::{Format, Paint, Style, command_line, json};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
     ObjectIndex, Remark, RemarkKind, Roles,
@@ -135,12 +135,7 @@ impl ListedDeployment {
         } else {
             self.redis.join(", ")
         };
-        format!(
-            "{} ({}): {}",
-            style.paint(Paint::Strong, escape_ci_commands(&self.path)),
-            self.kind,
-            escape_ci_commands(&redis)
-        )
+        format!("{} ({}): {redis}", style.paint(Paint::Strong, &self.path), self.kind)
     }
 }
 
@@ -183,20 +178,15 @@ fn text(listing: &DeploymentList, style: &Style) -> String {
     for deployment in &listing.deployments {
         let _ = writeln!(out, "{}", deployment.title(style));
         if !deployment.same.is_empty() {
-            let _ =
-                writeln!(out, "  same Redis: {}", escape_ci_commands(&deployment.same.join(", ")));
+            let _ = writeln!(out, "  same Redis: {}", deployment.same.join(", "));
         }
         for reason in &deployment.untested {
             let first_line = reason.lines().next().unwrap_or_default();
-            let _ = writeln!(out, "  not tested: {}", escape_ci_commands(first_line));
+            let _ = writeln!(out, "  not tested: {first_line}");
         }
-        let _ = writeln!(
-            out,
-            "  {}",
-            style.paint(Paint::Quiet, escape_ci_commands(&deployment.command))
-        );
+        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, &deployment.command));
     }
-    out.extend(listing.without_redis.iter().map(|line| format!("{}\n", escape_ci_commands(line))));
+    out.extend(listing.without_redis.iter().map(|line| format!("{line}\n")));
     out
 }
 

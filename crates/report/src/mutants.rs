@@ -135,7 +135,7 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
         seconds(took)
     );
     let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
-    super::escape_ci_commands(&out)
+    out
 }
 
 /// Renders the mutants as JSON, with the target on which they ran.

@@ -6,7 +6,7 @@
 use super::{
     Format, ListedDeployment, Paint, Style,
     applications::shorten_list,
-    diagnostic, escape_ci_commands, findings, html, json, junit,
+    diagnostic, findings, html, json, junit,
     problems::MAX_SHOWN_IN_FULL,
     remarks,
     shared::{self, FindingGroup},
@@ -169,7 +169,7 @@ fn list_of_deployments(
         if !omits_outlook {
             let lines = deployment.outlook.iter().map(|outlook| outlook.text.clone()).collect();
             for line in shorten_list(lines, verbose) {
-                let indented = format!("  {}", escape_ci_commands(&line));
+                let indented = format!("  {line}");
                 let _ = writeln!(out, "{}", style.wrap(&indented, 0, CONTINUATION_INDENT));
             }
         }
@@ -179,9 +179,7 @@ fn list_of_deployments(
     if !omitted.is_empty() {
         let _ = writeln!(out, "{} more deployments; -v shows them", omitted.len());
     }
-    out.extend(
-        predicted.without_redis.iter().map(|line| format!("{}\n", escape_ci_commands(line))),
-    );
+    out.extend(predicted.without_redis.iter().map(|line| format!("{line}\n")));
     out
 }
 
@@ -196,7 +194,7 @@ fn summary_line(
     let overlays_note = if deployment.same.is_empty() {
         String::new()
     } else {
-        format!(" · same Redis in {}", escape_ci_commands(&deployment.same.join(", ")))
+        format!(" · same Redis in {}", deployment.same.join(", "))
     };
     format!("{title} · {counts}{overlays_note}")
 }
@@ -229,7 +227,7 @@ fn write_details<'a>(
             }
         }
         for line in shorten_list(new_lines, verbose) {
-            let _ = writeln!(out, "  {name}: {}", escape_ci_commands(&line));
+            let _ = writeln!(out, "  {name}: {line}");
         }
     }
 }
@@ -278,7 +276,7 @@ pub fn predictions(predicted: &Predicted, style: &Style) -> String {
     if !predicted.remarks.is_empty() && (predicted.verbose || has_deployments) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         for remark in remarks::short(&predicted.distinct_remarks(), predicted.verbose) {
-            let _ = writeln!(out, "  {}", escape_ci_commands(&remark));
+            let _ = writeln!(out, "  {remark}");
         }
     }
     out
@@ -289,15 +287,11 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     let Ending { exit, reason } = predicted.exit();
     let has_redis = predicted.deployments.iter().any(|deployment| !deployment.redis.is_empty());
     let verify_hint = if has_redis {
-        format!("; to test it, run: {}", escape_ci_commands(&predicted.verify_command))
+        format!("; to test it, run: {}", predicted.verify_command)
     } else {
         String::new()
     };
-    let report = format!(
-        "{out}\nchecked (exit {}): {}{verify_hint}\n",
-        exit.code(),
-        escape_ci_commands(&reason)
-    );
+    let report = format!("{out}\nchecked (exit {}): {reason}{verify_hint}\n", exit.code());
     report.trim_start().to_owned()
 }
 

@@ -14,6 +14,7 @@ use super::{
     style::{Paint, strip_control_chars},
     violation,
 };
+use redis_conformance_base::argument;
 use redis_conformance_manifest::Place;
 use redis_conformance_verdicts::{Guarantee, ScenarioResult, Standing};
 use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
@@ -358,7 +359,8 @@ fn stay_together(flag: &str, value: &str, width: usize) -> bool {
 
 /// Returns the command line that runs the scenario's guarantee again.
 fn rerun_command(run: &RunReport, scenario: &ScenarioResult) -> String {
-    let mut arguments = vec!["verify", scenario.system.as_str()];
+    let system = argument::from_path(&scenario.system);
+    let mut arguments = vec!["verify", system.as_str()];
     arguments.extend(run.chosen_by.iter().map(String::as_str));
     arguments.extend(["--guarantee", scenario.guarantee.as_str()]);
     command_line(arguments.into_iter())

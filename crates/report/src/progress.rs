@@ -13,7 +13,7 @@ use super::{
     causes::{CauseKey, cause_text, sign, word},
     mistakes::{GOOD, NOT_COUNTED},
     pulls::Pulls,
-    style::{Paint, escape_ci_commands, plural, seconds, strip_control_chars},
+    style::{Paint, plural, seconds, strip_control_chars},
     survival::progress_line,
 };
 use redis_conformance_base::wait::Waiting;
@@ -508,7 +508,7 @@ pub async fn show(
         let frame = if is_live { screen.frame(Instant::now()) } else { Vec::new() };
         let mut output = erase(last_frame_height);
         for line in permanent_lines.iter().chain(&frame) {
-            output.push_str(&escape_ci_commands(line));
+            output.push_str(line);
             output.push('\n');
         }
         last_frame_height = frame.len();

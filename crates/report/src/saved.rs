@@ -4,7 +4,6 @@
 use super::{
     Extras, RunReport, Style,
     change::{self, Compared},
-    escape_ci_commands,
     evidence::EvidenceError,
     fixed::{self, FixReport},
     html,
@@ -12,6 +11,7 @@ use super::{
     problems::ProblemInputs,
     terminal,
 };
+use redis_conformance_base::output::Syntax;
 use redis_conformance_verdicts::Exit;
 use std::{
     fs,
@@ -32,11 +32,7 @@ impl WholeReport {
             return None;
         }
 
-        let text = escape_ci_commands(&terminal::render(
-            run,
-            &Style::PLAIN,
-            Extras { verbose: true, ..extras },
-        ));
+        let text = terminal::render(run, &Style::PLAIN, Extras { verbose: true, ..extras });
         Some(Self { text, page: html::render(run, extras) })
     }
 
@@ -80,7 +76,7 @@ impl WholeReport {
         let mut paths = Vec::new();
         for (name, report) in [(FULL_REPORT_FILE, &self.text), (HTML_REPORT_FILE, &self.page)] {
             let path = folder.join(name);
-            fs::write(&path, report)
+            fs::write(&path, Syntax::Text.escape(report))
                 .map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
             paths.push(path);
         }

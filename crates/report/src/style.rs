@@ -1,4 +1,4 @@
-//! Formats text for terminals: colours, line wrapping, and the escaping of untrusted text.
+//! Formats text for terminals: colours, line wrapping, and the removal of control characters.
 
 use clap::ValueEnum;
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
@@ -246,22 +246,6 @@ fn split_unbreakable(line: &str, width: usize) -> Vec<&str> {
 /// test cannot move the user's cursor.
 pub(super) fn strip_control_chars(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()
-}
-
-/// Keeps a GitHub runner from executing parts of the text as commands when it reads the log.
-///
-/// The commands are `::command` at the start of a line, and `##[command]` anywhere. An invisible
-/// character, U+2060, is inserted into each.
-pub fn escape_ci_commands(text: &str) -> String {
-    let mut escaped = String::new();
-    for line in text.split_inclusive(['\n', '\r']) {
-        if line.trim_start().starts_with("::") {
-            escaped.push_str(&line.replacen("::", ":\u{2060}:", 1));
-        } else {
-            escaped.push_str(line);
-        }
-    }
-    escaped.replace("##[", "##\u{2060}[")
 }
 
 #[cfg(test)]

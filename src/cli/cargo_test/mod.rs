@@ -11,7 +11,7 @@ mod plan;
 
 use super::{
     CliArguments, CliCommand, CommandError, hidden, output::print_error, parse, print_problem,
-    shard, target,
+    report_file, shard, target,
 };
 use anyhow::Context as _;
 use child::TargetRun;
@@ -19,6 +19,7 @@ use clap::Parser as _;
 use flags::Flags;
 use libtest_mimic::{Completion, Trial};
 pub(super) use plan::TestPlan;
+use redis_conformance_base::output::Syntax;
 use redis_conformance_scenario::{
     case::Case,
     protocol::{PROGRAM_NAME, RunRequest, TestFilter, TestOutcome},
@@ -104,6 +105,9 @@ fn exec_as_cli() -> ExitCode {
 
 /// Plans the tests for the `verify` arguments of the test program, and runs the selected ones.
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
+    if !flags.common.list {
+        report_file::empty_earlier_reports(arguments.iter().map(OsString::from))?;
+    }
     let shard_flag =
         if has_flag(arguments, "--shard") { None } else { shard::flag_from_environment()? };
     let shard_arguments = Vec::from_iter(shard_flag.as_deref());
@@ -262,18 +266,16 @@ fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize
     None
 }
 
-/// Returns a test that only waits for its outcome from the run.
+/// Returns a test that only waits for its outcome from the run. libtest-mimic prints its name and
+/// its texts, so they are escaped here.
 fn waiting_trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
-    Trial::ignorable_test(name, move || match outcome.recv()? {
+    let escape = |text: &str| Syntax::Text.escape(text);
+    Trial::ignorable_test(escape(name), move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
-        TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => Err(format!(
-            "incomplete: {}\n{INCOMPLETE_IN_NEXTEST}",
-            redis_conformance_report::escape_ci_commands(&reason)
-        )
-        .into()),
-        TestOutcome::Incomplete { reason } => {
-            Ok(Completion::ignored_with(redis_conformance_report::escape_ci_commands(&reason)))
+        TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => {
+            Err(escape(&format!("incomplete: {reason}\n{INCOMPLETE_IN_NEXTEST}")).into())
         }
-        TestOutcome::Failed { report } => Err(report.into()),
+        TestOutcome::Incomplete { reason } => Ok(Completion::ignored_with(escape(&reason))),
+        TestOutcome::Failed { report } => Err(escape(&report).into()),
     })
 }

@@ -3,6 +3,7 @@
 
 use crate::cli::this_build::{COMMIT, ORIGIN};
 use anyhow::Context as _;
+use redis_conformance_base::argument;
 use redis_conformance_manifest::{embedded, guard::canonical_path};
 use serde_json::Value;
 use std::{fmt::Write as _, fs, path::Path};
@@ -44,7 +45,7 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
 
     if let Some(config) = config.map(canonical_path) {
         let path_in_repository =
-            config.strip_prefix(repository).unwrap_or(&config).to_string_lossy();
+            argument::from_path(config.strip_prefix(repository).unwrap_or(&config));
         job = job
             .replace(GATE, &format!("{GATE} --config {}", shlex::try_quote(&path_in_repository)?));
     }

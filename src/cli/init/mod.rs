@@ -8,6 +8,7 @@ mod built_in;
 mod choice;
 mod draft;
 mod feature;
+mod files;
 mod guarantees;
 mod job;
 mod links;
@@ -28,16 +29,16 @@ use super::{
     list::{inventory, runtime},
     output::print,
 };
-use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use choice::{ExampleRank, Likelihood, UnusableDeployment};
 use clap::Args;
+use files::NewFiles;
 use guarantees::FirstGuarantees;
 use links::ManifestLinks;
 use manifests::SystemManifests;
 use members::Members;
 use recognize::ExampleTopology;
-use redis_conformance_base::{redact::Redactor, root::BaseFolder, trust::Trust};
+use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
     LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
     applications::{ApplicationAnalysis, RedisUsage},
@@ -50,14 +51,12 @@ use redis_conformance_plan::{
     config_file::{Config, FILE},
     spec::Markdown,
 };
-use redis_conformance_report::{command_line, escape_ci_commands, plural};
+use redis_conformance_report::{command_line, plural};
 use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::{Exit, finding::Severity};
 use serde_json::Value;
 use std::{
     fmt::Write as _,
-    fs,
-    io::Write as _,
     path::{Path, PathBuf},
 };
 
@@ -161,8 +160,7 @@ impl Init {
             inventory.deployments.iter().filter_map(UnusableDeployment::of).collect();
         let mut output = String::new();
         for UnusableDeployment { candidate, reason } in &unusable {
-            let line = format!("{} cannot run: {}\n", candidate.name(), redactor.text(reason));
-            output += &escape_ci_commands(&line);
+            let _ = writeln!(output, "{} cannot run: {}", candidate.name(), redactor.text(reason));
         }
         if discovered.is_empty() {
             print(&format!(
@@ -190,7 +188,7 @@ impl Init {
             choices.push((example.redis, &links));
         }
         if let Some(refusal) = refusal_of_substitute(&choices, &unusable) {
-            print(&(output + &escape_ci_commands(&refusal)))?;
+            print(&(output + &refusal))?;
             return Ok(Exit::Undecided);
         }
 
@@ -202,7 +200,9 @@ impl Init {
         if let Some(example) = &example {
             system_entries += &self.example_entry(example, &names, &documents, &config);
         }
+        let mut new_files = NewFiles::default();
         let wrote_config = write_config(
+            &mut new_files,
             config_file,
             &uses::yaml(&discovered, &redactor),
             &system_entries,
@@ -210,12 +210,13 @@ impl Init {
             &mut output,
         )?;
         for line in built_in_systems.iter().map(DocumentedSystem::summary).chain(hints) {
-            let _ = writeln!(output, "{}", escape_ci_commands(&line));
+            let _ = writeln!(output, "{line}");
         }
 
         if let Some(example) = &example {
             let deployment_count = inventory.deployments.len();
             example.write_feature(
+                &mut new_files,
                 feature_file,
                 &documents,
                 deployment_count,
@@ -229,10 +230,11 @@ impl Init {
                  `init PATH`.\n",
             );
         }
+        new_files.persist()?;
 
         let chosen = built_in_systems.iter().map(|system| system.redis);
         for redis in chosen.chain(example.as_ref().map(|example| example.redis)) {
-            output += &escape_ci_commands(&self.cautions(redis.deployment, &config, &redactor));
+            output += &self.cautions(redis.deployment, &config, &redactor);
         }
 
         let mut systems: Vec<&str> = built_in_systems.iter().map(|system| system.name).collect();
@@ -325,9 +327,9 @@ impl Init {
     /// Returns the text that tells the user which `verify` commands to run next.
     fn next_commands(&self, config_file: &Path, systems: &[&str]) -> String {
         let mut arguments = vec!["verify".to_owned()];
-        arguments.extend(self.paths.iter().map(|path| path.display().to_string()));
+        arguments.extend(self.paths.iter().map(argument::from_path));
         for file in &self.values {
-            arguments.extend(["--values".to_owned(), file.display().to_string()]);
+            arguments.extend(["--values".to_owned(), argument::from_path(file)]);
         }
         let redact_secrets = true;
         arguments.extend(self.charts.charts().arguments(redact_secrets));
@@ -600,6 +602,7 @@ impl<'f> ExampleRedis<'f> {
     /// Writes the feature file unless it exists, and appends the messages for the user to `out`.
     fn write_feature(
         &self,
+        new_files: &mut NewFiles,
         file: &Path,
         documents: &[Markdown],
         deployment_count: usize,
@@ -616,7 +619,7 @@ impl<'f> ExampleRedis<'f> {
             text
         });
 
-        let was_written = write_if_absent(file, &text, out)?;
+        let was_written = new_files.add_if_absent(file, &text, out)?;
         if was_written {
             let hint =
                 if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
@@ -625,7 +628,7 @@ impl<'f> ExampleRedis<'f> {
                 "It is about {workload} (manifests: {}).{hint}",
                 built_in::join_paths(&self.manifests.paths)
             );
-            let _ = write!(out, "{}", escape_ci_commands(&format!("{about}\n{summary}")));
+            let _ = write!(out, "{about}\n{summary}");
         }
         Ok(())
     }
@@ -647,6 +650,7 @@ fn relative_to_config(path: &Path, config: &Config) -> String {
 /// For an existing file, `out` gets the text that the user may add: only the systems if
 /// `are_entries_needed`, or else everything.
 fn write_config(
+    new_files: &mut NewFiles,
     file: &Path,
     uses: &str,
     system_entries: &str,
@@ -659,7 +663,7 @@ fn write_config(
         format!("systems:\n{system_entries}")
     };
     let settings = format!("{uses}{systems}");
-    let is_new = write_if_absent(file, &settings, out)?;
+    let is_new = new_files.add_if_absent(file, &settings, out)?;
 
     if system_entries.contains(SECRET_OMITTED) {
         let _ = writeln!(
@@ -669,24 +673,9 @@ fn write_config(
         );
     }
     if !is_new && are_entries_needed {
-        let _ = writeln!(out, "It needs this system:\n\n{}", escape_ci_commands(&systems));
+        let _ = writeln!(out, "It needs this system:\n\n{systems}");
     } else if !is_new {
-        let _ = writeln!(out, "It would hold:\n\n{}", escape_ci_commands(&settings));
+        let _ = writeln!(out, "It would hold:\n\n{settings}");
     }
     Ok(is_new)
-}
-
-/// Writes a file unless it exists, and reports the outcome in `out`. Returns whether it wrote it.
-fn write_if_absent(path: &Path, text: &str, out: &mut String) -> Result<bool, CommandError> {
-    let written = match fs::File::create_new(path) {
-        Ok(mut file) => file.write_all(text.as_bytes()),
-        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-            let _ = writeln!(out, "{} exists and was left as it is.", path.display());
-            return Ok(false);
-        }
-        Err(error) => Err(error),
-    };
-    written.with_context(|| format!("{} cannot be written", path.display()))?;
-    let _ = writeln!(out, "Wrote {}.", path.display());
-    Ok(true)
 }

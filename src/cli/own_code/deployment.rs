@@ -3,7 +3,7 @@
 //! Each method sends a request to the scenario that runs the deployment, and waits for its reply.
 
 use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
-use redis_conformance_report::escape_ci_commands;
+use redis_conformance_base::output::{Syntax, print_in_test};
 use redis_conformance_scenario::protocol::{
     FixtureServer, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply, ScenarioRequest,
     ScenarioRequestError,
@@ -195,7 +195,7 @@ impl Deployment {
 pub(super) fn show_notes(reply: ScenarioReply) -> Result<(), Error> {
     let ScenarioReply::Done(notes) = reply else { return Err(Error::unexpected_reply()) };
     for note in &notes {
-        eprintln!("{}", escape_ci_commands(note));
+        print_in_test(note);
     }
     Ok(())
 }
@@ -264,7 +264,8 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.text)
+        // The harness of a failed test prints this text.
+        f.write_str(&Syntax::Text.escape(&self.0.text))
     }
 }
 

@@ -7,6 +7,7 @@
 use super::serve::read_input;
 use crate::cli::progress::interruption;
 use futures::FutureExt as _;
+use redis_conformance_base::output::Stream;
 use redis_conformance_docker::Conversation;
 use redis_conformance_scenario::protocol::{Hidden, RunMessage, ScenarioReply};
 use redis_conformance_target::Attached;
@@ -82,7 +83,7 @@ async fn pass_replies(
             Ok(RunMessage::Reply(Ok(reply))) => {
                 RunMessage::Reply(Ok(ports.translate(reply).await?)).send()?;
             }
-            _ => writeln!(io::stdout(), "{line}")?,
+            _ => writeln!(Stream::Stdout, "{line}")?,
         }
     }
 }

@@ -10,7 +10,7 @@ use clap::Args;
 pub(super) use local::supplier;
 pub(super) use local::with_registries;
 use redis_conformance_base::{
-    build, host,
+    argument, build, host,
     host::{ThisHost, pods},
 };
 use redis_conformance_local::node;
@@ -146,7 +146,7 @@ impl TargetArgs {
     pub(super) fn to_arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
         if self.target != "local" {
-            let kubeconfig = self.kubeconfig.as_ref().map(|path| path.display().to_string());
+            let kubeconfig = self.kubeconfig.as_ref().map(argument::from_path);
             let flags = [
                 ("--target", Some(&self.target)),
                 ("--cluster-name", self.cluster_name.as_ref()),

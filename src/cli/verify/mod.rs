@@ -31,10 +31,10 @@ use redis_conformance_plan::{
     config_file::{Config, Exemption},
     spec::{Coverage, Scenario, Tags},
 };
-use redis_conformance_report::{FORMATS, RunReport, escape_ci_commands, plural};
+use redis_conformance_report::{FORMATS, RunReport, plural};
 use redis_conformance_scenario::{
     case::{Case, OldManifests},
-    protocol::{CompareOptions, RunRequest, TestFilter},
+    protocol::{self, CompareOptions, RunRequest, TestFilter},
     run::dry_run,
     selection::{EventChoice, Subjects},
 };
@@ -277,6 +277,15 @@ impl VerifyArgs {
         self.documents.read(config, &self.selection_args(config).selection().names(config)?)
     }
 
+    /// Ties the run to the `gate`, `fix` or test program that has started it. A fixture notices the
+    /// end of its test by itself, because it reads standard input.
+    pub(super) fn end_with_caller(&self) -> Result<(), CommandError> {
+        if matches!(self.request, Some(RunRequest::Compare(_) | RunRequest::Tests(_))) {
+            protocol::end_with_caller().context("the calling program cannot be watched")?;
+        }
+        Ok(())
+    }
+
     /// Validates the flags and the config file before anything starts, and returns the selection.
     pub(super) fn check(&self, arguments: &CliArguments) -> Result<SelectionArgs, CommandError> {
         if matches!(self.request, Some(RunRequest::Serve)) {
@@ -450,7 +459,7 @@ impl VerifyArgs {
             text.extend([mistake.as_str(), "\n"]);
         }
         text += &self.dry_run_summary(cases, mistakes.len());
-        print(&escape_ci_commands(&text))?;
+        print(&text)?;
         Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
     }
 

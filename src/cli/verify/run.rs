@@ -8,7 +8,7 @@ use crate::cli::{
     CliArguments, CommandError,
     cargo_test::TestPlan,
     documents, keep,
-    output::{print, print_error},
+    output::{print_as, print_error, syntax_of},
     own_code::serve,
     progress::{send_waits_to_caller, show_progress},
     selection_args::SelectionArgs,
@@ -441,7 +441,7 @@ impl<'a> Verification<'a> {
             || format.map_or_default(|format| format.render_with(run_report, extras, &style));
 
         match &flags.request {
-            None => print(&text())?,
+            None => print_as(syntax_of(&flags.format), &text())?,
             Some(RunRequest::Tests(_) | RunRequest::Serve) => send(&RunMessage::Report(text()))?,
             Some(RunRequest::Compare(_)) => {
                 send(&RunMessage::Finished {

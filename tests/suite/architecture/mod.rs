@@ -5,6 +5,7 @@ mod crates;
 mod imports;
 mod main_path;
 mod names;
+mod output;
 mod systems;
 mod wording;
 

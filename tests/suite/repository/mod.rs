@@ -19,6 +19,8 @@ mod invariance;
 mod inventory;
 mod known_settings;
 mod layers;
+mod leftovers;
+mod log;
 mod mistakes;
 mod open_logins;
 mod own_features;

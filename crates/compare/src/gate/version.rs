@@ -6,7 +6,7 @@
 
 use super::request::GateRequest;
 use crate::versions::{LeftOut, Repository, VersionError};
-use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_base::{argument, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{compose, normalize_path};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::{
@@ -189,7 +189,7 @@ impl VersionCheckout {
         if self.working_folder.join(name).exists() && !name.contains('/') {
             format!("./{name}")
         } else {
-            name.to_owned()
+            argument::from_path(name)
         }
     }
 

@@ -18,13 +18,14 @@ use async_trait::async_trait;
 use redis_conformance_base::{
     host,
     host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
+    output::Stream,
     wait::pause,
 };
 use redis_conformance_images::{CLIENT_IMAGE, Image, supply::ImageSupplier};
 use redis_conformance_registry::{Docker, STANDS_FOR};
 use redis_conformance_target::SMALL_CLUSTER_WORKERS;
 use std::{
-    io::{self, Write as _},
+    io::Write as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -207,7 +208,7 @@ impl ManagedCluster {
             if self.supplier.is_offline() { self.pulled_node_image().await? } else { None };
         let image = pulled.unwrap_or_else(|| MIRRORED_NODE_IMAGE.to_owned());
         writeln!(
-            io::stderr(),
+            Stream::Stderr,
             "the nodes run {image}; to choose another image, set {NODE_IMAGE_VARIABLE}"
         )?;
         Ok(Some(image))

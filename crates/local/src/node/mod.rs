@@ -36,7 +36,7 @@ use nix::{
     },
     unistd::{Pid, setsid},
 };
-use redis_conformance_base::{open_files, process::read_start_time};
+use redis_conformance_base::{open_files, output::print_error, process::read_start_time};
 use redis_conformance_images::DROP_COMMAND;
 use std::{
     env,
@@ -46,7 +46,7 @@ use std::{
     io::Write,
     os::unix::process::{CommandExt, ExitStatusExt},
     path::{Path, PathBuf},
-    process::{Child, Command, ExitCode, ExitStatus, Stdio},
+    process::{Child, Command, ExitCode, ExitStatus},
 };
 pub use trial::trial;
 
@@ -100,7 +100,9 @@ fn with_parsed_json<T: serde::de::DeserializeOwned>(
     match serde_json::from_str(json) {
         Ok(parsed) => subcommand(parsed),
         Err(error) => {
-            eprintln!("redis-conformance: this argument is for the program's own use ({error})");
+            print_error(&format!(
+                "redis-conformance: this argument is for the program's own use ({error})"
+            ));
             ExitCode::from(2)
         }
     }
@@ -110,7 +112,7 @@ fn with_parsed_json<T: serde::de::DeserializeOwned>(
 /// code.
 ///
 /// The first SIGINT, SIGTERM or SIGHUP is forwarded to the node, and a second one kills it. Call
-/// this while the process has a single thread.
+/// this while no other thread of the process can receive a signal.
 ///
 /// # Errors
 /// Returns an [`EnterError`] with a remedy if this machine cannot run a node.
@@ -303,9 +305,6 @@ fn spawn_keeper(
     // The keeper gets its own process group, so that a signal from the terminal reaches the node
     // only once, through this process.
     command.process_group(0);
-    if keeper_arguments.sweep {
-        command.stdout(Stdio::null());
-    }
     command.spawn().map_err(failed_while("starting the keeper"))
 }
 
@@ -401,7 +400,7 @@ fn run_as_node(
         match status::open_inherited(node_arguments.status, for_writing, keep_open) {
             Ok(writer) => writer,
             Err(error) => {
-                eprintln!("redis-conformance: the node cannot report: {error}");
+                print_error(&format!("redis-conformance: the node cannot report: {error}"));
                 return ExitCode::FAILURE;
             }
         };

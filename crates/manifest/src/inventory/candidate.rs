@@ -16,7 +16,7 @@ use crate::{
         sources::{sources, sources_of_plan},
     },
 };
-use redis_conformance_base::{products::mentions_redis, root::BaseFolder};
+use redis_conformance_base::{argument, products::mentions_redis, root::BaseFolder};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -368,7 +368,7 @@ fn has_remote_redis(kustomization: &Kustomization) -> bool {
 fn path_argument(path: &Path) -> String {
     let text = path.display().to_string();
     match text.strip_prefix("./") {
-        Some(rest) if !rest.starts_with('-') && rest.contains(['/', '.']) => rest.to_owned(),
-        _ => text,
+        Some(rest) if rest.contains(['/', '.']) => argument::from_path(rest),
+        _ => argument::from_path(path),
     }
 }

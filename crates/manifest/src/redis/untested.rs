@@ -5,7 +5,7 @@ use crate::{
     Container, ImageRef, ManifestSet, Object, ObjectIndex, Place, Roles, Workload, is_built_in,
     object::{image::is_server_name, json, pointer},
 };
-use redis_conformance_base::products;
+use redis_conformance_base::{argument, products};
 use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
 
@@ -79,7 +79,7 @@ fn is_workload_owned_by(object: &Object, owner: &Object) -> bool {
 fn untested_operator_resource(resource: &Object) -> Untested {
     let command = format!(
         "redis-conformance verify {} --target kind --with OPERATOR",
-        resource.place.file.display()
+        argument::from_path(&*resource.place.file)
     );
     let reason = format!(
         "it is made by an operator, which needs a cluster; with the operator's manifests or \

@@ -14,7 +14,7 @@ use super::{
     problem_list::{Detail, FULL_REPORT_FILE},
     rule_edits,
     shared::{self, FindingGroup, FindingNumbers},
-    style::{Paint, escape_ci_commands, plural, strip_control_chars},
+    style::{Paint, plural, strip_control_chars},
 };
 use left_out::findings_at;
 use redis_conformance_verdicts::{
@@ -280,7 +280,7 @@ fn render_text(compared: &Compared, detail: Detail, style: &Style) -> String {
     write_notes(&mut out, changes, style);
     out.push_str(&accept_text(compared, detail));
     write_verdict(&mut out, compared, style);
-    escape_ci_commands(&out)
+    out
 }
 
 /// Writes the edits to the manifests and to the Rules.

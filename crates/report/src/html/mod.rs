@@ -28,6 +28,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
 pub use header::SystemOrigin;
 use maud::{DOCTYPE, Html, html};
+use redis_conformance_base::argument;
 use redis_conformance_verdicts::{Ending, Guarantee, Reported};
 use row::{PageRow, RowGroup};
 use sha2::{Digest as _, Sha256};
@@ -235,8 +236,9 @@ fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Html {
 /// Returns the command that repeats the run.
 fn rerun_command(page: &Page<'_>) -> String {
     let run = page.run;
+    let systems: Vec<String> = page.systems().into_iter().map(argument::from_path).collect();
     let mut words = vec!["verify"];
-    words.extend(page.systems());
+    words.extend(systems.iter().map(String::as_str));
     // These are the user's own arguments, such as `--manifests DIR` and `--guarantee HA-4`.
     words.extend(run.chosen_by.iter().chain(&run.limited_by).map(String::as_str));
     for event in &run.required {

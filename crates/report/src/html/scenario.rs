@@ -11,6 +11,7 @@ use crate::{
     style::seconds, violation,
 };
 use maud::{Html, html};
+use redis_conformance_base::argument;
 use redis_conformance_verdicts::{
     History, Outcome, ScenarioResult, Standing,
     history::{Contents, State},
@@ -162,7 +163,8 @@ fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static st
     rows.extend(scenario.evidence.iter().map(|folder| ("evidence folder", nearby(folder))));
     if scenario.outcome != Outcome::Passed {
         let selecting_arguments = run.chosen_by.iter().map(String::as_str);
-        let words = ["verify", &scenario.system]
+        let system = argument::from_path(&scenario.system);
+        let words = ["verify", &system]
             .into_iter()
             .chain(selecting_arguments)
             .chain(["--guarantee", &scenario.guarantee]);

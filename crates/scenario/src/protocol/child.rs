@@ -1,7 +1,7 @@
 //! Starts the `verify` command in a child process and reads its reply.
 //!
 //! The child is this same executable. Its standard output carries one [`RunMessage`] per line, and
-//! its standard error is its log.
+//! its standard error is its log. Its standard input only shows that this process lives.
 
 use super::{DecodeError, RunMessage, RunRequest, RunResults, TestOutcome, decode};
 use anyhow::Context as _;
@@ -10,15 +10,9 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use redis_conformance_base::trust::Trust;
-use redis_conformance_report::escape_ci_commands;
+use redis_conformance_base::{output::print_error, trust::Trust};
 use redis_conformance_verdicts::Exit;
-use std::{
-    env,
-    io::{self, Write as _},
-    path::Path,
-    process::Stdio,
-};
+use std::{env, path::Path, process::Stdio};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncRead, BufReader},
     process::{Child, Command},
@@ -107,8 +101,10 @@ async fn run_child(
     stop: &CancellationToken,
     mut on_test_or_scenario: impl FnMut(RunMessage),
 ) -> anyhow::Result<VerifyOutput> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("this program cannot be started again")?;
+    // The child ends when this pipe closes. `wait` would close it if it stayed in `child`.
+    let _lifeline = child.stdin.take();
     let (stdout, stderr) =
         child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
 
@@ -118,7 +114,7 @@ async fn run_child(
         for_each_line(stdout, |line| output.receive(line, shows_log, &mut on_test_or_scenario));
     let read_stderr = for_each_line(stderr, |line| {
         if shows_log {
-            print_to_stderr(&line);
+            print_error(&line);
         }
         stderr_lines.push(line);
         Ok(())
@@ -166,13 +162,6 @@ async fn for_each_line(
     Ok(())
 }
 
-/// Writes a line of the child to our standard error.
-fn print_to_stderr(line: &str) {
-    if let Err(error) = writeln!(io::stderr(), "{}", escape_ci_commands(line)) {
-        tracing::debug!(%error, "progress cannot be shown");
-    }
-}
-
 impl VerifyOutput {
     /// Handles one line of the child's standard output.
     fn receive(
@@ -182,7 +171,7 @@ impl VerifyOutput {
         on_test_or_scenario: &mut impl FnMut(RunMessage),
     ) -> anyhow::Result<()> {
         match decode(&line) {
-            Ok(RunMessage::Waiting(text)) => print_to_stderr(&text),
+            Ok(RunMessage::Waiting(text)) => print_error(&text),
             Ok(message @ (RunMessage::Test { .. } | RunMessage::Scenario(_))) => {
                 on_test_or_scenario(message);
             }
@@ -201,7 +190,7 @@ impl VerifyOutput {
             // `--report json=/dev/stdout` write to standard output too.
             Err(DecodeError::Foreign) => {
                 if shows_log {
-                    print_to_stderr(&line);
+                    print_error(&line);
                 }
                 self.log.push(line);
             }

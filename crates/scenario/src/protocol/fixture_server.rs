@@ -10,8 +10,7 @@ use super::{
     },
     decode,
 };
-use redis_conformance_base::build;
-use redis_conformance_report::escape_ci_commands;
+use redis_conformance_base::{build, output::print_in_test};
 use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},
@@ -152,7 +151,7 @@ impl FixtureProcess {
                 Ok(RunMessage::Accepted) => self.speaks_our_protocol = true,
                 Ok(RunMessage::Remarks(remarks)) => {
                     for remark in remarks.difference(&self.shown_remarks) {
-                        eprintln!("note: {}", escape_ci_commands(remark));
+                        print_in_test(&format!("note: {remark}"));
                     }
                     self.shown_remarks.extend(remarks);
                 }
@@ -208,9 +207,9 @@ impl FixtureProcess {
         while self.read_until_reply().is_some() {}
 
         if let Err(error) = self.child.wait() {
-            eprintln!("warning: {error}");
+            print_in_test(&format!("warning: {error}"));
         } else if !is_error_reported && let Some(cleanup_error) = &self.error {
-            eprintln!("warning: {cleanup_error}");
+            print_in_test(&format!("warning: {cleanup_error}"));
         }
     }
 }

@@ -8,12 +8,14 @@
 //! [`RunMessage`]. Both carry the version of the program that wrote them. A fixture then writes one
 //! line to standard input for each [`ScenarioRequest`].
 
+mod caller;
 mod child;
 mod conversation;
 mod fixture_server;
 mod reply;
 mod request;
 
+pub use caller::end_with_caller;
 pub use child::{PROGRAM_NAME, VerifyCommand, VerifyOutput};
 pub(crate) use conversation::send_scenario_reply;
 pub use conversation::{

@@ -6,14 +6,11 @@
 //! after a change.
 
 use super::{DecodeError, conversation::ReplyResult, decode, encode};
+use redis_conformance_base::output::{Stream, Syntax};
 use redis_conformance_manifest::Remark;
 use redis_conformance_verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::BTreeSet,
-    io::{self, Write as _},
-    str::FromStr,
-};
+use std::{collections::BTreeSet, io, str::FromStr};
 
 /// One line of the reply.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,7 +45,7 @@ impl RunMessage {
 
     /// Writes the message to standard output.
     pub fn send(&self) -> io::Result<()> {
-        writeln!(io::stdout(), "{}", self.line()?)
+        Stream::Stdout.print(&(self.line()? + "\n"), Syntax::Json)
     }
 }
 

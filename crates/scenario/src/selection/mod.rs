@@ -21,6 +21,7 @@ pub use charts::ChartSettings;
 pub use choice::EventChoice;
 pub use home::similar_names;
 use redis_conformance_base::{
+    argument,
     root::{BaseFolder, Under as _},
     trust::Trust,
 };
@@ -216,7 +217,7 @@ impl Selection {
     }
 
     fn path_and_target_arguments(&self, config: Option<&Path>) -> Vec<String> {
-        let path_flag = |flag: &str, path: &Path| [flag.to_owned(), path.display().to_string()];
+        let path_flag = |flag: &str, path: &Path| [flag.to_owned(), argument::from_path(path)];
 
         let mut arguments = Vec::new();
         for path in &self.manifests {
