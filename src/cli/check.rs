@@ -287,6 +287,7 @@ impl Checker<'_> {
                 *redactor =
                     Redactor::from_objects(index.relevant(&roles).map(|object| &object.json));
                 redactor.objects(&set.compose_inputs(BaseFolder::CURRENT));
+                set.register_private_values(redactor, BaseFolder::CURRENT);
                 set.register_names(redactor);
                 releases.register_secrets(redactor);
             });
@@ -358,9 +359,8 @@ impl Checker<'_> {
             }
         }
 
-        let redactor = Redactor::from_objects(set.objects.iter().map(|object| &object.json));
-        redactor.objects(&set.compose_inputs(BaseFolder::CURRENT));
-        set.register_names(&redactor);
+        let redactor = Redactor::default();
+        set.register_secrets(&redactor);
         applications.register_secrets(&redactor);
 
         let origin = FindingsOrigin {

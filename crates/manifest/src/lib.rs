@@ -60,10 +60,13 @@ pub use redis::{
 };
 pub use render::{
     build_repair::BuildRepair,
-    compose, inputs,
+    compose,
+    ignore::ignored_files,
+    inputs,
     kustomization::{folders_near, kustomize_root_under},
     options::LoadOptions,
     plan::plain_files,
+    private::register_script_inputs,
     release::{
         ChartOptions, EffectiveValues, GivenSecrets, ObjectRemoval, OwnedObjects, OwningRelease,
         ProvenValues, ReleaseSummary, Releases, ValueChange, ValueSearches, is_chart_reference,

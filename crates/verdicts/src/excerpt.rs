@@ -26,13 +26,13 @@ pub struct Excerpts {
 }
 
 impl Excerpts {
-    /// Returns the redacted line at `place`. Returns `None` if the line cannot be read, or if it is
-    /// part of a Secret or its generator, whose values YAML can fold so that the redactor misses
-    /// them.
+    /// Returns the redacted line at `place`. Returns `None` if the line cannot be read, if git
+    /// ignores its file, or if it is part of a Secret or its generator, whose values YAML can fold
+    /// so that the redactor misses them.
     pub fn read(&mut self, place: &Place, redactor: &Redactor) -> Option<String> {
         let index = usize::try_from(place.line).ok()?.checked_sub(1)?;
         // Reading a pipe a second time would block.
-        if !place.file.is_file() {
+        if !place.file.is_file() || redactor.is_private_file(&place.file) {
             return None;
         }
 

@@ -3,6 +3,7 @@
 
 use super::{Outcome, Qualifier, ScenarioResult, excerpt::Excerpts, finding::Finding};
 use redis_conformance_base::redact::Redactor;
+use redis_conformance_target::Capability;
 
 /// Redacts every text of a scenario's result that a report can show.
 pub fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
@@ -12,6 +13,11 @@ pub fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
             *step = redacted(step);
             *message = redacted(message);
+        }
+        // The exit code compares the image with the subjects of assumptions, which are redacted.
+        Outcome::Unsupported { capability: Capability::Program(image), reason } => {
+            *image = redacted(image);
+            *reason = redacted(reason);
         }
         Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => {
             *reason = redacted(reason);

@@ -219,7 +219,11 @@ fn a_compose_file_cannot_show_what_is_outside(
     let output = run(&[]);
     expect(&output, exit, words);
     assert!(!output.1.contains(MARKER), "{}", output.1);
-    expect(&run(&[REMEDY]), 1, MARKER);
+    // A trusted change gets the value, but that of a variable stays out of the report.
+    let is_variable = lines.contains("WORD_OF_CI");
+    let trusted = run(&[REMEDY]);
+    expect(&trusted, 1, if is_variable { ">>> '[redacted]" } else { MARKER });
+    assert_eq!(trusted.1.contains(MARKER), !is_variable, "{}", trusted.1);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod forms;
 mod given;
+mod origin;
 
 use crate::executable;
 use redis_conformance::{

@@ -3,13 +3,15 @@
 //!
 //! A [`Redactor`] first learns the secrets from the manifests and from the output of programs, and
 //! then replaces them in any text. A secret that is also an "ordinary word", such as `redis`, is
-//! replaced only where the text before it marks it as a password.
+//! replaced only where the text before it marks it as a password. A [`PrivateValue`] is secret
+//! because of where it comes from.
 
 mod forms;
 pub mod names;
 mod ordinary;
 mod passwords;
 pub mod placeholder;
+mod private;
 mod quoted;
 mod released;
 mod steps;
@@ -21,6 +23,8 @@ use base64::{Engine as _, engine::general_purpose as alphabets};
 use forms::SecretForms;
 use ordinary::OrdinaryWords;
 use passwords::PasswordSearch;
+use private::PrivateValues;
+pub use private::{PrivateValue, is_common_value, is_option};
 use regex::bytes::{Regex, RegexBuilder};
 pub use released::Redactable;
 use serde_json::{Map, Value};
@@ -54,6 +58,7 @@ struct KnownSecrets {
     /// Parts of passwords that a program may print on their own, such as `sword` of `pa$sword`.
     /// They are found only as whole words.
     pieces: BTreeSet<Vec<u8>>,
+    private: PrivateValues,
     ordinary: OrdinaryWords,
     /// The hashes of the sets of objects that were searched. Most scenarios bring the same objects,
     /// which need no second search.
@@ -130,7 +135,7 @@ impl Redactor {
     #[must_use]
     pub fn bytes<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        replace_spans(bytes, known.spans(bytes), &known.ordinary)
+        replace_spans(bytes, known.spans(bytes, None), &known.ordinary)
     }
 
     /// Redacts lines of a source file. The text itself is searched too, because comments and
@@ -156,7 +161,7 @@ impl Redactor {
             .learn_from(&known.ordinary, found_in_text.secrets.union(&found_in_text.pieces));
 
         let bytes = text.as_bytes();
-        let spans = [known.spans(bytes), found_in_text.spans(bytes)].concat();
+        let spans = [known.spans(bytes, None), found_in_text.spans(bytes, None)].concat();
         let redacted = replace_spans(bytes, spans, &known.ordinary);
         String::from_utf8_lossy(&redacted).into_owned()
     }
@@ -192,17 +197,30 @@ impl Redactor {
                 // its key: `password=redis` is changed, and `host=redis` is not.
                 let is_password = self.is_known_secret(&text)
                     && self.text(&format!("{preceding}={text}")).ends_with(REDACTED);
-                Value::String(if is_password { REDACTED.to_owned() } else { self.text(&text) })
+                Value::String(if is_password {
+                    REDACTED.to_owned()
+                } else {
+                    self.field(preceding, &text)
+                })
             }
             Value::Array(items) => self.json_array(preceding, items),
             Value::Object(fields) => self.json_object(preceding, fields),
             Value::Number(number) => {
-                let text = number.to_string();
-                let clean = self.text(&text);
-                if clean == text { Value::Number(number) } else { Value::String(clean) }
+                // A measured number may equal a short private value by chance, and stays a number.
+                let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+                let is_secret = !known.secret_spans(number.to_string().as_bytes()).is_empty();
+                if is_secret { REDACTED.into() } else { Value::Number(number) }
             }
             other => other,
         }
+    }
+
+    /// Redacts the text of the field with this name.
+    fn field(&self, name: &str, text: &str) -> String {
+        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let bytes = text.as_bytes();
+        let redacted = replace_spans(bytes, known.spans(bytes, Some(name)), &known.ordinary);
+        String::from_utf8_lossy(&redacted).into_owned()
     }
 
     /// Redacts a list, whose items may be the arguments of a command.
@@ -267,8 +285,14 @@ impl KnownSecrets {
         self.patterns = OnceLock::new();
     }
 
+    /// Returns the byte ranges of all secrets, and of the uses of private values. `field` is the
+    /// name of the field that holds the bytes, if there is one.
+    fn spans(&self, bytes: &[u8], field: Option<&str>) -> Vec<Range<usize>> {
+        [self.secret_spans(bytes), self.private.spans(bytes, field)].concat()
+    }
+
     /// Returns the byte ranges of all secrets. They can overlap: one may begin inside another.
-    fn spans(&self, bytes: &[u8]) -> Vec<Range<usize>> {
+    fn secret_spans(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let Patterns { secrets, ordinary } = self.patterns.get_or_init(|| build_patterns(self));
         let mut spans = Vec::new();
 
@@ -385,6 +409,21 @@ fn build_patterns(known: &KnownSecrets) -> Patterns {
         } else {
             found_anywhere.insert(secret.clone());
             found_anywhere.extend(encodings(secret));
+        }
+    }
+    for value in known.private.distinctive(&known.ordinary) {
+        // A plain word or a number may be a part of a longer one, which means something else.
+        let is_plain =
+            value.chars().all(char::is_alphabetic) || value.chars().all(char::is_numeric);
+        let value = value.as_bytes();
+        if is_plain || value.len() < SHORT_SECRET_LENGTH {
+            found_as_words.insert(value.to_vec());
+            found_as_words.insert(alphabets::STANDARD.encode(value).into_bytes());
+        } else {
+            found_anywhere.insert(value.to_vec());
+        }
+        if value.len() >= SHORT_SECRET_LENGTH {
+            found_anywhere.extend(encodings(value).into_iter().filter(|form| form != value));
         }
     }
     // `redis` is an ordinary word, but its base64 form `cmVkaXM=` is not.

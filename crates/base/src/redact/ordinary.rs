@@ -20,7 +20,7 @@ use std::{
 const LONGEST_NAME: usize = 255;
 
 /// Common weak passwords, and words that reports and manifests use anyway.
-const COMMON_WORDS: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim \
+pub(super) const COMMON_WORDS: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim \
      client cluster config container data database default deleted demo dev development disabled \
      docker enabled error event example failed failover false file guest holds kept key killed \
      kubernetes local localhost lost master memory minio mymaster mysql node none null pass \
@@ -106,17 +106,21 @@ impl OrdinaryWords {
     /// small number, or a very short text.
     pub(super) fn is_ordinary(&self, secret: &[u8]) -> bool {
         let Ok(word) = std::str::from_utf8(secret) else { return false };
+        self.is_word_of_reports(word)
+            || self.manifest_words.contains(word)
+            || self.images.iter().any(|image| image.contains(word))
+    }
+
+    /// Whether a word is ordinary, not counting what the fields of the manifests hold.
+    pub(super) fn is_word_of_reports(&self, word: &str) -> bool {
         let is_too_short = word.len() < 3;
         let is_small_number = word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit());
         if is_too_short || is_small_number {
             return true;
         }
-        if is_listed(COMMON_WORDS, &word.to_ascii_lowercase()) || is_usual_path(word) {
-            return true;
-        }
-        self.manifest_words.contains(word)
-            || self.printed_names.contains(secret)
-            || self.images.iter().any(|image| image.contains(word))
+        is_listed(COMMON_WORDS, &word.to_ascii_lowercase())
+            || is_usual_path(word)
+            || self.printed_names.contains(word.as_bytes())
     }
 
     /// Returns a pattern that matches `words` only where they are passwords: after a key, after an

@@ -375,12 +375,12 @@ impl FixSearch<'_> {
             return Ok(false);
         };
         // The redactor learns the secrets to hide in the diff, and the names to leave readable.
-        progress.redactor.objects(manifests.objects.iter().map(|object| &object.json));
-        manifests.register_names(&progress.redactor);
+        let root = BaseFolder::at(&copy);
+        manifests.register_secrets_under(&progress.redactor, &root);
+        releases.register_secrets(&progress.redactor);
 
-        let edits = rules::repair(&manifests, &releases, &failure.finding, &BaseFolder::at(&copy))
-            .await
-            .unwrap_or_default();
+        let edits =
+            rules::repair(&manifests, &releases, &failure.finding, &root).await.unwrap_or_default();
         let FindingKey { id, subject } = FindingKey::for_finding(&failure.finding);
         let edited = match self.apply_edits(&progress.tree, &edits) {
             Ok(edited) => edited,
@@ -502,9 +502,12 @@ impl FixSearch<'_> {
         let copy = &change.new_copy;
         // The two runs overlap only on the local runtime, and not on a cluster.
         let (trial, rollout) = if self.request.selection.is_local {
-            futures::join!(self.verify(target, copy, events), self.roll_out(target, &before, copy))
+            futures::join!(
+                self.verify(target, copy, events),
+                self.roll_out(target, &before, change)
+            )
         } else {
-            (self.verify(target, copy, events).await, self.roll_out(target, &before, copy).await)
+            (self.verify(target, copy, events).await, self.roll_out(target, &before, change).await)
         };
 
         let trial = match trial {
@@ -636,16 +639,17 @@ impl FixSearch<'_> {
         Ok(FixTrial { is_partial: events.is_some(), ..trial })
     }
 
-    /// Tests the upgrade from `old_objects` to the manifests in `new_copy`, with data in Redis. The
+    /// Tests the upgrade from `old_objects` to the manifests after a change, with data in Redis. The
     /// old manifests are rendered already, with their own values.
     async fn roll_out(
         &self,
         target: &FixTarget,
         old_objects: &ManifestSet,
-        new_copy: &Path,
+        change: &ChangeUnderTest<'_>,
     ) -> Result<FixTrial, CommandError> {
         let old_file = self.copies_folder.join("old.yaml");
-        std::fs::write(&old_file, old_objects.with_lifecycle_annotations().to_yaml()?)
+        let old_root = BaseFolder::at(&change.old_copy);
+        std::fs::write(&old_file, old_objects.to_yaml_for_another_run(&old_root)?)
             .context("the old manifests cannot be written")?;
 
         let upgrade =
@@ -656,7 +660,7 @@ impl FixSearch<'_> {
             is_old_supplied: !target.candidate.supporting_files.is_empty(),
             ..CompareOptions::default()
         };
-        FixTrial::run(&self.load_options.trust, new_copy, comparison, &arguments).await
+        FixTrial::run(&self.load_options.trust, &change.new_copy, comparison, &arguments).await
     }
 
     /// Writes a tree into the scratch folder `name`, and returns the copy of the current folder.

@@ -2,8 +2,8 @@
 //! writes the edited files over the originals.
 
 use anyhow::{Context as _, bail};
-use redis_conformance_base::redact::Redactor;
-use redis_conformance_manifest::{Edit, normalize_path, relative};
+use redis_conformance_base::{redact::Redactor, root::BaseFolder};
+use redis_conformance_manifest::{Edit, ignored_files, normalize_path, relative};
 use similar::TextDiff;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,12 +18,16 @@ use tempfile::NamedTempFile;
 const EXECUTE_BITS: u32 = 0o111;
 /// The mode of the copy of an executable file.
 const EXECUTABLE_MODE: u32 = 0o755;
+/// The unchanged lines that a diff shows around an edit, unless git ignores the file.
+const CONTEXT_LINES: usize = 3;
 
 /// A snapshot of files, by their absolute paths.
 #[derive(Clone, Default)]
 pub(super) struct FileTree {
     contents: BTreeMap<PathBuf, Vec<u8>>,
     executables: BTreeSet<PathBuf>,
+    /// The files that git ignores, whose values are private.
+    ignored: BTreeSet<PathBuf>,
 }
 
 /// A file whose content differs between two trees.
@@ -31,6 +35,7 @@ struct ChangedFile<'t> {
     path: &'t Path,
     old: &'t [u8],
     new: &'t [u8],
+    is_ignored: bool,
 }
 
 /// The new content of a file, ready to be renamed over the original.
@@ -71,6 +76,9 @@ impl FileTree {
                 }
             }
         }
+
+        let files = tree.contents.keys().map(PathBuf::as_path);
+        tree.ignored = ignored_files(current_folder, files, BaseFolder::CURRENT);
         Ok(tree)
     }
 
@@ -94,6 +102,12 @@ impl FileTree {
             if self.executables.contains(path) {
                 fs::set_permissions(&copy, fs::Permissions::from_mode(EXECUTABLE_MODE))?;
             }
+        }
+
+        // The copy is no repository, so this is how a run on it knows the private files.
+        if !self.ignored.is_empty() {
+            let patterns: String = self.ignored.iter().map(|path| ignore_pattern(path)).collect();
+            fs::write(destination.join(".gitignore"), patterns)?;
         }
         Ok(current_folder_copy)
     }
@@ -140,7 +154,12 @@ impl FileTree {
         let mut changed = Vec::new();
         for ((path, old), new) in self.contents.iter().zip(edited.contents.values()) {
             if old != new {
-                changed.push(ChangedFile { path, old, new });
+                changed.push(ChangedFile {
+                    path,
+                    old,
+                    new,
+                    is_ignored: self.ignored.contains(path),
+                });
             }
         }
         changed
@@ -184,6 +203,18 @@ impl FileTree {
     }
 }
 
+/// Returns the line of a `.gitignore` that matches only this path.
+fn ignore_pattern(path: &Path) -> String {
+    let mut pattern = String::new();
+    for letter in path.to_string_lossy().chars() {
+        if "\\*?[]".contains(letter) {
+            pattern.push('\\');
+        }
+        pattern.push(letter);
+    }
+    pattern + "\n"
+}
+
 impl ChangedFile<'_> {
     fn diff(&self, current_folder: &Path, redactor: &Redactor) -> String {
         let name = relative(current_folder, self.path).display().to_string();
@@ -191,6 +222,7 @@ impl ChangedFile<'_> {
         let new = redactor.redact_source(&String::from_utf8_lossy(self.new));
         TextDiff::from_lines(&old, &new)
             .unified_diff()
+            .context_radius(if self.is_ignored { 0 } else { CONTEXT_LINES })
             .header(&format!("a/{name}"), &format!("b/{name}"))
             .to_string()
     }
@@ -238,7 +270,7 @@ mod tests {
             for form in commands.chain(variables).chain(made_up::LINES.iter().map(|form| (*form).to_owned())) {
                 let [old, new] = ["old", "new"].map(|word| {
                     let content = format!("{}\nchanged: {word}\n", password.written(&form));
-                    FileTree { contents: BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), executables: BTreeSet::new() }
+                    FileTree { contents: BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), ..FileTree::default() }
                 });
                 let diff = old.diff(&new, Path::new("/"), &Redactor::default());
                 assert!(made_up::leaks(&diff).is_empty() && diff.contains("+changed: new"), "{diff}");
@@ -259,7 +291,7 @@ mod tests {
     ) {
         let tree = FileTree {
             contents: BTreeMap::from([(PathBuf::from("/a"), content.to_vec())]),
-            executables: BTreeSet::new(),
+            ..FileTree::default()
         };
         let edit = Edit::replace(&Place { line: 1, ..Place::of_file(file) }, "", "old", new);
         let reason = tree.edited(Path::new("/"), &[edit]).err().expect("a refusal");

@@ -583,7 +583,8 @@ fn write_running_objects(
     version: &VersionCheckout,
 ) -> Result<TempPath, CommandError> {
     let file = temporary_file(version, "base", ".yaml")?;
-    fs::write(&file, old.objects_before_upgrade.with_lifecycle_annotations().to_yaml()?)
+    let root = version.working_folder_as_root();
+    fs::write(&file, old.objects_before_upgrade.to_yaml_for_another_run(root)?)
         .context("the old manifests cannot be written")?;
     Ok(file)
 }

@@ -10,6 +10,7 @@ use super::{
     set::ComparedSet,
     state::{DeploymentState, without_tag},
 };
+use redis_conformance_base::{glob::Glob, products::mentions_redis, redact::REDACTED};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
@@ -237,10 +238,14 @@ fn monitoring_contents(set: &ManifestSet) -> Vec<String> {
 }
 
 /// Whether the workload has the image with any tag, so that a new release of an application is not
-/// an edit.
+/// an edit. A redacted part of the image may be any text.
 fn runs_image(workload: &Workload<'_>, image: &str) -> bool {
+    let name = without_tag(image);
+    let pattern = Glob::stars(&name.replace(REDACTED, "*"));
     let mut images = workload.containers().filter_map(|container| container.json["image"].as_str());
-    images.any(|container_image| without_tag(container_image) == without_tag(image))
+    // A Redis has a program, so a name that is hidden entirely is that of an application.
+    images
+        .any(|own| pattern.matches(without_tag(own)) && !(name == REDACTED && mentions_redis(own)))
 }
 
 /// Returns a digest of the commands and variables of a workload, and of the ConfigMaps and Secrets

@@ -140,12 +140,23 @@ pub(crate) fn ignores(folder: &Path, file: &Path) -> bool {
     check_ignore(folder, file) && !check_ignore(folder, &canonical_path(folder))
 }
 
-fn check_ignore(folder: &Path, path: &Path) -> bool {
+/// Returns those of the files of a repository that git ignores. Returns `None` if git fails.
+pub(crate) fn ignored_among(repository: &Path, files: &[&Path]) -> Option<HashSet<PathBuf>> {
+    let command = "--literal-pathspecs ls-files --others --ignored --exclude-standard -z --";
+    let mut arguments: Vec<&OsStr> = command.split(' ').map(OsStr::new).collect();
+    arguments.extend(files.iter().map(|file| file.as_os_str()));
+
+    let output = git_command(repository, &arguments).output().ok()?;
+    let names = split_at_nul(&output.stdout).map(|name| repository.join(OsStr::from_bytes(name)));
+    output.status.success().then(|| names.collect())
+}
+
+pub(crate) fn check_ignore(folder: &Path, path: &Path) -> bool {
     let arguments = [OsStr::new("check-ignore"), OsStr::new("--"), path.as_os_str()];
     !run_git(folder, &arguments).is_empty()
 }
 
-fn repository_root(path: &Path) -> Option<&Path> {
+pub(crate) fn repository_root(path: &Path) -> Option<&Path> {
     path.ancestors().find(|folder| folder.join(".git").exists())
 }
 
@@ -160,7 +171,10 @@ fn run_git(folder: &Path, arguments: &[&OsStr]) -> Vec<u8> {
     if repository_root(&canonical_path(folder)).is_none() {
         return Vec::new();
     }
+    git_command(folder, arguments).output().map_or_default(|output| output.stdout)
+}
 
+fn git_command(folder: &Path, arguments: &[&OsStr]) -> Command {
     let mut git = Command::new("git");
     // If this program runs inside a git hook, these variables point to another folder.
     for variable in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
@@ -169,6 +183,5 @@ fn run_git(folder: &Path, arguments: &[&OsStr]) -> Vec<u8> {
     // The files may be untrusted, and may include a git config.
     git.args(["-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"]);
     git.args(arguments).current_dir(folder).stdin(Stdio::null());
-
-    git.output().map_or_default(|output| output.stdout)
+    git
 }

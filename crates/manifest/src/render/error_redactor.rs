@@ -6,7 +6,7 @@
 //! To *learn* a secret is to register it with the [`Redactor`], which hides it from then on. Its
 //! methods `secret` and `object` do that for one value, and for all secrets of an object.
 
-use super::kustomization::Kustomization;
+use super::{kustomization::Kustomization, private::register_ignored_files};
 use crate::{
     Object, Place,
     object::{files, json::list, yaml},
@@ -101,7 +101,11 @@ impl ErrorRedactor {
             .map(|resource| files::normalize_path(&kustomization.folder.join(resource)))
             .collect();
 
-        for path in kustomization.references() {
+        let references = kustomization.references();
+        let paths = references.iter().map(PathBuf::as_path);
+        register_ignored_files(&self.redactor, &kustomization.folder, paths, &[], root);
+
+        for path in references {
             if !path.under(root).is_file() {
                 continue;
             }

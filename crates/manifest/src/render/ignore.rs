@@ -1,6 +1,6 @@
 //! Matches paths against files in the format of `.gitignore`, including Flux's `.sourceignore`.
 //!
-//! One use is to recognise a file of secrets that is missing only because git ignores it.
+//! This shows which files hold private values, and which are missing only because git ignores them.
 
 use crate::object::{files, git};
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
@@ -10,7 +10,7 @@ use redis_conformance_base::{
     root::{BaseFolder, Under as _},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
@@ -40,6 +40,13 @@ impl IgnoreMatcher {
             }
         }
         false
+    }
+
+    /// Whether a canonical path is excluded by a `.gitignore` that does not exclude all of `folder`.
+    fn ignores_apart_from(&mut self, folder: &Path, path: &Path, root: &BaseFolder) -> bool {
+        let mut ignore_files = gitignores(path, root);
+        ignore_files.retain(|file| !self.ignores(std::slice::from_ref(file), folder, root));
+        self.ignores(&ignore_files, path, root)
     }
 }
 
@@ -78,7 +85,7 @@ pub(super) fn is_missing_and_ignored(folder: &Path, file: &Path, root: &BaseFold
 }
 
 /// Whether git ignores a file, but not the `folder` that needs it.
-pub(super) fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
+fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
     let Some(FileLocation { path, .. }) = locate(file, root) else { return false };
     let ignore_files = gitignores(file, root);
     let folder = root.canonicalize(folder);
@@ -89,6 +96,47 @@ pub(super) fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool 
     let is_ignored_by_patterns = patterns.ignores(&ignore_files, &path, root)
         && !patterns.ignores(&ignore_files, &folder, root);
     is_ignored_by_patterns || git::ignores(&folder, &path)
+}
+
+/// Returns those of the files that exist and that git ignores.
+///
+/// `folder` is that of the manifests which read them. The whole project may lie in an ignored
+/// folder, as a copy does. A file is not ignored merely because it is in such a folder too.
+pub fn ignored_files<'f>(
+    folder: &Path,
+    files: impl IntoIterator<Item = &'f Path>,
+    root: &BaseFolder,
+) -> BTreeSet<PathBuf> {
+    let mut by_repository = BTreeMap::<_, Vec<_>>::new();
+    for file in BTreeSet::from_iter(files).into_iter().filter(|file| file.under(root).is_file()) {
+        let Some(FileLocation { path, .. }) = locate(file, root) else { continue };
+        let repository = git::repository_root(&path).map(Path::to_owned);
+        by_repository.entry(repository).or_default().push((file, path));
+    }
+
+    let project = locate(&Path::new(".").join(folder), root).map_or_default(|found| found.path);
+    let mut patterns = IgnoreMatcher::default();
+    let mut is_folder_ignored = BTreeMap::new();
+    let mut ignored = BTreeSet::new();
+    for (repository, files) in by_repository {
+        let paths: Vec<&Path> = files.iter().map(|(_, path)| path.as_path()).collect();
+        let by_git = repository.and_then(|repository| git::ignored_among(&repository, &paths));
+
+        for (file, path) in &files {
+            if by_git.as_ref().is_some_and(|ignored| !ignored.contains(path)) {
+                continue;
+            }
+            let shared = path.ancestors().find(|above| project.starts_with(above)).unwrap_or(path);
+            let git_decides = by_git.is_some()
+                && !*is_folder_ignored
+                    .entry(shared.to_owned())
+                    .or_insert_with(|| git::check_ignore(shared, shared));
+            if git_decides || patterns.ignores_apart_from(shared, path, root) {
+                ignored.insert(file.to_path_buf());
+            }
+        }
+    }
+    ignored
 }
 
 /// Whether the name of a file, or of its folder, suggests that the file holds secrets.

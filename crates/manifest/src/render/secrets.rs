@@ -33,10 +33,7 @@ impl ManifestSet {
         let mut inputs = default_chart_values(self, root);
         inputs.extend(self.compose_inputs(root));
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
-
-        for value in super::ignored_env::private_values(self, root) {
-            redactor.secret(value.as_bytes());
-        }
+        self.register_private_values(redactor, root);
         self.register_names(redactor);
     }
 

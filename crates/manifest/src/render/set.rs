@@ -23,7 +23,8 @@ impl ManifestSet {
         let (documents, remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))?;
 
         let mut of_file = Self::default();
-        for document in documents {
+        for mut document in documents {
+            document.take_private_annotation();
             of_file.add_document(document)?;
         }
         remarks.into_iter().for_each(|remark| of_file.add_remark(remark));

@@ -199,6 +199,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_json_file_stays_valid_if_a_number_is_a_secret() {
+        let root = tempfile::tempdir().expect("a temporary folder");
+        let evidence = begin(root.path());
+        evidence.secret("268435456");
+        evidence.file("observation.json", r#"{"maxmemory":268435456,"keys":3}"#);
+        let folder =
+            evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+        let bytes = fs::read(folder.join("observation.json")).expect("read");
+        let stored: Value = serde_json::from_slice(&bytes).expect("JSON");
+        assert_eq!(stored, json!({"maxmemory": "[redacted]", "keys": 3}));
+    }
+
+    #[tokio::test]
     async fn a_cut_is_declared_in_the_file_and_in_the_index() {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());

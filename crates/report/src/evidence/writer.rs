@@ -9,6 +9,7 @@ use redis_conformance_base::redact::Redactor;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::{
+    borrow::Cow,
     collections::BTreeSet,
     fs::{self, File},
     io::{self, BufWriter, Write as _},
@@ -107,7 +108,7 @@ impl EvidenceWriter {
 
     fn write_file(&mut self, name: &str, bytes: &[u8]) {
         let name = self.reserve_name(name);
-        let redacted = self.redactor.bytes(bytes);
+        let redacted = redact_file(&self.redactor, &name, bytes);
         let kept = truncate_middle(&redacted);
         let original_size =
             if redacted.len() > MAX_FILE_BYTES { Some(redacted.len()) } else { None };
@@ -192,6 +193,20 @@ impl EvidenceWriter {
             self.first_error = Some(EvidenceError::Lost { path: self.folder.join(name), cause });
         }
     }
+}
+
+/// Takes the secrets out of a file. A JSON file stays valid, even if a number in it is a secret.
+fn redact_file<'b>(redactor: &Redactor, name: &Path, bytes: &'b [u8]) -> Cow<'b, [u8]> {
+    let redacted = redactor.bytes(bytes);
+    let is_json = name.extension().is_some_and(|extension| extension == "json");
+    if is_json
+        && *redacted != *bytes
+        && serde_json::from_slice::<Value>(&redacted).is_err()
+        && let Ok(json) = serde_json::from_slice(bytes)
+    {
+        return format!("{:#}\n", redactor.json(json)).into_bytes().into();
+    }
+    redacted
 }
 
 fn index_entry(name: &Path, bytes: &[u8], original_size: Option<usize>) -> Value {

@@ -544,7 +544,7 @@ impl Subject {
     }
 
     /// Registers the secrets in the system's Helm values, custom features and variants with the
-    /// redactor. Releases are included only if they are already rendered.
+    /// redactor, and the private values of its manifests. It includes only what is already rendered.
     pub fn register_secrets(&self, redactor: &Redactor) {
         self.options.charts.register_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
@@ -554,6 +554,13 @@ impl Subject {
         }
         if let Some(releases) = self.releases() {
             releases.register_secrets(redactor);
+        }
+        for releases in lock(&self.other_releases).values() {
+            releases.register_secrets(redactor);
+        }
+        // A scenario may apply only the objects of Redis, while its report is also about clients.
+        if let Some(Ok(set)) = self.applied_manifests.get() {
+            set.register_private_values(redactor, self.options.root());
         }
         for variant in self.parts.variants.values() {
             variant.register_secrets(redactor);

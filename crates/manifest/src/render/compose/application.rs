@@ -17,7 +17,6 @@ use crate::{
 use redis_conformance_base::root::Under as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::path::Path;
 
 /// The service's `build`. Below this key is the line that names its job library.
 const BUILD: &str = "/build";
@@ -177,11 +176,6 @@ impl Object {
     /// Whether the value of a variable is incomplete, because it refers to an unset variable.
     pub(crate) fn has_incomplete_variable(&self, variable: &str) -> bool {
         self.places.contains_key(&format!("{INCOMPLETE}/{variable}"))
-    }
-
-    /// Returns the files in the service's `env_file`.
-    pub(crate) fn own_env_files(&self) -> impl Iterator<Item = &Path> {
-        self.env_file_places().map(|place| place.file.as_path())
     }
 
     /// Returns the service's env files if the variable comes from one of them, and otherwise none.

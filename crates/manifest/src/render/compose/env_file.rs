@@ -1,6 +1,9 @@
 //! Parses env files as Docker Compose does.
 
-use super::variables::{ComposeVariables, interpolate, lookup};
+use super::{
+    value_origins::ValueOrigins,
+    variables::{ComposeVariables, interpolate, lookup},
+};
 use crate::{
     ManifestError, Place,
     object::{
@@ -44,6 +47,7 @@ pub(super) fn parse(
     format: EnvFileFormat,
     outer: &[&ComposeVariables],
     defined: &mut ComposeVariables,
+    origins: &ValueOrigins,
     guard: &Guard,
 ) -> Result<Option<Place>, ManifestError> {
     let mut rest = text.trim_start_matches(BYTE_ORDER_MARK).trim_start();
@@ -78,7 +82,8 @@ pub(super) fn parse(
         // An unset variable becomes an empty string.
         let value = interpolate(&template, &layers, &mut |_, _| String::new(), guard)
             .map_err(|refused| refused.at(place()))?;
-        defined.insert(name.to_owned(), value);
+        origins.record_file_variable(file, name, &value);
+        defined.insert(name.to_owned(), value.text);
     }
     Ok(first_invalid)
 }
@@ -200,6 +205,7 @@ mod tests {
             EnvFileFormat::Dotenv,
             &[],
             &mut own,
+            &ValueOrigins::default(),
             &Guard::default(),
         )
         .expect("a short file");

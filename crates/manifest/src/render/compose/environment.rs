@@ -10,6 +10,7 @@
 use super::{
     STAND_IN_PASSWORD,
     env_file::{self, EnvFileFormat},
+    value_origins::ValueOrigins,
     variables::{ComposeVariables, interpolate},
 };
 use crate::{
@@ -42,6 +43,7 @@ pub(super) struct EnvLoader {
     pub(super) process: ComposeVariables,
     /// The env files that were read.
     pub(super) files: BTreeSet<PathBuf>,
+    pub(super) origins: ValueOrigins,
     /// The required env files that are missing, each with the line that names it.
     missing_files: BTreeMap<PathBuf, Place>,
     /// The first invalid line of each file.
@@ -69,6 +71,7 @@ impl EnvLoader {
             trust: trust.clone(),
             process: ComposeVariables::new(),
             files: BTreeSet::new(),
+            origins: ValueOrigins::default(),
             missing_files: BTreeMap::new(),
             invalid_lines: BTreeMap::new(),
         }
@@ -88,6 +91,9 @@ impl EnvLoader {
 
         // An empty project name counts as unset.
         self.process.retain(|name, value| name != PROJECT_NAME || !value.is_empty());
+        for (name, value) in &self.process {
+            self.origins.record_process_variable(name, value);
+        }
     }
 
     /// Adds the variables of a file to `defined`. Its values may refer to the variables in `outer`.
@@ -109,7 +115,8 @@ impl EnvLoader {
 
         let mut layers = vec![&self.process];
         layers.extend_from_slice(outer);
-        let invalid_line = env_file::parse((file, &text), format, &layers, defined, &self.guard)?;
+        let invalid_line =
+            env_file::parse((file, &text), format, &layers, defined, &self.origins, &self.guard)?;
         if let Some(place) = invalid_line {
             self.invalid_lines.insert(file.to_owned(), place);
         }

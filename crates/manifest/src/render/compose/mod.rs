@@ -40,6 +40,7 @@ mod storage;
 mod tests;
 mod unread;
 mod unset;
+mod value_origins;
 mod variables;
 mod volume_names;
 
@@ -172,7 +173,8 @@ pub fn load(
 ) -> Result<Option<(ManifestSet, Vec<Untested>)>, ManifestError> {
     let Some(first) = files.first() else { return Ok(None) };
     let folder = files::normalize_path(first.parent().unwrap_or(Path::new("")));
-    let Resolved { mut project, remarks: remarks_on_files, .. } = resolve(files, &folder, trust)?;
+    let Resolved { mut project, remarks: remarks_on_files, origins, .. } =
+        resolve(files, &folder, trust)?;
     if !project.model["services"].is_object() && project.unread.is_empty() {
         return Ok(None);
     }
@@ -181,14 +183,18 @@ pub fn load(
     let unreadable_services = project.set_aside_unread(&mut remarks);
     project.choose_images_by_port(images, &mut remarks);
 
-    // `into_set` consumes the project, so keep what the last two steps need.
+    // `into_set` consumes the project, so keep what the last steps need.
+    let private = origins.into_private_uses(&folder, &project.source_map.files, trust.root());
     let services = project.model["services"].clone();
     let name = text(&project.model, "/name").to_owned();
-    let (mut set, untested) = project.into_set(remarks)?;
+    let (mut set, untested) =
+        project.into_set(remarks).map_err(|error| private.hide_in_error(error))?;
     remarks_on_files.into_iter().for_each(|remark| set.add_remark(remark));
     identity::record(&mut set, &name, &folder, files, &services);
     development::mark(&mut set, files, &services, trust.root());
-    Ok(Some((set, [unreadable_services, untested].concat())))
+    let mut untested = [unreadable_services, untested].concat();
+    private.hide_in(&mut set, &mut untested);
+    Ok(Some((set, untested)))
 }
 
 fn annotate(object: &mut Object, key: &str, value: String) {

@@ -126,7 +126,7 @@ pub(super) fn rename_hosts(objects: &mut [Object], substitutes: &HashMap<String,
 }
 
 fn rename_in(value: &mut Value, substitutes: &HashMap<String, String>) {
-    strings_mut(value, &mut |text| *text = rename_in_text(text, substitutes));
+    strings_mut("", value, &mut |_, text| *text = rename_in_text(text, substitutes));
 }
 
 fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {

@@ -16,6 +16,7 @@ use super::{
     unread::UnreadService,
     unset,
     unset::VariableFiller,
+    value_origins::ValueOrigins,
     variables::{ComposeVariables, lookup},
 };
 use crate::{
@@ -46,6 +47,7 @@ pub(super) struct Resolved {
     pub(super) remarks: Vec<InputRemark>,
     /// All Compose files and env files that were read.
     pub(super) files: BTreeSet<PathBuf>,
+    pub(super) origins: ValueOrigins,
 }
 
 /// The inputs of one *part*. A part is the top-level project, or a project that it includes.
@@ -148,7 +150,8 @@ pub(super) fn resolve(
 
     remarks.extend(resolver.environment.remarks());
     files.extend(resolver.parsed_files.into_keys().chain(resolver.environment.files));
-    Ok(Resolved { project: Project { unset_variables, ..resolver.project }, remarks, files })
+    let project = Project { unset_variables, ..resolver.project };
+    Ok(Resolved { project, remarks, files, origins: resolver.environment.origins })
 }
 
 fn stand_in_message(unset_names: &[&str], trust: &Trust) -> String {
@@ -264,6 +267,7 @@ impl Resolver {
         VariableFiller {
             variables: [&self.environment.process, variables],
             stand_ins: &self.stand_ins,
+            origins: &self.environment.origins,
             guard: &self.guard,
         }
     }

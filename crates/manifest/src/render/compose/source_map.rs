@@ -33,6 +33,11 @@ impl ComposeFile {
         Ok(Self { text, repeated_key, documents: documents.into_iter().map(Arc::new).collect() })
     }
 
+    /// Returns the path of the file, unless it is empty.
+    pub(super) fn path(&self) -> Option<&Path> {
+        Some(&self.documents.first()?.place.file)
+    }
+
     /// Returns the services of all documents in the file.
     pub(super) fn services(&self) -> impl Iterator<Item = (&String, &Value)> {
         self.documents.iter().flat_map(|document| map(&document.json, "/services"))

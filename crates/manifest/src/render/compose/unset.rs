@@ -9,7 +9,8 @@ use super::{
     addresses::HOST_GATEWAY,
     canonical::entries_mut,
     merge::merge,
-    variables::{ComposeVariables, interpolate, lookup, strings_mut},
+    value_origins::ValueOrigins,
+    variables::{ComposeVariables, Interpolated, interpolate, lookup, strings_mut},
 };
 use crate::{
     object::{
@@ -152,6 +153,7 @@ pub(super) struct VariableFiller<'f> {
     /// value.
     pub(super) variables: [&'f ComposeVariables; 2],
     pub(super) stand_ins: &'f ComposeVariables,
+    pub(super) origins: &'f ValueOrigins,
     pub(super) guard: &'f Guard,
 }
 
@@ -183,8 +185,15 @@ impl VariableFiller<'_> {
     fn fill_field(&self, field: &str, value: &mut Value) -> Vec<Value> {
         let mut records = Vec::new();
         let mut previous = String::new();
-        strings_mut(value, &mut |string| {
-            *string = self.fill_string(field, string, &previous, &mut records);
+        strings_mut(field, value, &mut |name, string| {
+            let filled = self.fill_string(field, string, &previous, &mut records);
+            // The run itself shows such a number as that of the replicas.
+            let is_count = ["deploy", "scale"].contains(&field);
+            self.origins.record_text(if is_count { "" } else { name }, &filled);
+            if ["command", "entrypoint"].contains(&field) {
+                self.origins.record_arguments(name, &filled);
+            }
+            *string = filled.text;
             previous.clone_from(string);
         });
         records
@@ -198,7 +207,7 @@ impl VariableFiller<'_> {
         template: &str,
         previous: &str,
         records: &mut Vec<Value>,
-    ) -> String {
+    ) -> Interpolated {
         let first_new = records.len();
         let mut on_unset = |name: &str, before: &str| {
             records.push(json!([name, text_before_variable(field, before, previous)]));
@@ -211,7 +220,7 @@ impl VariableFiller<'_> {
         // record, at `RECORD_INCOMPLETE_VALUE`. One such record per string is enough.
         let incomplete = records[first_new..].iter_mut().find(|record| self.lacks_stand_in(record));
         if let Some(Value::Array(record)) = incomplete {
-            record.push(filled.as_str().into());
+            record.push(filled.text.as_str().into());
         }
         filled
     }
@@ -230,9 +239,9 @@ impl VariableFiller<'_> {
         }
 
         for kind in ["configs", "secrets"] {
-            for (_, entry) in entries_mut(document, kind) {
+            for (name, entry) in entries_mut(document, kind) {
                 if entry["environment"].is_string() {
-                    entry["content"] = json!(self.value_of(text(entry, "/environment")));
+                    entry["content"] = json!(self.value_for(name, text(entry, "/environment")));
                 }
             }
         }
@@ -246,7 +255,7 @@ impl VariableFiller<'_> {
             if !value.is_null() {
                 continue;
             }
-            *value = json!(self.value_of(name));
+            *value = json!(self.value_for(name, name));
             if value.is_null() && is_password(name) {
                 *value = self.stand_ins.get(name).cloned().unwrap_or_default().into();
                 // No text precedes the variable, and the entry is incomplete if it stays empty.
@@ -256,10 +265,12 @@ impl VariableFiller<'_> {
         merge(&[], &mut service[USAGES_KEY]["environment"], records.into());
     }
 
-    /// Returns the value of a variable. `None` if it is unset or exceeds the guard's size limit.
-    fn value_of(&self, name: &str) -> Option<&String> {
-        let value = lookup(&self.variables, name)?;
+    /// Returns the value of a variable for the entry with this key. `None` if it is unset or exceeds
+    /// the guard's size limit.
+    fn value_for(&self, key: &str, variable: &str) -> Option<&String> {
+        let value = lookup(&self.variables, variable)?;
         self.guard.spend(Cost::Text, value.len()).ok()?;
+        self.origins.record_field(key, variable, value);
         Some(value)
     }
 }

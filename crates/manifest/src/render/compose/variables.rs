@@ -5,9 +5,17 @@
 
 use crate::object::guard::{Cost, Guard, GuardError};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 pub(super) type ComposeVariables = BTreeMap<String, String>;
+
+/// A text with its variables filled in.
+#[derive(Debug, Default)]
+pub(super) struct Interpolated {
+    pub(super) text: String,
+    /// The name of each set variable, and where the text has its value.
+    pub(super) variables: Vec<(String, Range<usize>)>,
+}
 
 /// Returns a variable's value from the first layer that has it.
 pub(super) fn lookup<'v>(layers: &[&'v ComposeVariables], name: &str) -> Option<&'v String> {
@@ -23,24 +31,28 @@ pub(super) fn interpolate(
     variables: &[&ComposeVariables],
     on_unset: &mut dyn FnMut(&str, &str) -> String,
     guard: &Guard,
-) -> Result<String, GuardError> {
-    let mut output = String::new();
+) -> Result<Interpolated, GuardError> {
+    let mut output = Interpolated::default();
     interpolate_into(text, variables, on_unset, &mut output, guard)?;
     Ok(output)
 }
 
-/// Calls `visit` for every string in a value, at any depth.
-pub(super) fn strings_mut(value: &mut Value, visit: &mut dyn FnMut(&mut String)) {
+/// Calls `visit` for every string in a value, at any depth. It also gets the word before the string:
+/// its key, or the previous item of its list. `name` is that word for the value itself.
+pub(super) fn strings_mut(name: &str, value: &mut Value, visit: &mut dyn FnMut(&str, &mut String)) {
     match value {
-        Value::String(text) => visit(text),
+        Value::String(text) => visit(name, text),
         Value::Array(items) => {
+            let mut previous = name;
             for item in items {
-                strings_mut(item, visit);
+                strings_mut(previous, item, visit);
+                previous = item.as_str().unwrap_or(name);
             }
         }
         Value::Object(fields) => {
-            for field in fields.values_mut() {
-                strings_mut(field, visit);
+            for (key, field) in fields {
+                // The `content` of a config becomes a file with the config's name.
+                strings_mut(if key == "content" { name } else { key }, field, visit);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -78,17 +90,17 @@ fn interpolate_into(
     mut rest: &str,
     variables: &[&ComposeVariables],
     on_unset: &mut dyn FnMut(&str, &str) -> String,
-    output: &mut String,
+    output: &mut Interpolated,
     guard: &Guard,
 ) -> Result<(), GuardError> {
     while let Some((before, after)) = rest.split_once('$') {
-        output.push_str(before);
+        output.text.push_str(before);
 
         let (expression, after_expression) = match split_braced(after) {
             Some(split) => split,
             // Compose refuses a brace that is not closed.
             None if after.starts_with('{') => {
-                output.extend(["$", after]);
+                output.text.extend(["$", after]);
                 return Ok(());
             }
             None => after.split_at(name_length(after)),
@@ -97,7 +109,7 @@ fn interpolate_into(
         if name.is_empty() {
             // Both `$$` and a `$` without a name give one dollar sign.
             rest = after.strip_prefix('$').unwrap_or(after);
-            output.push('$');
+            output.text.push('$');
             continue;
         }
         rest = after_expression;
@@ -114,14 +126,18 @@ fn interpolate_into(
                 continue;
             }
             (Some(("+", _)), _) => continue,
-            (_, Some(value)) => value.clone(),
-            (_, None) => on_unset(name, output),
+            (_, Some(value)) => {
+                let start = output.text.len();
+                output.variables.push((name.to_owned(), start..start + value.len()));
+                value.clone()
+            }
+            (_, None) => on_unset(name, &output.text),
         };
         guard.spend(Cost::Text, inserted.len())?;
-        output.push_str(&inserted);
+        output.text.push_str(&inserted);
     }
 
-    output.push_str(rest);
+    output.text.push_str(rest);
     Ok(())
 }
 
@@ -137,6 +153,7 @@ mod tests {
             .into();
         interpolate(text, &[&variables], &mut |name, _| format!("<{name}>"), &Guard::default())
             .expect("a short text")
+            .text
     }
 
     #[rstest]

@@ -391,6 +391,20 @@ impl Chart {
         Place::of_file(files::normalize_path(&self.display_path.join("Chart.yaml")))
     }
 
+    /// Returns the paths of the chart's own files that its templates may take values from.
+    pub(super) fn data_files(&self) -> Vec<PathBuf> {
+        let reads_files = self.files.iter().any(|(name, content)| {
+            name.starts_with("templates") && String::from_utf8_lossy(content).contains(".Files")
+        });
+        // `Chart.lock` is often ignored, and has only the names and versions of dependencies.
+        let is_data = |name: &Path| !name.starts_with("templates") && !name.ends_with("Chart.lock");
+        self.files
+            .keys()
+            .filter(|name| *name == Path::new("values.yaml") || (reads_files && is_data(name)))
+            .map(|name| files::normalize_path(&self.display_path.join(name)))
+            .collect()
+    }
+
     /// Hides the chart's own `values.yaml`, also from Helm.
     pub(super) fn drop_defaults(&mut self) {
         self.is_without_defaults = self.files.remove(Path::new("values.yaml")).is_some();

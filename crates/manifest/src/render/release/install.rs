@@ -359,11 +359,12 @@ impl Releases {
             .collect()
     }
 
-    /// Registers the passwords among the values with a redactor.
+    /// Registers the passwords among the values with a redactor, and the values of ignored files.
     pub fn register_secrets(&self, redactor: &Redactor) {
         redactor.objects(&self.secrets);
-        for InstalledRelease { prepared, .. } in &self.installed {
+        for InstalledRelease { prepared, objects, .. } in &self.installed {
             redactor.objects(&prepared.all_values());
+            prepared.register_private_values(redactor, objects);
             for set_value in &prepared.set_values {
                 set_value.register_secrets(redactor);
             }

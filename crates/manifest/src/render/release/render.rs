@@ -19,9 +19,12 @@ use crate::{
     object::{files, json::text, kinds, pointer},
     render::{
         error_redactor::ErrorRedactor, helm::TemplateSources, ignore, overlay::KustomizeOverlay,
+        private,
     },
 };
-use redis_conformance_base::{products::mentions_redis, root::BaseFolder, trust::Trust};
+use redis_conformance_base::{
+    products::mentions_redis, redact::Redactor, root::BaseFolder, trust::Trust,
+};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -194,6 +197,17 @@ impl PreparedRelease {
             .chain(self.set_values.iter().map(SetValue::to_document))
             .map(|document| document.json)
             .collect()
+    }
+
+    /// Registers the values that the release has from files that git ignores, also where its
+    /// `rendered` objects use them.
+    pub(super) fn register_private_values(&self, redactor: &Redactor, rendered: &[Object]) {
+        let chart_files = self.chart.data_files();
+        let set_places = self.set_values.iter().filter_map(|set_value| set_value.place.as_ref());
+        let places = self.values.iter().map(|document| &document.place).chain(set_places);
+        let files = places.map(|place| &*place.file).chain(&chart_files).map(PathBuf::as_path);
+        let folder = self.chart.place().file.with_file_name("");
+        private::register_ignored_files(redactor, &folder, files, rendered, self.trust.root());
     }
 
     /// Whether the values have a switch or a setting for a Redis.
@@ -427,6 +441,7 @@ impl PreparedRelease {
         for set_value in &self.set_values {
             set_value.register_secrets(&error_redactor.redactor);
         }
+        self.register_private_values(&error_redactor.redactor, &[]);
         let error = error_redactor.redacted(error);
 
         let is_about_values = !self.stand_ins.keys().is_empty()

@@ -9,6 +9,7 @@ use redis_conformance_images::IN_DOCKER_VARIABLE;
 use redis_conformance_manifest::{
     ManifestSet, Place,
     json::{list, text},
+    register_script_inputs,
 };
 use redis_conformance_runbook::{Block, Ended, Runbook, ToolScope};
 use redis_conformance_target::Target;
@@ -67,6 +68,7 @@ pub(in crate::steps) async fn prepare_local_command(
     let set = world.stage.set()?;
     let namespace = world.stage.redis()?.workload.namespace;
     let folder = world.stage.case.subject.config.repository_root();
+    register_script_inputs(world.evidence().redactor(), script, &folder);
     let mut environment = base_environment(&master, &folder);
     add_services(world, &set, &namespace, &mut environment).await?;
     // From now on, the scenario passes only if the user's code really connects to the deployment.

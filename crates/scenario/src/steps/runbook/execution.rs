@@ -20,7 +20,7 @@ use redis_conformance_base::{
     redact::Redactor,
     root::Under as _,
 };
-use redis_conformance_manifest::{Object, ObjectKey, Place, Roles};
+use redis_conformance_manifest::{Object, ObjectKey, Place, Roles, register_script_inputs};
 use redis_conformance_runbook::{
     Block, KubectlCall, READ_ONLY_ERROR, Runbook, RunbookOutput, Scratch, ToolScope, WRITE_REMEDY,
 };
@@ -58,6 +58,8 @@ pub(in crate::steps) async fn run_block(
     }
     let scratch = world.stage.scratch().await?;
     let environment = block_environment(world, variables).await?;
+    let repository = world.stage.case.subject.config.repository_root();
+    register_script_inputs(world.evidence().redactor(), &block.text, &repository);
     // The commands are kept to explain a failed restore later.
     restore::record_procedure(world, &block.text);
     let slow_snapshots = begin_fault(world, name, &block.text).await?;

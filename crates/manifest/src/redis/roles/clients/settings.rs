@@ -340,10 +340,10 @@ fn is_for_a_tool(name: &str, content: &str) -> bool {
 
 /// A value in a config file.
 #[derive(Debug)]
-struct ConfigEntry {
+pub(crate) struct ConfigEntry {
     /// The `[section]`, the parent keys and the key itself, joined with dots.
-    key: String,
-    value: String,
+    pub(crate) key: String,
+    pub(crate) value: String,
     /// Counted from 1. It is 0 if the value is the whole file.
     line: u64,
 }
@@ -364,7 +364,7 @@ fn file_entries(name: &str, content: &str) -> Vec<ConfigEntry> {
 
 /// Returns each `key: value` and `key=value` of a text. This one loose reader serves YAML, JSON,
 /// TOML, INI, properties and env files.
-fn entries(text: &str) -> Vec<ConfigEntry> {
+pub(crate) fn entries(text: &str) -> Vec<ConfigEntry> {
     let mut entries = Vec::new();
     // The section and the keys that enclose the current line, each with its depth. Only a section
     // has depth 0.
