@@ -88,6 +88,7 @@ fn main() -> ExitCode {
         the_events_of_a_system_get_its_values,
         a_built_in_system_gets_the_manifests_of_the_config_file,
         an_empty_dir_fails_with_its_line,
+        no_name_becomes_a_command_of_the_runner,
         a_tolerated_loss_is_named,
         a_limit_of_the_target_is_never_a_pass,
         a_required_event_without_a_test_fails_the_run,
@@ -190,6 +191,16 @@ fn a_built_in_system_gets_the_manifests_of_the_config_file() {
         101,
         &["k8s/redis.yaml", "0 passed; 1 failed"],
     );
+}
+
+fn no_name_becomes_a_command_of_the_runner() {
+    let name = r#"{ name: "a\n::error::b ##[error]c", namespace: shop }"#;
+    let team = Team::new(SYSTEM, &REDIS.replacen("{ name: redis, namespace: shop }", name, 1));
+    let output = team.test(&["--exact", "local::shop::SHOP-1", "--nocapture"]).output();
+    let output = output.expect("the test program");
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    let has_command = printed.lines().any(|line| line.trim_start().starts_with("::"));
+    assert!(printed.contains("error::b") && !has_command && !printed.contains("##["), "{printed}");
 }
 
 fn a_filter_runs_only_its_test() {
