@@ -2,7 +2,7 @@
 #   kubectl apply -f docs/namespace-role.yaml --namespace NAMESPACE
 #   kubectl create rolebinding redis-conformance --role redis-conformance --serviceaccount NAMESPACE:NAME --namespace NAMESPACE
 #   kubectl create clusterrolebinding redis-conformance-sees --clusterrole redis-conformance-sees --serviceaccount NAMESPACE:NAME
-# A run takes the namespace for itself, and only if it holds nobody's work; of the cluster it sees nodes, volumes and storage classes.
+# A run takes the namespace for itself, and only if it holds nobody's work; of the cluster it sees nodes, volumes, storage classes and the API server's address.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -61,6 +61,11 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [list]
+  # Optional: without it, pods of the run cannot call the API server.
+  - apiGroups: ["discovery.k8s.io"]
+    resources: [endpointslices]
+    resourceNames: [kubernetes]
+    verbs: [get]
   - apiGroups: ["storage.k8s.io"]
     resources: [storageclasses]
     verbs: [get, list, watch]

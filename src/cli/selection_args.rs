@@ -290,6 +290,7 @@ impl SelectionArgs {
             trust,
             target_arguments: target_args.to_arguments(),
             is_local: target_args.is_local(),
+            reaches_network: target_args.reaches_network(),
             jobs,
             evidence,
             old_manifests: old,

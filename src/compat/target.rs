@@ -15,8 +15,8 @@ pub mod docker {
 
 pub mod image {
     pub use redis_conformance_images::{
-        CLIENT_IMAGE, GLUTTON, GREETED, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE,
-        Programs, Replacement, Unpacked, VISITOR, cache, multicall, remove_leftovers,
+        CLIENT_IMAGE, GLUTTON, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE, Programs,
+        Replacement, Unpacked, cache, multicall, remove_leftovers,
     };
 
     pub mod archive {

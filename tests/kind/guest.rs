@@ -58,17 +58,25 @@ fn with_class(redis: &str, class: &str) -> String {
     redis.replace("accessModes:", &format!("storageClassName: {class}, accessModes:"))
 }
 
-fn apply(cluster: &Cluster, manifests: &str) {
+pub(crate) fn apply(cluster: &Cluster, manifests: &str) {
     let file = cluster.folder.path().join("applied.yaml");
     // kubectl takes a file that begins with a brace for JSON.
     fs::write(&file, format!("---\n{manifests}")).expect("written");
     cluster.kubectl(["apply", "--filename", file.to_str().expect("text")]);
 }
 
-fn on_node(cluster: &Cluster, script: &str) -> String {
+pub(crate) fn on_node(cluster: &Cluster, script: &str) -> String {
     let node = format!("{}-control-plane", cluster.name);
     let output = succeeds(Command::new("docker").args(["exec", &node, "sh", "-c", script]));
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Returns this machine's address on Docker's network.
+pub(crate) fn gateway(cluster: &Cluster) -> String {
+    let node = format!("{}-control-plane", cluster.name);
+    let field = "{{.NetworkSettings.Networks.kind.Gateway}}";
+    let address = succeeds(Command::new("docker").args(["inspect", "--format", field, &node]));
+    String::from_utf8_lossy(&address.stdout).trim().to_owned()
 }
 
 /// Returns the kubeconfig of a user who has only the documented role.
@@ -104,7 +112,7 @@ fn delete_pod(cluster: &Cluster, set: &str) -> Command {
 }
 
 /// Writes the system `shop` with these manifests and this feature, and returns its folder.
-fn system(
+pub(crate) fn system(
     cluster: &Cluster,
     name: &str,
     feature: &str,
@@ -252,11 +260,8 @@ pub(crate) fn takes_no_volume_of_others(cluster: &Cluster) {
 /// The images of Redis and of the client are both in a registry that wants a login.
 pub(crate) fn pulls_with_a_login(cluster: &Cluster) {
     images_are_there(cluster);
-    let node = format!("{}-control-plane", cluster.name);
-    let gateway = "{{.NetworkSettings.Networks.kind.Gateway}}";
-    let address = succeeds(Command::new("docker").args(["inspect", "--format", gateway, &node]));
     let is_private = true;
-    let registry = Registry::start_at(String::from_utf8_lossy(&address.stdout).trim(), is_private);
+    let registry = Registry::start_at(&gateway(cluster), is_private);
     let host = &registry.host;
     on_node(
         cluster,

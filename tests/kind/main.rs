@@ -21,6 +21,7 @@ mod killed;
 mod manual;
 #[path = "../../ci/bench/measures/watch.rs"]
 mod measures;
+mod network;
 #[path = "../support/official.rs"]
 mod official;
 mod operator;
@@ -95,6 +96,24 @@ const ALL: &[Test] = &[
     ("on_kind::a_guest_waits_for_an_autoscaler", Small(guest::waits_for_an_autoscaler)),
     ("on_kind::a_scenario_has_its_own_host_folders", Small(guest::has_its_own_host_folders)),
     ("on_kind::a_stand_in_is_as_on_this_machine", Small(guest::has_the_stand_ins_of_this_machine)),
+    ("on_kind::network::nothing_gets_out", Small(network::nothing_gets_out)),
+    (
+        "on_kind::network::sentinels_leave_staging_alone",
+        Small(network::sentinels_leave_staging_alone),
+    ),
+    (
+        "on_kind::network::a_fixed_address_is_not_reached",
+        Small(network::a_fixed_address_is_not_reached),
+    ),
+    ("on_kind::network::jobs_leave_staging_alone", Small(network::jobs_leave_staging_alone)),
+    (
+        "on_kind::network::clients_write_only_to_the_run",
+        Small(network::clients_write_only_to_the_run),
+    ),
+    (
+        "on_kind::network::nothing_starts_where_it_stays_open",
+        Small(network::nothing_starts_in_an_open_network),
+    ),
     ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     ("on_kind::a_scenario_finds_nothing_of_the_one_before", Common(repeated::inherits_nothing)),
     ("on_kind::a_kept_cluster_gets_no_image_twice", Common(repeated::loads_no_image_twice)),

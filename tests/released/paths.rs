@@ -153,8 +153,8 @@ mod target_docker {
 
 mod target_image {
     use redis_conformance::target::image::{
-        CLIENT_IMAGE, GLUTTON, GREETED, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE,
-        Programs, Unpacked, VISITOR, cache, multicall, remove_leftovers,
+        CLIENT_IMAGE, GLUTTON, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE, Programs,
+        Unpacked, cache, multicall, remove_leftovers,
     };
 }
 

@@ -19,6 +19,7 @@ use redis_conformance::{
     },
     wait::{Look, Until},
 };
+use redis_conformance_kube::Network;
 use serde_json::{Value, json};
 use std::{
     sync::Arc,
@@ -44,8 +45,14 @@ async fn measure(cluster: &Cluster) -> anyhow::Result<(Vec<Duration>, Vec<Durati
     let journal = Arc::new(Journal::begin(&run)?);
     let made =
         Made::named(Maker::Kind, cluster.name.clone(), true, cluster.folder.path().to_path_buf())?;
-    let reached =
-        source::reach(Arc::new(made), &run, Programs::find(), Arc::clone(&journal)).await?;
+    let reached = source::reach(
+        Arc::new(made),
+        &run,
+        Programs::find(),
+        Network::Closed,
+        Arc::clone(&journal),
+    )
+    .await?;
     let target = reached.scenario(false).await;
     let object = |json: Value| Object::made(json, Place::default());
     let namespace =

@@ -29,8 +29,10 @@ pub mod skeleton;
 pub mod supply;
 pub mod tools;
 
-pub use canary::{GREETED, GREETER_PORT, POLICY_DELAY};
-pub use multicall::{ADMISSION_COMMAND, DROP_COMMAND, GLUTTON, GREETER, PAUSE, VISITOR, multicall};
+pub use canary::{FORBIDDEN_PORT, GREETER_PORT, POLICY_DELAY, STAYS_OPEN};
+pub use multicall::{
+    ADMISSION_COMMAND, DROP_COMMAND, GLUTTON, GREETER, HOLD_COMMAND, PAUSE, multicall,
+};
 pub use node::{NODE_IMAGE, NODE_PROGRAMS};
 use redis::RedisServer;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};

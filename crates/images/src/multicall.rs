@@ -8,7 +8,7 @@ use nix::{
     sys::signal::{SigSet, Signal},
     unistd::getuid,
 };
-use std::{env, ffi::OsString, hint::black_box, path::Path, process::ExitCode};
+use std::{env, ffi::OsString, hint::black_box, path::Path, process::ExitCode, time::Duration};
 
 /// The hidden command of a client pod's main process. It waits for SIGTERM or SIGINT.
 pub const PAUSE: &str = "__pause";
@@ -17,8 +17,9 @@ pub const PAUSE: &str = "__pause";
 pub const GLUTTON: &str = "__glutton";
 /// The hidden command of a TCP server that sends a greeting to every client.
 pub const GREETER: &str = "__greeter";
-/// The hidden command of a client that keeps connecting to the address in the next argument.
-pub const VISITOR: &str = "__visitor";
+/// The hidden command that waits until its pod's network is closed. The next arguments are the
+/// address of a greeter and, optionally, the seconds after which it gives up.
+pub const HOLD_COMMAND: &str = "__hold";
 /// The hidden command of an init container that waits until it can connect to the host and port in
 /// the next two arguments.
 pub const ADMISSION_COMMAND: &str = "__admission";
@@ -65,9 +66,13 @@ fn run_hidden_command(arguments: &[OsString]) -> Option<ExitCode> {
         PAUSE => Some(wait_for_termination()),
         GLUTTON => Some(exceed_memory_limit()),
         GREETER => Some(canary::run_greeter()),
-        VISITOR => {
-            let address = arguments.get(1)?.to_str()?;
-            Some(canary::run_visitor(address))
+        HOLD_COMMAND => {
+            let greeter = arguments.get(1)?.to_str()?.parse().ok()?;
+            let limit = match arguments.get(2) {
+                Some(seconds) => Some(Duration::from_secs(seconds.to_str()?.parse().ok()?)),
+                None => None,
+            };
+            Some(canary::run_hold(greeter, limit))
         }
         ADMISSION_COMMAND => {
             let host = arguments.get(1)?.to_str()?;

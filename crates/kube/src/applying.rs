@@ -15,10 +15,11 @@ use super::{
     images::built_image,
     kinds::ServedKind,
     names::RUN_LABEL,
+    network,
     probe::enforcement_remark,
     scenario::ClusterScenario,
 };
-use futures::future::{join, join_all, try_join_all};
+use futures::future::{join_all, join3, try_join_all};
 use kube::api::{Patch, PatchParams};
 use redis_conformance_base::{
     assumption,
@@ -36,26 +37,34 @@ use std::collections::BTreeSet;
 
 /// Our name in server-side apply, which owns the fields that we set.
 const FIELD_MANAGER: &str = "redis-conformance";
+/// The position of workloads, and of all other kinds that no object needs before it is applied.
+const LAST_RANK: u8 = 3;
 
 impl ClusterScenario {
     /// Applies the objects, and waits for the workloads that an operator creates from them.
     pub(super) async fn apply_all(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         let mut applied = Applied::default();
-        let objects = &self.confine(objects, &mut applied).await?;
-        self.check_fits_existing_namespace(objects)?;
+        let objects = self.confine(objects, &mut applied).await?;
+        self.check_fits_existing_namespace(&objects)?;
         self.remember_earlier_events().await?;
         if self.cluster.is_existing() {
-            self.cluster.pull_secrets().add(objects);
+            self.cluster.pull_secrets().add(&objects);
             self.cluster.require_client_image().await?;
         }
+        let objects = &self.admit_to_network(objects, &mut applied)?;
 
         self.declare_names(objects);
         self.create_default_namespace(objects, &mut applied).await?;
 
-        // Both checks may start helper pods. They come before the objects are applied, because the
+        // These checks may start helper pods. They come before the objects are applied, because the
         // manifests' own policies would get in the way of those pods.
-        let (unenforced, images_checked) =
-            join(self.probe_enforcement(objects), self.prepare_images(objects, &mut applied)).await;
+        let (closed_network, unenforced, images_checked) = join3(
+            self.cluster.closed_network(),
+            self.probe_enforcement(objects),
+            self.prepare_images(objects, &mut applied),
+        )
+        .await;
+        closed_network?;
         images_checked?;
         super::compose::check_services(objects, &mut applied)?;
         for assumption in unenforced {
@@ -83,8 +92,7 @@ impl ClusterScenario {
 
         let mut namespaces = self.state().namespaces.clone();
         for object in objects {
-            let namespace =
-                if object.kind() == "Namespace" { object.name() } else { object.namespace() };
+            let namespace = namespace_of(object);
             if !namespace.is_empty() {
                 namespaces.insert(namespace.to_owned());
             }
@@ -242,7 +250,16 @@ impl ClusterScenario {
             objects.iter().filter(|object| object.owning_custom_resource().is_none()).collect();
         ordered.sort_by_key(|object| apply_rank(object.kind()));
 
-        for object in ordered {
+        // The network is closed after the manifests' own policies, and before any pod exists.
+        let first_of_rest = ordered.partition_point(|object| apply_rank(object.kind()) < LAST_RANK);
+        let (foundations, rest) = ordered.split_at(first_of_rest);
+        for object in foundations {
+            self.apply_object(object, &missing_images, applied).await?;
+        }
+        for namespace in objects.iter().map(namespace_of).collect::<BTreeSet<_>>() {
+            self.update_own_policies(namespace).await?;
+        }
+        for object in rest {
             self.apply_object(object, &missing_images, applied).await?;
         }
         Ok(())
@@ -304,7 +321,14 @@ impl ClusterScenario {
         }
 
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
-        let response = kind.api(namespace).patch(name, &parameters, &Patch::Apply(&manifest)).await;
+        if network::is_policy(object) {
+            // The policy is sent with other rules, which must not hide a mistake in its own.
+            let dry_run = parameters.clone().dry_run();
+            let tried = kind.api(namespace).patch(name, &dry_run, &Patch::Apply(&manifest)).await;
+            tried.map_err(classify_request_error(&key, &object.place, &self.names))?;
+        }
+        let closed = self.close_manifest(object, manifest.clone()).await?;
+        let response = kind.api(namespace).patch(name, &parameters, &Patch::Apply(&closed)).await;
         if let Err(error) = &response
             && self.cluster.is_existing()
             && is_denied_by_rbac(error)
@@ -491,6 +515,11 @@ impl ClusterScenario {
     }
 }
 
+/// Returns the namespace that the object is, or is in.
+fn namespace_of(object: &Object) -> &str {
+    if object.kind() == "Namespace" { object.name() } else { object.namespace() }
+}
+
 /// Returns a kind's position in the apply order. Objects that others live in or refer to come
 /// first.
 fn apply_rank(kind: &str) -> u8 {
@@ -498,8 +527,8 @@ fn apply_rank(kind: &str) -> u8 {
         "Namespace" => 0,
         "ResourceQuota" | "LimitRange" | "StorageClass" | "PersistentVolume" | "PriorityClass"
         | "ClusterRole" | "Role" => 1,
-        "ServiceAccount" | "ConfigMap" | "Secret" => 2,
-        _ => 3,
+        "ServiceAccount" | "ConfigMap" | "Secret" | "NetworkPolicy" => 2,
+        _ => LAST_RANK,
     }
 }
 

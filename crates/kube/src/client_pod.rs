@@ -7,7 +7,7 @@ use super::{
     error::{cluster_failure, is_forbidden},
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
     scenario::ClusterScenario,
-    workers::{OBSERVER_LABEL, tolerations},
+    workers::place_beyond_faults,
 };
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_images::PAUSE;
@@ -58,7 +58,8 @@ impl ClusterScenario {
         Until::within(START_TIMEOUT)
             .on(self.changes())
             .met("the client pod to be ready", || self.poll_client_ready(&key, container))
-            .await
+            .await?;
+        self.await_closed_network(container).await
     }
 
     /// Creates the pod in the largest size that the namespace's quotas and limit ranges admit.
@@ -164,13 +165,7 @@ impl ClusterScenario {
         let mut pod = restricted_pod(&container.pod, NOBODY_UID, container_spec);
         pod["metadata"]["labels"] = labels.clone();
         pod["spec"]["restartPolicy"] = "Always".into();
-
-        // A client survives the loss of any node but its own, so it runs on the node that is
-        // reserved for clients if there is one.
-        pod["spec"]["tolerations"] = tolerations(self.cluster.has_observer_node);
-        if self.cluster.has_observer_node {
-            pod["spec"]["nodeSelector"] = json!({ OBSERVER_LABEL: "true" });
-        }
+        place_beyond_faults(&mut pod["spec"], self.cluster.has_observer_node);
         pod
     }
 }

@@ -9,6 +9,7 @@ use super::{
     access::Access,
     error::{cluster_failure, ignore_if_gone, readable, rules_out_our_objects},
     existing_namespace::ExistingNamespace,
+    fence::{MIN_GRACE_SECONDS, Network, Witness},
     journal::{Debt, Journal, RepairAction},
     kinds::{ServedKind, ServedKinds},
     names::RUN_LABEL,
@@ -31,7 +32,7 @@ use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicUsize},
     },
     time::Duration,
@@ -154,6 +155,9 @@ pub struct Cluster {
     pub(super) kinds: Arc<ServedKinds>,
     /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
     pub(super) run_id: String,
+    pub(super) network: Network,
+    /// The pod by which others find out that their network is closed, once it runs.
+    pub(super) witness: OnceLock<Witness>,
     /// Whether the cluster has an observer node, which is a node that is reserved for client pods.
     pub(super) has_observer_node: bool,
     /// The programs of this machine from which stand-ins are built.
@@ -208,15 +212,17 @@ pub async fn reach(
     source: Arc<dyn Source>,
     run_id: &str,
     programs: Programs,
+    network: Network,
     journal: Arc<Journal>,
 ) -> anyhow::Result<Arc<Cluster>> {
-    connect(source, run_id, programs, journal).await.map_err(readable)
+    connect(source, run_id, programs, network, journal).await.map_err(readable)
 }
 
 async fn connect(
     source: Arc<dyn Source>,
     run_id: &str,
     programs: Programs,
+    network: Network,
     journal: Arc<Journal>,
 ) -> anyhow::Result<Arc<Cluster>> {
     let info = source.get(&journal).await?;
@@ -243,6 +249,8 @@ async fn connect(
         eviction_client,
         kinds: Arc::new(kinds),
         run_id: run_id.to_owned(),
+        network,
+        witness: OnceLock::new(),
         has_observer_node: has_observer,
         programs,
         image_checks: Mutex::default(),
@@ -414,8 +422,8 @@ impl Cluster {
 
     async fn delete_pods_and_claims(&self, namespace: &str) -> anyhow::Result<()> {
         let pods = self.kind("Pod")?.api(namespace);
-        pods.delete_collection(&DeleteParams::default().grace_period(0), &ListParams::default())
-            .await?;
+        let quickly = DeleteParams::default().grace_period(MIN_GRACE_SECONDS);
+        pods.delete_collection(&quickly, &ListParams::default()).await?;
 
         let claims = self.kind("PersistentVolumeClaim")?.api(namespace);
         for claim in claims.list_metadata(&ListParams::default()).await? {

@@ -73,22 +73,23 @@ impl ClusterScenario {
         named["metadata"]["namespace"] = key.namespace.as_str().into();
         let named = [Object::made(named, Place::default())];
 
-        let mut confined = if self.cluster.is_existing() {
+        let confined = if self.cluster.is_existing() {
             let mut guest = self.guest(&named).await?;
             let admitted = guest.admit_patch(&named[0])?.ok_or_else(|| not_owned_error(key))?;
             self.note_host_folders(std::slice::from_ref(&admitted));
             for assumption in guest.assumed {
                 self.cluster.remark(format!("in a patch of {}", assumption.text));
             }
-            admitted.json
+            admitted
         } else {
             let mut applied = Applied::default();
             let moved = self.with_own_folders(&named, &mut applied).remove(0);
             for remark in applied.remarks {
                 self.cluster.remark(format!("in a patch of {remark}"));
             }
-            moved.json
+            moved
         };
+        let mut confined = self.close_patch(kind, confined).await?;
 
         // The object has other names on the cluster.
         if let Value::Object(metadata) = &mut confined["metadata"] {

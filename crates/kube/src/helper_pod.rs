@@ -4,7 +4,8 @@
 //! cluster. They are restricted enough to pass any pod security policy.
 
 use super::{
-    cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
+    cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL,
+    pull_secrets::PullSecrets, watches::Watches,
 };
 use anyhow::anyhow;
 use k8s_openapi::api::core::v1::Pod;
@@ -13,7 +14,7 @@ use kube::{
     api::{DeleteParams, EvictParams, LogParams, PostParams},
 };
 use redis_conformance_base::wait::{Look, Until};
-use redis_conformance_manifest::json;
+use redis_conformance_manifest::{json, pointer};
 use redis_conformance_target::{
     Obstacle, RESTARTS, TargetError, permanent_obstacle,
     status::{ContainerState, ContainerStatus},
@@ -23,6 +24,8 @@ use std::time::Duration;
 
 /// The label that holds a helper pod's name, so that a selector can match that pod alone.
 const POD_NAME_LABEL: &str = "redis-conformance.io/pod";
+/// The path of this program in the client image.
+pub(super) const PROGRAM: &str = "/usr/local/bin/redis-conformance";
 /// The user ID for pods that need no particular user.
 pub(super) const NOBODY_UID: i64 = 65534;
 /// How long a new namespace may take to get its service account and CA certificate. That usually
@@ -92,6 +95,63 @@ pub(super) fn scheduler_message(pod: &Value) -> &str {
         .unwrap_or_default()
 }
 
+impl Cluster {
+    /// Lets a pod pull the client image with these Secrets of the manifests, besides its own.
+    pub(super) async fn add_pull_secrets(
+        &self,
+        secrets: &PullSecrets,
+        namespace: &str,
+        pod_spec: &mut Value,
+    ) -> Result<(), TargetError> {
+        let names = secrets.names();
+        if names.is_empty() {
+            return Ok(());
+        }
+        for copy in secrets.copies() {
+            self.create_helper_object(self.kind("Secret")?, namespace, copy.clone()).await?;
+        }
+
+        // Kubernetes adds those of the service account only to a pod that names none.
+        let mut references = json::list(pod_spec, "/imagePullSecrets").to_vec();
+        let account = pod_spec["serviceAccountName"].as_str().unwrap_or("default");
+        if references.is_empty()
+            && let Some(account) =
+                Watches::default().get(self.kind("ServiceAccount")?, namespace, account).await?
+        {
+            references.extend_from_slice(json::list(&account, "/imagePullSecrets"));
+        }
+
+        for name in names {
+            if !references.iter().any(|reference| reference["name"] == name) {
+                references.push(json!({ "name": name }));
+            }
+        }
+        pointer::set(pod_spec, "/imagePullSecrets", references.into());
+        Ok(())
+    }
+
+    /// Creates an object of ours. In the namespace of `--namespace` it gets the run's label, by
+    /// which it is found for cleanup.
+    pub(super) async fn create_helper_object(
+        &self,
+        kind: &ServedKind,
+        namespace: &str,
+        mut object: Value,
+    ) -> Result<(), TargetError> {
+        let is_in_existing_namespace = self.info.lent.is_some();
+        if is_in_existing_namespace {
+            object["metadata"]["labels"][RUN_LABEL] = self.run_id.as_str().into();
+        }
+
+        let name = json::text(&object, "/metadata/name").to_owned();
+        if let Err(error) = kind.create_if_absent(namespace, object).await {
+            let action = format!("making {} {name} in namespace {namespace}", kind.resource.kind);
+            return Err(cluster_failure(action, error));
+        }
+        Ok(())
+    }
+}
+
 impl<'a> HelperPod<'a> {
     /// Creates the pod. If a pod of that name exists already, that pod is used.
     pub(super) async fn create(
@@ -107,35 +167,15 @@ impl<'a> HelperPod<'a> {
             namespace: namespace.to_owned(),
             name: json::text(&manifest, "/metadata/name").into(),
         };
-        pod.add_pull_secrets(&mut manifest).await?;
-        pod.create_object(pod.pod_kind, manifest).await?;
+        let secrets = cluster.pull_secrets().clone();
+        cluster.add_pull_secrets(&secrets, namespace, &mut manifest["spec"]).await?;
+        cluster.create_helper_object(pod.pod_kind, namespace, manifest).await?;
 
         if cluster.is_existing() {
             let goal = format!("the cluster to have room for pod {}", pod.name);
             pod.wait_until(cluster.new_node_timeout(), &goal, poll_scheduled).await?;
         }
         Ok(pod)
-    }
-
-    /// Lets the pod pull with the Secrets of the manifests, and with those of its service account.
-    async fn add_pull_secrets(&self, manifest: &mut Value) -> Result<(), TargetError> {
-        let secrets = self.cluster.pull_secrets().clone();
-        let mut references: Vec<Value> =
-            secrets.names().iter().map(|name| json!({ "name": name })).collect();
-        if references.is_empty() {
-            return Ok(());
-        }
-        for copy in secrets.copies() {
-            self.create_object(self.cluster.kind("Secret")?, copy.clone()).await?;
-        }
-
-        // Kubernetes adds those of the account only to a pod that names none.
-        let accounts = self.cluster.kind("ServiceAccount")?;
-        if let Some(account) = Watches::default().get(accounts, &self.namespace, "default").await? {
-            references.extend_from_slice(json::list(&account, "/imagePullSecrets"));
-        }
-        manifest["spec"]["imagePullSecrets"] = references.into();
-        Ok(())
     }
 
     /// Waits until the pod passes `check`, which looks at the pod and returns either `Look::Ready`
@@ -178,26 +218,10 @@ impl<'a> HelperPod<'a> {
         };
 
         let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": uid });
-        object["metadata"] = json!({ "name": self.name, "ownerReferences": [owner] });
-        self.create_object(kind, object).await?;
+        object["metadata"]["name"] = self.name.as_str().into();
+        object["metadata"]["ownerReferences"] = json!([owner]);
+        self.cluster.create_helper_object(kind, &self.namespace, object).await?;
         self.wait_for_object(kind, POD_START_TIMEOUT, goal, check).await
-    }
-
-    /// Creates an object in the pod's namespace. In the namespace of `--namespace` it gets the
-    /// run's label, by which it is found for cleanup.
-    async fn create_object(&self, kind: &ServedKind, mut object: Value) -> Result<(), TargetError> {
-        let is_in_existing_namespace = self.cluster.info.lent.is_some();
-        if is_in_existing_namespace {
-            object["metadata"]["labels"][RUN_LABEL] = self.cluster.run_id.as_str().into();
-        }
-
-        let name = json::text(&object, "/metadata/name").to_owned();
-        if let Err(error) = kind.create_if_absent(&self.namespace, object).await {
-            let namespace = &self.namespace;
-            let action = format!("making {} {name} in namespace {namespace}", kind.resource.kind);
-            return Err(cluster_failure(action, error));
-        }
-        Ok(())
     }
 
     /// Waits until the object of `kind` that has the pod's name passes `check`. Fails early if it

@@ -2,8 +2,9 @@
 //! namespaces of its own.
 //!
 //! `source` provides the cluster, `cluster` holds what all scenarios of a run share, and `scenario`
-//! implements the `Target` trait. `guest` lists what may be applied to a cluster that others use.
-//! `journal` records how to undo each change, so that `repair` can clean up after a killed run.
+//! implements the `Target` trait. `guest` lists what may be applied to a cluster that others use,
+//! and `network` keeps its pods from other servers. `journal` records how to undo each change, so
+//! that `repair` can clean up after a killed run.
 //!
 //! `Given`, `Healing`, `Mended` and `mend_all` are earlier names that stay for compatibility.
 
@@ -17,6 +18,7 @@ mod confinement;
 mod disposable;
 mod error;
 mod existing_namespace;
+mod fence;
 mod guest;
 mod helper_pod;
 mod host_folders;
@@ -25,6 +27,7 @@ mod journal;
 mod kinds;
 mod leftovers;
 mod names;
+mod network;
 mod nodes;
 mod operator;
 mod partitions;
@@ -44,6 +47,7 @@ mod workers;
 
 pub use access::Access;
 pub use cluster::{Cluster, ClusterInfo, Given};
+pub use fence::Network;
 pub use journal::{Healing, Journal, RepairAction};
 pub use repair::{Repaired, repair_all};
 #[doc(hidden)]

@@ -105,6 +105,7 @@ impl Cluster {
         if let Some(workload) = Workload::of(object) {
             self.prepare_operator_containers(workload, &mut manifest).await?;
             self.place_operator_pods(workload, &mut manifest);
+            self.close_for_operator(workload, &mut manifest, namespace).await?;
         }
         kind.create_if_absent(namespace, manifest).await
     }

@@ -4,7 +4,9 @@
 //! acts only on the pod's own network, so nothing is left to repair once the pod is gone.
 
 use super::{
-    error::cluster_failure, helper_pod::POD_START_TIMEOUT, scenario::ClusterScenario,
+    error::cluster_failure,
+    helper_pod::{POD_START_TIMEOUT, PROGRAM},
+    scenario::ClusterScenario,
     source::may_add_ephemeral_containers,
 };
 use futures::future::try_join_all;
@@ -21,8 +23,6 @@ use std::collections::BTreeSet;
 
 /// The name of the ephemeral container.
 const FILTER: &str = "redis-conformance-filter";
-/// The path of this program in the client image.
-const PROGRAM: &str = "/usr/local/bin/redis-conformance";
 /// The end of each reason why links cannot be cut.
 const REMEDY: &str = "use --target kind, or write `a Sentinel is stopped`";
 

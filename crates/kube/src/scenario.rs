@@ -10,6 +10,7 @@
 use super::{
     cluster::Cluster,
     error::{classify_eviction_error, classify_request_error, cluster_failure},
+    fence::{self, MIN_GRACE_SECONDS, Network, NetworkState},
     guest::DeclaredStorage,
     host_folders::HostFolders,
     images::unreachable_image,
@@ -26,11 +27,12 @@ use kube::{
     Api,
     api::{DeleteParams, EvictParams, Patch, PatchParams},
 };
+use redis_conformance_base::assumption::{Assumption, ProposedVerdict};
 use redis_conformance_manifest::{Object, ObjectKey, Place, is_built_in, json};
 use redis_conformance_target::{
-    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
-    Process, Signalled, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
-    status::ContainerStatus,
+    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, ForeignServer, Kill,
+    Link, Loss, OwnAddresses, Process, Signalled, Target, TargetError, Unsupported, capacity,
+    links::CutLinks, schedulable, status::ContainerStatus,
 };
 use serde_json::{Value, json};
 use std::{
@@ -91,6 +93,7 @@ pub(super) struct ClusterScenarioState {
     /// Whether the scenario has asked how much space there is for data, and so may fill its
     /// volumes. If so, they are deleted when it ends, and not left until the cluster is deleted.
     pub(super) fills_volumes: bool,
+    pub(super) network: NetworkState,
     /// Cancelled when the API server loses power, to end the streams that go through it.
     pub(super) power_cut: CancellationToken,
 }
@@ -155,6 +158,12 @@ impl ClusterScenario {
         self.state().namespaces.contains(name).then(|| self.names.namespace(name))
     }
 
+    /// Returns a live object as steps see it: with the names of the manifests, and without what
+    /// closes its network.
+    pub(super) fn to_manifest_view(&self, live: &Value) -> Value {
+        self.names.to_manifest_names(fence::as_written(live.clone()))
+    }
+
     /// Returns the kind of this name. Among custom kinds of the same name, it is the one that the
     /// scenario has applied.
     fn kind_named(&self, name: &str) -> Option<&ServedKind> {
@@ -195,7 +204,7 @@ impl ClusterScenario {
     }
 
     /// Lists the objects of a kind in a namespace on the cluster, except events from before this
-    /// scenario.
+    /// scenario and the objects that close the network.
     async fn list_namespaced(
         &self,
         kind: &ServedKind,
@@ -205,8 +214,9 @@ impl ClusterScenario {
         let old_events = &self.state().earlier_event_uids;
         let current = objects
             .iter()
-            .filter(|object| !old_events.contains(json::text(object, "/metadata/uid")));
-        Ok(current.map(|object| self.names.to_manifest_names(Value::clone(object))).collect())
+            .filter(|object| !old_events.contains(json::text(object, "/metadata/uid")))
+            .filter(|object| !fence::is_own_object(object));
+        Ok(current.map(|object| self.to_manifest_view(object)).collect())
     }
 
     async fn find_limit(&self) -> Result<Option<Unsupported>, TargetError> {
@@ -252,6 +262,21 @@ impl ClusterScenario {
             json::text(owner, "/name").clone_into(&mut name);
         }
         Ok(())
+    }
+
+    /// Whether containers of the pod could reach other servers if it were deleted without a grace
+    /// period. Our own pods have none, and nothing runs on a stopped node.
+    async fn would_outlive_policies(
+        &self,
+        kind: &ServedKind,
+        namespace: &str,
+        name: &str,
+    ) -> Result<bool, TargetError> {
+        let Some(pod) = self.watches.get(kind, namespace, name).await? else { return Ok(false) };
+        let node = json::text(&pod, "/spec/nodeName");
+        let is_node_stopped = !self.pending_repairs(|entry| starts_node(entry, node)).is_empty();
+        let has_grace_period = pod["spec"]["terminationGracePeriodSeconds"] != 0;
+        Ok(self.cluster.network == Network::Closed && has_grace_period && !is_node_stopped)
     }
 
     /// Whether an object belongs to the whole cluster and not to this scenario, as a node does.
@@ -345,6 +370,21 @@ impl Target for ClusterScenario {
         })
     }
 
+    async fn own_addresses(&self) -> Result<Option<OwnAddresses>, TargetError> {
+        self.find_own_addresses().await.map(Some)
+    }
+
+    fn note_foreign_server(&self, server: ForeignServer) {
+        self.state().network.foreign_servers.insert(server);
+    }
+
+    async fn blocked_connections(
+        &self,
+        verdict: ProposedVerdict,
+    ) -> Result<Vec<Assumption>, TargetError> {
+        self.find_blocked_connections(verdict).await
+    }
+
     fn new_node_timeout(&self) -> Duration {
         self.cluster.new_node_timeout()
     }
@@ -379,7 +419,8 @@ impl Target for ClusterScenario {
         }
 
         let object = self.watches.get(kind, &namespace, &name).await?;
-        Ok(object.map(|object| self.names.to_manifest_names(Value::clone(&object))))
+        let visible = object.filter(|object| !fence::is_own_object(object));
+        Ok(visible.map(|object| self.to_manifest_view(&object)))
     }
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
@@ -427,6 +468,9 @@ impl Target for ClusterScenario {
         let mut parameters = DeleteParams::background();
         parameters.grace_period_seconds =
             grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
+        if kills_frozen && self.would_outlive_policies(kind, &namespace, &name).await? {
+            parameters.grace_period_seconds = Some(MIN_GRACE_SECONDS);
+        }
         let response = kind.api(&namespace).delete(&name, &parameters).await;
         let response =
             response.map_err(classify_request_error(key, &Place::default(), &self.names))?;
@@ -439,15 +483,27 @@ impl Target for ClusterScenario {
         // object itself, which is still terminating unless it had no grace period. `Right` is a
         // status about an object that is gone.
         let gone_uid = response.as_ref().either(
-            |object| if is_immediate { object.metadata.uid.clone() } else { None },
+            |object| {
+                if parameters.grace_period_seconds == Some(0) {
+                    object.metadata.uid.clone()
+                } else {
+                    None
+                }
+            },
             |status| status.details.as_ref().map(|details| details.uid.clone()),
         );
         if let Some(uid) = gone_uid {
-            return self.watches.wait_until_gone(kind, &namespace, &name, &uid.into()).await;
+            self.watches.wait_until_gone(kind, &namespace, &name, &uid.into()).await?;
+        } else {
+            // The object is still terminating, so wait for the version that says so.
+            let version = response.left().and_then(|object| object.metadata.resource_version);
+            self.watches.wait_for_version(kind, &namespace, version.as_deref()).await?;
         }
-        // The object is still terminating, so wait for the version that says so.
-        let version = response.left().and_then(|object| object.metadata.resource_version);
-        self.watches.wait_for_version(kind, &namespace, version.as_deref()).await
+
+        if key.kind == "NetworkPolicy" {
+            self.update_own_policies(&key.namespace).await?;
+        }
+        Ok(())
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
@@ -499,7 +555,10 @@ impl Target for ClusterScenario {
             // If the patch has uncordoned a node, this drops the repair that would do so later.
             self.after_cluster_patch(&patched)?;
         }
-        Ok(self.names.to_manifest_names(patched))
+        if key.kind == "NetworkPolicy" {
+            self.update_own_policies(&key.namespace).await?;
+        }
+        Ok(self.to_manifest_view(&patched))
     }
 
     async fn exec(

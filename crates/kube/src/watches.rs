@@ -131,6 +131,16 @@ impl Watches {
         self.wait_for_write(kind, namespace, |cache| cache.version >= version).await
     }
 
+    /// Waits until the cache has an object of this name.
+    pub(super) async fn wait_until_present(
+        &self,
+        kind: &ServedKind,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(), TargetError> {
+        self.wait_for_write(kind, namespace, |cache| cache.objects.contains_key(name)).await
+    }
+
     /// Waits until the object with this `uid` has been deleted or replaced.
     pub(super) async fn wait_until_gone(
         &self,

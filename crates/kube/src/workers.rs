@@ -25,6 +25,23 @@ pub(super) fn tolerations(has_observer: bool) -> Value {
     taints.into_iter().map(|key| json!({ "key": key, "operator": "Exists" })).collect()
 }
 
+/// Puts a pod on the observer node if the cluster has one. It then survives the loss of any other.
+pub(super) fn place_beyond_faults(pod_spec: &mut Value, has_observer: bool) {
+    pod_spec["tolerations"] = tolerations(has_observer);
+    if has_observer {
+        pod_spec["nodeSelector"] = json!({ OBSERVER_LABEL: "true" });
+    }
+}
+
+/// Puts a pod beside the control plane if it can, which no fault stops.
+pub(super) fn place_beside_control_plane(pod_spec: &mut Value) {
+    let has_label = json!({ "key": CONTROL_PLANE, "operator": "Exists" });
+    let preference = json!({ "weight": 100, "preference": { "matchExpressions": [has_label] } });
+    pod_spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
+        json!([preference]);
+    pod_spec["tolerations"] = json!([has_label]);
+}
+
 /// Whether the object is a node that is reserved for the control plane or for clients. Scenarios do
 /// not see such nodes, because they do not concern the workloads under test.
 pub(super) fn is_reserved_node(object: &Value) -> bool {

@@ -9,6 +9,7 @@
 //! `docker` runs the same command again inside one Linux container.
 
 mod accepted;
+mod addresses;
 mod capability;
 #[cfg_attr(
     not(target_os = "linux"),
@@ -34,6 +35,7 @@ pub mod schedulable;
 pub mod status;
 
 pub use accepted::{RefusedObject, apply_accepted, strategy_patch};
+pub use addresses::{ForeignServer, OwnAddresses};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
@@ -46,7 +48,7 @@ pub use obstacle::permanent_obstacle as hopeless;
 pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
 pub use owner::pod_belongs_to;
 use redis_conformance_base::{
-    assumption::{Assumption, AssumptionKind},
+    assumption::{Assumption, AssumptionKind, ProposedVerdict},
     wait::TimedOut,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place};
@@ -495,6 +497,24 @@ pub trait Target: Send + Sync {
     /// only one. The result of the scenario then says nothing about the manifests.
     async fn limit_hit(&self) -> Option<Unsupported> {
         None
+    }
+
+    /// Returns the addresses to which our clients may write. `None` if pods have a network of their
+    /// own, without other servers.
+    async fn own_addresses(&self) -> Result<Option<OwnAddresses>, TargetError> {
+        Ok(None)
+    }
+
+    /// Notes a server outside of [`Self::own_addresses`] that a client was sent to.
+    fn note_foreign_server(&self, _server: ForeignServer) {}
+
+    /// Returns a record for each server outside the run that a pod or a client was kept from. It
+    /// looks at the pods that can affect this verdict, and remembers what earlier calls have seen.
+    async fn blocked_connections(
+        &self,
+        _verdict: ProposedVerdict,
+    ) -> Result<Vec<Assumption>, TargetError> {
+        Ok(Vec::new())
     }
 
     /// Returns how long a pod without a node may have to wait until an autoscaler adds one.

@@ -15,6 +15,7 @@ use super::{
         },
     },
     compare::compare,
+    confinement,
     link::{AgentLink, Records, unexpected_record},
 };
 use redis_conformance_target::{Attached, ContainerRef, Target};
@@ -25,6 +26,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use tokio_util::task::AbortOnDropHandle;
 
 /// The time that a busy machine and a slow stream may add to any of the agent's own limits.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
@@ -42,6 +44,8 @@ pub struct Client {
     /// The cluster on which the agent runs, which translates host names. With `None`, the names are
     /// used as they are.
     target: Option<Arc<dyn Target>>,
+    /// The task that tells the agent to which servers it may write.
+    _confinement: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 impl fmt::Debug for Client {
@@ -181,7 +185,9 @@ impl Client {
     ) -> Result<Self, TrafficError> {
         let attached =
             target.attach(container, &["/usr/local/bin/redis-conformance", "__agent"]).await?;
-        Ok(Self { target: Some(target), ..Self::over(attached).await? })
+        let link = Arc::new(AgentLink::open(attached).await?);
+        let confinement = confinement::start(&link, &target).await?;
+        Ok(Self { link, target: Some(target), _confinement: confinement.map(Arc::new) })
     }
 
     /// Connects to an agent that is already running.
@@ -189,7 +195,11 @@ impl Client {
     /// # Errors
     /// The agent sends no greeting, or uses another protocol version.
     pub async fn over(attached: Attached) -> Result<Self, TrafficError> {
-        Ok(Self { link: Arc::new(AgentLink::open(attached).await?), target: None })
+        Ok(Self {
+            link: Arc::new(AgentLink::open(attached).await?),
+            target: None,
+            _confinement: None,
+        })
     }
 
     /// Whether the agent takes no more requests, because its pod or the connection to it is gone.

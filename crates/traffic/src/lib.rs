@@ -10,6 +10,7 @@ pub mod agent;
 mod client;
 mod compare;
 mod comparison;
+mod confinement;
 mod endpoint;
 mod error;
 mod judge;

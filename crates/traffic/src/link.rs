@@ -28,7 +28,7 @@ use tokio::{
 
 /// How long the agent may take to start, or to accept a request. It usually needs milliseconds, but
 /// seconds on a busy machine.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const AGENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The id of the record with which the agent greets. The ids of requests follow it.
 const GREETING_ID: u64 = 0;
 const READ_BUFFER_BYTES: usize = 64 * 1024;
@@ -110,6 +110,14 @@ impl AgentLink {
     /// Whether the agent's output has ended, so that no more requests can be made.
     pub(super) fn has_ended(&self) -> bool {
         lock(&self.routes).end_reason.is_some()
+    }
+
+    /// Returns the receiver of the records that answer no request. They have the greeting's id.
+    pub(super) fn notices(&self) -> Records {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        lock(&self.routes).channels.insert(GREETING_ID, sender);
+        let description = "listening to the client pod".into();
+        Records { id: GREETING_ID, description, receiver, routes: Arc::clone(&self.routes) }
     }
 
     /// Asks the agent to run an operation, and returns the receiver of its records. `description`

@@ -24,7 +24,7 @@ pub(super) fn yaml_lines(manifest_set: &ManifestSet, roles: &Roles) -> String {
         format!("    # Add what a scenario needs, such as: {}\n", Value::from(others))
     };
     format!(
-        "    # What starts beside Redis. On a cluster it can reach the network.\n{examples}    \
+        "    # What starts beside Redis.\n{examples}    \
          start: {}\n",
         Value::from(started)
     )

@@ -6,7 +6,7 @@ use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use redis_conformance_images::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier};
 use redis_conformance_kube::{
-    Access, Cluster, Journal, source,
+    Access, Cluster, Journal, Network, source,
     source::{ClusterTool, Existing, ManagedCluster, Source},
 };
 use redis_conformance_manifest::Object;
@@ -143,12 +143,13 @@ impl Provider for SharedCluster {
         let source = Arc::clone(&resources.source);
         let journal = Arc::clone(&resources.journal);
         let programs = self.programs.clone();
+        let network = if self.target_args.allow_network { Network::Open } else { Network::Closed };
         // `reach` gets the cluster from its source and connects to it. The cluster is stored before
         // `make_ready` creates anything on it, so that `finish` cleans up even after a failure or
         // an interruption.
         let cluster = resources
             .cluster
-            .get_or_try_init(|| source::reach(source, run_name, programs, journal))
+            .get_or_try_init(|| source::reach(source, run_name, programs, network, journal))
             .await?;
         cluster.make_ready().await
     }

@@ -74,6 +74,13 @@ pub(super) struct TargetArgs {
     #[arg(long, value_name = "NAME", help_heading = headings::TARGET)]
     pub(super) cluster_name: Option<String>,
 
+    /// On a cluster: let pods reach servers outside the run.
+    ///
+    /// They can then change any server that the manifests name. Default: pods reach only each
+    /// other and DNS, and nothing starts on a cluster that cannot enforce that.
+    #[arg(long, help_heading = headings::TARGET)]
+    pub(super) allow_network: bool,
+
     /// Skip no probe delay, back-off or timeout.
     ///
     /// By default, a run skips waits that cannot change the result.
@@ -161,6 +168,9 @@ impl TargetArgs {
                 }
             }
         }
+        if self.reaches_network() {
+            arguments.push("--allow-network".to_owned());
+        }
         if self.real_time {
             arguments.push("--real-time".to_owned());
         }
@@ -171,6 +181,11 @@ impl TargetArgs {
     /// `docker` too, where the same program runs inside a container.
     pub(super) fn is_local(&self) -> bool {
         ["local", "docker"].contains(&self.target.as_str())
+    }
+
+    /// Whether pods reach servers outside the run. Those of a local target never do.
+    pub(super) fn reaches_network(&self) -> bool {
+        self.allow_network && !self.is_local()
     }
 
     /// Whether the command must be started again in a container. It is false inside the container.

@@ -6,7 +6,7 @@
 /// The kind of a namespace.
 pub(super) const NAMESPACE: &str = "Namespace";
 /// The label that holds a namespace's name, for use in selectors.
-pub(super) const METADATA_NAME: &str = "kubernetes.io/metadata.name";
+pub(crate) const METADATA_NAME: &str = "kubernetes.io/metadata.name";
 
 /// The way in which a field holds names.
 #[derive(Clone, Copy, Debug)]

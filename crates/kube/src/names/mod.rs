@@ -13,7 +13,8 @@ mod tests;
 
 use crate::host_folders::written_path;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use fields::{FIELDS, METADATA_NAME, NAMESPACE, NameField, POD};
+pub(super) use fields::METADATA_NAME;
+use fields::{FIELDS, NAMESPACE, NameField, POD};
 use redis_conformance_manifest::{Object, ObjectKey, Place, Workload, json, pointer};
 use serde_json::{Value, json};
 use std::{

@@ -1,14 +1,13 @@
 //! Finds out which Kubernetes features the cluster enforces, by trying them on helper pods.
 //!
 //! An API server accepts a memory limit or a NetworkPolicy even if nothing enforces it. This file
-//! probes memory limits and `runAsUser`; its submodules probe NetworkPolicies and
-//! PodDisruptionBudgets. Each result is cached for the run.
+//! probes memory limits and `runAsUser`; its submodule probes PodDisruptionBudgets, and
+//! `network` NetworkPolicies. Each result is cached for the run.
 //!
 //! A canary is a helper pod on which a feature is tried. It runs this same program with a hidden
 //! subcommand.
 
 mod budgets;
-mod policies;
 
 use super::{
     cluster::{Cluster, EnforcementCheck, ProbeResults},
@@ -40,7 +39,7 @@ const EXIT_KILLED: i32 = 137;
 pub(super) type ProbeVerdict = Result<(), String>;
 
 /// Formats the error of a failed probe with all its causes, so that it can be cached.
-fn failure_message(error: TargetError) -> String {
+pub(super) fn failure_message(error: TargetError) -> String {
     format!("{:#}", anyhow::Error::from(error))
 }
 
@@ -99,13 +98,9 @@ impl Cluster {
         self.probe_results.get_or_try_init(|| self.run_probe_pod()).await.cloned()
     }
 
-    /// Starts a canary and waits until it is ready. `arguments` are its hidden subcommand and the
-    /// arguments of that.
-    async fn start_canary(
-        &self,
-        name: &str,
-        arguments: &[&str],
-    ) -> Result<HelperPod<'_>, TargetError> {
+    /// Returns the manifest of a canary. `arguments` are its hidden subcommand and the arguments of
+    /// that.
+    pub(super) fn canary_manifest(&self, name: &str, arguments: &[&str]) -> Value {
         let container = json!({
             "name": "canary",
             "image": self.info.client_image,
@@ -113,12 +108,21 @@ impl Cluster {
             "args": arguments,
             "resources": {
                 "requests": { "cpu": "10m", "memory": "32Mi" },
-                "limits": { "cpu": "500m", "memory": "64Mi" },
+                "limits": { "cpu": "200m", "memory": "64Mi" },
             },
         });
+        restricted_pod(name, NOBODY_UID, container)
+    }
+
+    /// Starts a canary and waits until it is ready.
+    async fn start_canary(
+        &self,
+        name: &str,
+        arguments: &[&str],
+    ) -> Result<HelperPod<'_>, TargetError> {
         let namespace = self.ensure_run_namespace().await?;
-        let pod = HelperPod::create(self, &namespace, restricted_pod(name, NOBODY_UID, container))
-            .await?;
+        let pod =
+            HelperPod::create(self, &namespace, self.canary_manifest(name, arguments)).await?;
 
         let readiness = pod
             .wait_until(POD_START_TIMEOUT, &format!("pod {name} to run"), poll_canary_ready)

@@ -27,8 +27,8 @@ pub struct RunApplications {
     /// Each is `NAME`, `KIND/NAME` or `NAMESPACE/NAME`. An empty list stands for all applications
     /// that use Redis.
     pub names: Vec<String>,
-    /// Whether only the named applications may start. This is set on a cluster, where an
-    /// application's pods can reach the network.
+    /// Whether only the named applications may start. This is set where an application's pods can
+    /// reach the network.
     pub only_named: bool,
 }
 

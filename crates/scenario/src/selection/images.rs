@@ -50,6 +50,7 @@ impl Selection {
             trust,
             target_arguments: Vec::new(),
             is_local: true,
+            reaches_network: false,
             jobs: None,
             evidence: PathBuf::new(),
             old_manifests: None,

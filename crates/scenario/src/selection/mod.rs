@@ -64,6 +64,8 @@ pub struct Selection {
     pub target_arguments: Vec<String>,
     /// Whether the target is the local one, which several runs can use at the same time.
     pub is_local: bool,
+    /// Whether pods reach servers outside the run, as `--allow-network` lets them.
+    pub reaches_network: bool,
     /// The value of `--jobs`.
     pub jobs: Option<u16>,
     /// `--evidence`: the folder in which the run stores its records.
@@ -173,9 +175,8 @@ impl Selection {
 
     /// Returns the request of `--run-applications`, or `None` without that flag.
     pub(crate) fn run_applications(&self) -> Option<RunApplications> {
-        // On any target but the local one, pods can reach the network. There, only the workloads
-        // that the user has named may start.
-        let only_named = !self.is_local;
+        // Where pods reach the network, only the workloads that the user has named may start.
+        let only_named = self.reaches_network;
         self.applications.clone().map(|names| RunApplications { names, only_named })
     }
 
@@ -244,17 +245,15 @@ impl Selection {
         arguments
     }
 
-    /// Refuses `--run-applications` without a list of workloads, unless the target is the local
-    /// one. Elsewhere pods can reach the network, so an application that the user did not name
-    /// could contact its real services.
+    /// Refuses `--run-applications` without a list of workloads if pods reach the network. An
+    /// application that the user did not name could contact its real services.
     pub fn check_applications(&self) -> Result<(), CommandError> {
         let runs_all_applications = self.applications.as_ref().is_some_and(Vec::is_empty);
-        if self.is_local || !runs_all_applications {
+        if !self.reaches_network || !runs_all_applications {
             return Ok(());
         }
 
-        let risk =
-            "pods of this target can reach the network, and so the real services of an application";
+        let risk = "with --allow-network, pods reach the real services of an application";
         Err(CommandError::usage(format!(
             "{risk}; name the workloads that may start: --run-applications=worker,database"
         )))

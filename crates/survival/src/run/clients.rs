@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{Result, SurvivalError, deadline::WaitProgress, deployment::POLL_TIMEOUTS};
 use futures::future::try_join_all;
+use redis_conformance_base::assumption::ProposedVerdict;
 use redis_conformance_observation::{
     observation::{WriteOutcome, WriteStreak},
     outage::SLOW_WRITE_MS,
@@ -59,6 +60,8 @@ impl SurvivalRun {
                 return Ok(());
             }
             self.observation.borrow_mut().before.problems.extend(problems);
+            // Where a proxy tries to connect can be seen only while clients use it.
+            self.target().blocked_connections(ProposedVerdict::Failure).await?;
         }
         Err(SurvivalError::Undecided(format!(
             "clients cannot write before the event: {}",

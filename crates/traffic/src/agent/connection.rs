@@ -6,7 +6,7 @@
 //! This is part of the agent.
 
 use super::{
-    resp,
+    confinement, resp,
     stream::Transport,
     wire::{Limits, RedisAddress, Value},
 };
@@ -23,7 +23,7 @@ pub(super) const UNRESOLVED: &str = "its name is not found";
 /// Part of the error when a connection is neither accepted nor refused in time.
 const CONNECT_TIMED_OUT: &str = "no connection within";
 /// The start of every error for a connection to Redis that did not open.
-const CANNOT_CONNECT: &str = "cannot connect to";
+pub(super) const CANNOT_CONNECT: &str = "cannot connect to";
 
 /// Whether the error says that a command or an HTTP request failed before it was sent.
 pub fn was_not_sent(reason: &str) -> bool {
@@ -134,7 +134,9 @@ impl RedisConnection {
 
         for (command, reply) in commands.iter().zip(replies) {
             match (command[0], reply) {
-                ("INFO", Value::Bytes(info)) => self.run_id = parse_run_id(&info.text()),
+                ("INFO", Value::Bytes(info)) => {
+                    self.run_id = info_field(&info.text(), "run_id").map(str::to_owned);
+                }
                 // A user who may not run INFO can still write.
                 ("INFO", reply) if is_unavailable(&reply) => {}
                 // Redis refused the handshake, for example with `WRONGPASS`. `NotSent` refers to
@@ -312,7 +314,7 @@ async fn open_stream(
 ) -> Result<(Transport, SocketAddr), String> {
     let deadline = Instant::now() + timeout;
 
-    let socket = match timeout_at(deadline, connect_tcp(address)).await {
+    let socket = match timeout_at(deadline, connect_tcp(&address.host, address.port)).await {
         Ok(connected) => connected?,
         Err(_) => return Err(format!("{CONNECT_TIMED_OUT} {timeout:?}")),
     };
@@ -330,14 +332,16 @@ async fn open_stream(
 }
 
 /// Looks the host up with the pod's resolver and opens a TCP connection.
-async fn connect_tcp(address: &RedisAddress) -> Result<TcpStream, String> {
-    let candidates: Vec<SocketAddr> = lookup_host((address.host.as_str(), address.port))
+async fn connect_tcp(host: &str, port: u16) -> Result<TcpStream, String> {
+    let candidates: Vec<SocketAddr> = lookup_host((host, port))
         .await
         .map_err(|error| format!("{UNRESOLVED}: {error}"))?
         .collect();
+    confinement::report_unknown(host, &candidates).await;
     TcpStream::connect(candidates.as_slice()).await.map_err(|error| error.to_string())
 }
 
-fn parse_run_id(info: &str) -> Option<String> {
-    info.lines().find_map(|line| line.strip_prefix("run_id:")).map(|id| id.trim().to_owned())
+/// Returns the value of a field in a reply to `INFO`.
+pub(super) fn info_field<'i>(info: &'i str, name: &str) -> Option<&'i str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }

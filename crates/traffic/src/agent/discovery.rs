@@ -7,6 +7,7 @@
 
 use super::{
     connection::{ExchangeError, RedisConnection, UNRESOLVED, is_unavailable},
+    identity::open_identified,
     wire::{Limits, MasterRoute, RedisAddress, Value},
 };
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -35,11 +36,11 @@ pub(super) async fn connect(
     limits: Limits,
 ) -> Result<RedisConnection, ExchangeError> {
     match &address.route {
-        None => RedisConnection::open(address, limits).await,
+        None => open_identified(address, limits).await,
         Some(MasterRoute::Sentinels { master, at: sentinels, login }) => {
             let (host, port) = find_master(master, sentinels, login, limits).await?;
             let master_address = announced_address(address, &host, port);
-            let mut connection = RedisConnection::open(&master_address, limits).await?;
+            let mut connection = open_identified(&master_address, limits).await?;
             ensure_master(&mut connection).await?;
             Ok(connection)
         }
@@ -179,7 +180,7 @@ async fn ask_sentinel(
     master_name: &str,
     limits: Limits,
 ) -> Result<(String, u16), String> {
-    let mut connection = RedisConnection::open(sentinel, limits).await?;
+    let mut connection = open_identified(sentinel, limits).await?;
     let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", master_name]).await?;
     parse_host_and_port(&reply).ok_or_else(|| reply.to_json().to_string())
 }
@@ -223,7 +224,7 @@ async fn follow_redirects(
     limits: Limits,
 ) -> Result<RedisConnection, String> {
     for _ in 0..=MAX_REDIRECTS {
-        let mut connection = RedisConnection::open(&node, limits).await?;
+        let mut connection = open_identified(&node, limits).await?;
         let Value::Error(error) = connection.command(&["GET", key]).await? else {
             return Ok(connection);
         };

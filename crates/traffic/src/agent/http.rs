@@ -3,7 +3,10 @@
 //! Each request has its own connection. TLS and redirects are not supported. This is part of the
 //! agent.
 
-use super::wire::{Bytes, HttpCall, RecordBody};
+use super::{
+    confinement,
+    wire::{Bytes, HttpCall, RecordBody},
+};
 use anyhow::{Context as _, anyhow, ensure};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, Response, Uri, body::Incoming, client::conn::http1, header};
@@ -11,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use std::time::Duration;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
+    net::{TcpStream, lookup_host},
     time::timeout,
 };
 
@@ -38,10 +41,16 @@ pub(super) async fn call(call: HttpCall) -> RecordBody {
 async fn connect_and_exchange(call: &HttpCall) -> anyhow::Result<RecordBody> {
     let (address, request) = build_request(call)?;
 
-    let connecting = async { anyhow::Ok(TcpStream::connect(address).await?) };
-    let stream = within(call.limits.connect_timeout(), CONNECTED, connecting).await?;
+    let stream = within(call.limits.connect_timeout(), CONNECTED, connect(&address)).await?;
+    confinement::require_own_address(stream.peer_addr()?).await.map_err(anyhow::Error::msg)?;
 
     within(call.limits.reply_timeout(), "answered", exchange(stream, request)).await
+}
+
+async fn connect(address: &str) -> anyhow::Result<TcpStream> {
+    let candidates: Vec<_> = lookup_host(address).await?.collect();
+    confinement::report_unknown(address, &candidates).await;
+    Ok(TcpStream::connect(candidates.as_slice()).await?)
 }
 
 /// Returns the server's `host:port` and the request to send there.

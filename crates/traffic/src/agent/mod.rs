@@ -9,11 +9,13 @@
 //! a small static program of its own.
 
 mod ask;
+mod confinement;
 mod connection;
 mod discovery;
 pub mod fill;
 mod hold;
 mod http;
+mod identity;
 mod observe;
 mod output;
 mod pipeline;
@@ -163,6 +165,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
     }
 
     tasks.shutdown().await;
+    confinement::release();
 }
 
 /// The state that all requests share.
@@ -215,6 +218,7 @@ async fn run_request(
         Op::Observe { servers, every_ms, limits } => {
             observe::run(servers, every_ms, limits, sink, state.clock, stopped).await?;
         }
+        Op::Confine(own) => confinement::confine(own, sink.for_notices()),
         Op::Http(call) => sink.send(http::call(call).await).await?,
         Op::Relay { address, limits } => {
             state.relays.run(request.id, address, limits, sink, stopped).await?;

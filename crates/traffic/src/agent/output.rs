@@ -51,6 +51,11 @@ impl RecordSink {
         Self { id, records: self.records.clone() }
     }
 
+    /// Returns a sink for records that answer no request.
+    pub(super) fn for_notices(&self) -> Self {
+        self.for_request(0)
+    }
+
     /// Waits until the output thread has ended.
     pub(super) async fn closed(&self) {
         self.records.closed().await;

@@ -5,6 +5,7 @@
 //! itself.
 
 use super::{
+    confinement,
     connection::{ExchangeError, RedisConnection},
     discovery::connect,
     output::{OutputClosed, RecordSink},
@@ -101,5 +102,7 @@ async fn connect_without_handshake(
     // Without a password, on database 0 and with INFO disabled, the handshake has no commands.
     let info_disabled = BTreeMap::from([("INFO".to_owned(), String::new())]);
     let bare_address = RedisAddress { password: None, db: 0, renamed: info_disabled, ..address };
-    RedisConnection::open(&bare_address, limits).await
+    let connection = RedisConnection::open(&bare_address, limits).await?;
+    confinement::require_own_address(connection.peer).await.map_err(ExchangeError::NotSent)?;
+    Ok(connection)
 }

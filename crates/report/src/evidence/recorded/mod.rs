@@ -12,11 +12,14 @@
 
 use super::Evidence;
 use async_trait::async_trait;
-use redis_conformance_base::redact::Redactor;
+use redis_conformance_base::{
+    assumption::{Assumption, ProposedVerdict},
+    redact::Redactor,
+};
 use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_target::{
-    Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss,
-    Manner, Order, Process, Target, TargetError, Volume,
+    Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, ForeignServer,
+    Kill, Link, Loss, Manner, Order, OwnAddresses, Process, Target, TargetError, Volume,
 };
 use serde_json::{Value, json};
 use std::{
@@ -541,6 +544,21 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     fn has_late_policies(&self) -> bool {
         self.inner.has_late_policies()
+    }
+
+    async fn own_addresses(&self) -> Result<Option<OwnAddresses>, TargetError> {
+        self.inner.own_addresses().await
+    }
+
+    fn note_foreign_server(&self, server: ForeignServer) {
+        self.inner.note_foreign_server(server);
+    }
+
+    async fn blocked_connections(
+        &self,
+        verdict: ProposedVerdict,
+    ) -> Result<Vec<Assumption>, TargetError> {
+        self.inner.blocked_connections(verdict).await
     }
 
     async fn limit_hit(&self) -> Option<redis_conformance_target::Unsupported> {

@@ -173,6 +173,30 @@ pub(crate) fn can_explain_failed_start(stage: &ScenarioStage) -> bool {
     .is_err()
 }
 
+/// Whether Redis may have failed to start because the run kept a pod from another server.
+pub(crate) async fn is_start_blocked(stage: &ScenarioStage) -> StepResult<bool> {
+    let record = find_blocked_connection(stage, ProposedVerdict::Failure, &[VerdictTopic::Start]);
+    Ok(record.await?.is_some())
+}
+
+/// Returns the record of a connection that the run has blocked, if it takes the verdict back.
+pub(crate) async fn blocked_connection(
+    stage: &ScenarioStage,
+    verdict: ProposedVerdict,
+) -> StepResult<Option<Assumption>> {
+    find_blocked_connection(stage, verdict, &topics_of_steps(stage)).await
+}
+
+async fn find_blocked_connection(
+    stage: &ScenarioStage,
+    verdict: ProposedVerdict,
+    topics: &[VerdictTopic],
+) -> StepResult<Option<Assumption>> {
+    let Some(target) = &stage.unrecorded_target else { return Ok(None) };
+    let records = target.blocked_connections(verdict).await?;
+    Ok(check_against_assumptions(verdict, topics, &records).err().cloned())
+}
+
 /// Returns the topics that the steps have marked, and those that follow from their faults.
 fn topics_of_steps(stage: &ScenarioStage) -> Vec<VerdictTopic> {
     let case = &stage.case;

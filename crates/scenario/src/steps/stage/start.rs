@@ -142,6 +142,7 @@ impl ScenarioStage {
         if self.case.mutant.is_some()
             || assumed::can_explain_failed_start(self)
             || self.limit_hit().await.is_some()
+            || assumed::is_start_blocked(self).await?
         {
             return Ok(());
         }

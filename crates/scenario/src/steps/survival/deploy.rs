@@ -136,10 +136,13 @@ fn shares_first_start(case: &Case) -> bool {
 /// Returns the result of the first event's deployment, for the other events to adopt.
 async fn first_start_outcome(world: &World, deploy_result: &StepResult) -> FirstStart {
     // The result may still change after this step if a difference from production can explain the
-    // failure, if the API server refused an object, or if a limit of this machine was hit.
-    let is_final = !assumed::can_explain_failed_start(&world.stage)
+    // failure, if the API server refused an object, if a limit of this machine was hit, or if the
+    // run has blocked a connection.
+    let is_final = deploy_result.is_err()
+        && !assumed::can_explain_failed_start(&world.stage)
         && world.stage.refused_objects.is_empty()
-        && world.stage.limit_hit().await.is_none();
+        && world.stage.limit_hit().await.is_none()
+        && matches!(assumed::is_start_blocked(&world.stage).await, Ok(false));
     match (deploy_result, &world.engine.event_row) {
         (Err(failure), Some(row)) if failure.is_violation() && is_final => FirstStart::Failed(
             Box::new(row.clone()),

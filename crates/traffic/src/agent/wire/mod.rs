@@ -14,13 +14,14 @@ mod reply;
 mod write;
 
 pub use question::{CommandOutcome, CommandRequest, ReplyTree, SessionMode};
+use redis_conformance_target::{ForeignServer, OwnAddresses};
 pub use reply::{Answer, Bytes, Content, Value};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The protocol version. The agent and the driver must have the same one.
-pub(crate) const PROTOCOL_VERSION: u32 = 7;
+pub(crate) const PROTOCOL_VERSION: u32 = 8;
 
 /// One line that the driver sends to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -65,6 +66,8 @@ pub(crate) enum Op {
     /// Sends bytes on the connection that the request `relay` opened. Empty `bytes` close the
     /// sending direction. Answered by `done`.
     Send { relay: u64, bytes: Bytes },
+    /// Limits all later connections to the servers of the run. Answered by `done`.
+    Confine(OwnAddresses),
 }
 
 /// One line that the agent sends to the driver.
@@ -110,6 +113,8 @@ pub(crate) enum RecordBody {
     Relaying { peer: SocketAddr },
     /// The server sent these bytes on the connection of a relay.
     Received { bytes: Bytes },
+    /// The agent was sent to a server that may not belong to the run. This answers no request.
+    Foreign(ForeignServer),
     /// The request failed. `done` follows.
     Failed { reason: String },
     /// The last record for this id.

@@ -1,0 +1,76 @@
+//! Collects the addresses that belong to a scenario.
+
+use crate::{fence::Network, scenario::ClusterScenario};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, json, selector,
+};
+use redis_conformance_target::{OwnAddresses, TargetError, pod_belongs_to};
+use serde_json::Value;
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+
+impl ClusterScenario {
+    /// Notes which of the objects run a Redis, a Sentinel or a proxy for them.
+    pub(super) fn note_roles(&self, objects: &[Object]) {
+        let set = ManifestSet { objects: objects.to_vec(), remarks: Vec::new() };
+        let roles = Roles::of(&set);
+        let proxies = roles.proxies(&ObjectIndex::new(&set));
+
+        let network = &mut self.state().network;
+        network.servers.extend(roles.servers().map(|server| server.id.workload.clone()));
+        network.proxies.extend(proxies.into_iter().map(|proxy| proxy.id.workload));
+    }
+
+    /// Returns the scenario's objects of a kind, as they are on the cluster.
+    pub(super) async fn live_objects(&self, kind: &str) -> Result<Vec<Arc<Value>>, TargetError> {
+        let namespaces = self.state().namespaces.clone();
+        let mut objects = Vec::new();
+        for namespace in &namespaces {
+            let on_cluster = self.names.namespace(namespace);
+            objects.extend(self.watches.list(self.cluster.kind(kind)?, &on_cluster).await?);
+        }
+        Ok(objects)
+    }
+
+    /// Whether one of these workloads has created the live pod.
+    pub(super) fn is_pod_of(&self, workloads: &BTreeSet<ObjectKey>, pod: &Value) -> bool {
+        workloads.iter().any(|workload| {
+            let namespace = self.names.namespace(&workload.namespace);
+            pod_belongs_to(pod, &ObjectKey { namespace, ..workload.clone() })
+        })
+    }
+
+    pub(crate) async fn find_own_addresses(&self) -> Result<OwnAddresses, TargetError> {
+        let pods = self.live_objects("Pod").await?;
+        let mut services = self.live_objects("Service").await?;
+        // The endpoints of a Service without a selector may be anywhere.
+        services.retain(|service| !json::map(service, "/spec/selector").is_empty());
+
+        let all = {
+            let known = &mut self.state().network.addresses;
+            known.extend(pods.iter().chain(&services).flat_map(|object| addresses_of(object)));
+            known.clone()
+        };
+        if self.cluster.network == Network::Closed {
+            return Ok(OwnAddresses { identified: all.clone(), all });
+        }
+
+        let workloads = self.state().network.servers.clone();
+        let (servers, others): (Vec<_>, Vec<_>) =
+            pods.into_iter().partition(|pod| self.is_pod_of(&workloads, pod));
+        services.retain(|service| !others.iter().any(|pod| selects(service, pod)));
+        let identified = servers.iter().chain(&services).flat_map(|object| addresses_of(object));
+        Ok(OwnAddresses { identified: identified.collect(), all })
+    }
+}
+
+fn selects(service: &Value, pod: &Value) -> bool {
+    service["metadata"]["namespace"] == pod["metadata"]["namespace"]
+        && selector::selects(&service["spec"]["selector"], json::labels(pod))
+}
+
+/// Returns the addresses of a pod or a Service.
+fn addresses_of(object: &Value) -> impl Iterator<Item = IpAddr> {
+    let of_pod = json::list(object, "/status/podIPs").iter().map(|entry| &entry["ip"]);
+    let addresses = of_pod.chain(json::list(object, "/spec/clusterIPs"));
+    addresses.filter_map(|address| address.as_str()?.parse().ok())
+}
