@@ -28,6 +28,7 @@ mod own_systems;
 mod problems;
 mod procedures;
 mod races;
+mod scratch;
 mod secrets;
 mod services;
 mod sets;
