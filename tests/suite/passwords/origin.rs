@@ -178,6 +178,7 @@ fn helm_values_are_hidden_where_the_templates_put_them(#[case] command: &str) {
     let template = format!(
         "{DEPLOYMENT}        env:
         - {{name: CODE, value: {{{{ quote .Values.pin }}}} }}
+        - {{name: TENANT, value: shop-{{{{ .Values.pin }}}} }}
         - {{name: OWNER, value: {{{{ .Values.account }}}} }}
         - {{name: LICENCE, value: {{{{ .Files.Get \"local.txt\" | quote }}}} }}
         - {{name: APP_DEBUG, value: {{{{ quote .Values.debug }}}} }}
@@ -195,6 +196,7 @@ fn helm_values_are_hidden_where_the_templates_put_them(#[case] command: &str) {
         &shop.manifests(),
         &[
             "CODE value: [redacted]",
+            "TENANT value: shop-[redacted]",
             "DEBUG value: [redacted]",
             "CACHING value: true",
             "name: redis",

@@ -639,8 +639,8 @@ impl FixSearch<'_> {
         Ok(FixTrial { is_partial: events.is_some(), ..trial })
     }
 
-    /// Tests the upgrade from `old_objects` to the manifests after a change, with data in Redis. The
-    /// old manifests are rendered already, with their own values.
+    /// Tests the upgrade from `old_objects` to the manifests after a change, with data in Redis.
+    /// The old manifests are rendered already, with their own values.
     async fn roll_out(
         &self,
         target: &FixTarget,

@@ -42,7 +42,7 @@ impl IgnoreMatcher {
         false
     }
 
-    /// Whether a canonical path is excluded by a `.gitignore` that does not exclude all of `folder`.
+    /// Whether a canonical path is excluded by a `.gitignore` that does not exclude `folder`.
     fn ignores_apart_from(&mut self, folder: &Path, path: &Path, root: &BaseFolder) -> bool {
         let mut ignore_files = gitignores(path, root);
         ignore_files.retain(|file| !self.ignores(std::slice::from_ref(file), folder, root));

@@ -544,7 +544,7 @@ impl Subject {
     }
 
     /// Registers the secrets in the system's Helm values, custom features and variants with the
-    /// redactor, and the private values of its manifests. It includes only what is already rendered.
+    /// redactor, and the private values of its manifests. It includes only what is rendered.
     pub fn register_secrets(&self, redactor: &Redactor) {
         self.options.charts.register_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {

@@ -265,8 +265,8 @@ impl VariableFiller<'_> {
         merge(&[], &mut service[USAGES_KEY]["environment"], records.into());
     }
 
-    /// Returns the value of a variable for the entry with this key. `None` if it is unset or exceeds
-    /// the guard's size limit.
+    /// Returns the value of a variable for the entry with this key. `None` if it is unset or
+    /// exceeds the guard's size limit.
     fn value_for(&self, key: &str, variable: &str) -> Option<&String> {
         let value = lookup(&self.variables, variable)?;
         self.guard.spend(Cost::Text, value.len()).ok()?;

@@ -4,7 +4,10 @@
 use super::{source_map::ComposeFile, variables::Interpolated};
 use crate::{
     ManifestError, ManifestSet, Untested,
-    render::{ignore::ignored_files, private::fields::argument_values},
+    render::{
+        ignore::ignored_files,
+        private::{fields::argument_values, word_spans},
+    },
 };
 use redis_conformance_base::{
     redact::{PrivateValue, Redactor},
@@ -113,7 +116,8 @@ impl ValueOrigins {
                 origins.into_iter().rfind(|origin| origin.file().is_none_or(is_ignored));
             let Some(origin) = private_origin else { continue };
             // Where the repository itself has the same word, it means something else.
-            let is_public = public_texts.iter().any(|text| has_word(text, value.value()));
+            let is_public =
+                public_texts.iter().any(|text| word_spans(text, value.value()).next().is_some());
             private_uses.push((if is_public { value.only_where_used() } else { value }, origin));
         }
         PrivateUses(private_uses)
@@ -182,11 +186,4 @@ impl ValueOrigin {
             Self::File(file) => Some(file),
         }
     }
-}
-
-fn has_word(text: &str, word: &str) -> bool {
-    text.match_indices(word).any(|(start, _)| {
-        !text[..start].ends_with(char::is_alphanumeric)
-            && !text[start + word.len()..].starts_with(char::is_alphanumeric)
-    })
 }

@@ -37,8 +37,8 @@ pub(super) fn interpolate(
     Ok(output)
 }
 
-/// Calls `visit` for every string in a value, at any depth. It also gets the word before the string:
-/// its key, or the previous item of its list. `name` is that word for the value itself.
+/// Calls `visit` for every string in a value, at any depth. It also gets the word before the
+/// string: its key, or the previous item of its list. `name` is that word for the value itself.
 pub(super) fn strings_mut(name: &str, value: &mut Value, visit: &mut dyn FnMut(&str, &mut String)) {
     match value {
         Value::String(text) => visit(name, text),

@@ -20,6 +20,7 @@ use redis_conformance_base::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
+    ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -127,7 +128,7 @@ pub fn register_script_inputs(redactor: &Redactor, script: &str, repository: &Pa
         script.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').collect();
     for (name, value) in env::vars_os() {
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
-        // The script may start a program that prints any variable. Most hold a word such as `Linux`.
+        // A program of the script may print any variable. Most hold a word such as `Linux`.
         let private = PrivateValue::named(name, value);
         let is_searched = names.contains(name) || looks_random(value);
         redactor.learn_private_values([if is_searched {
@@ -209,6 +210,12 @@ fn copies(private: &[(String, String)], objects: &[Object]) -> Vec<PrivateValue>
 
     let mut copies = Vec::new();
     for NamedValue { name, value, .. } in objects.iter().flat_map(data_of) {
+        for part in names_by_value.keys().filter(|part| is_found_in_texts(part)) {
+            let spans = word_spans(&value, part);
+            copies
+                .extend(spans.map(|at| PrivateValue::within(&name, &value, at).only_where_used()));
+        }
+
         let words = fields::argument_values(&name, value.split_whitespace());
         let words = words.into_iter().map(|(name, word)| (name.to_owned(), word.to_owned()));
         let whole = (name.clone(), value.trim().to_owned());
@@ -220,6 +227,20 @@ fn copies(private: &[(String, String)], objects: &[Object]) -> Vec<PrivateValue>
         }
     }
     copies
+}
+
+/// Whether a value counts as copied even where it is only a part of a text, as in `shop-4711`.
+fn is_found_in_texts(value: &str) -> bool {
+    const SHORTEST: usize = 4;
+    value.len() >= SHORTEST && !is_common_value(value)
+}
+
+/// Returns where a text has a word, with no letter or digit next to it.
+pub(super) fn word_spans(text: &str, word: &str) -> impl Iterator<Item = Range<usize>> {
+    text.match_indices(word).map(|(start, word)| start..start + word.len()).filter(|span| {
+        !text[..span.start].ends_with(char::is_alphanumeric)
+            && !text[span.end..].starts_with(char::is_alphanumeric)
+    })
 }
 
 /// Whether one name ends with the other, as `APP_DEBUG_MODE` does with `debugMode`.
