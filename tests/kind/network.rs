@@ -209,7 +209,7 @@ pub(crate) fn nothing_gets_out(cluster: &Cluster) {
     let mut command = cluster.run(&["shop"]);
     command.current_dir(folder);
 
-    assert_ends(command.output(), 0, &["the one guarantee holds"]);
+    assert_ends(command.output(), 0, &["the one guarantee holds", "at the forced deletion"]);
     assert_eq!(Vec::from_iter(arrivals.try_iter()), [""; 0]);
     staging.assert_never_reached();
 

@@ -15,7 +15,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, lookup_host},
 };
 
 /// The greeter's port. It is unprivileged, so any user can bind it.
@@ -66,8 +66,9 @@ async fn listen(port: u16) -> io::Result<TcpListener> {
 }
 
 /// Runs the hold: waits until the greeter answers on its allowed port alone. With a `limit`, it
-/// gives up once both ports have answered for that long.
-pub(super) fn run_hold(greeter: IpAddr, limit: Option<Duration>) -> ExitCode {
+/// gives up once both ports have answered for that long. With a `name`, it then waits until that
+/// resolves.
+pub(super) fn run_hold(greeter: IpAddr, limit: Option<Duration>, name: Option<&str>) -> ExitCode {
     let allowed = SocketAddr::new(greeter, GREETER_PORT);
     let forbidden = SocketAddr::new(greeter, FORBIDDEN_PORT);
 
@@ -90,6 +91,12 @@ pub(super) fn run_hold(greeter: IpAddr, limit: Option<Duration>) -> ExitCode {
             }
             closed_in_a_row = 0;
             pause(ANSWER_MARGIN).await;
+        }
+
+        while let Some(name) = name
+            && lookup_host((name, 0)).await.is_err()
+        {
+            pause(RETRY_INTERVAL).await;
         }
         Ok(ExitCode::SUCCESS)
     })

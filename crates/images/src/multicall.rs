@@ -18,7 +18,7 @@ pub const GLUTTON: &str = "__glutton";
 /// The hidden command of a TCP server that sends a greeting to every client.
 pub const GREETER: &str = "__greeter";
 /// The hidden command that waits until its pod's network is closed. The next arguments are the
-/// address of a greeter and, optionally, the seconds after which it gives up.
+/// address of a greeter and, optionally, the seconds after which it gives up and a name to resolve.
 pub const HOLD_COMMAND: &str = "__hold";
 /// The hidden command of an init container that waits until it can connect to the host and port in
 /// the next two arguments.
@@ -72,7 +72,7 @@ fn run_hidden_command(arguments: &[OsString]) -> Option<ExitCode> {
                 Some(seconds) => Some(Duration::from_secs(seconds.to_str()?.parse().ok()?)),
                 None => None,
             };
-            Some(canary::run_hold(greeter, limit))
+            Some(canary::run_hold(greeter, limit, arguments.get(3).and_then(|name| name.to_str())))
         }
         ADMISSION_COMMAND => {
             let host = arguments.get(1)?.to_str()?;

@@ -358,11 +358,15 @@ impl Cluster {
     /// Returns the namespace for objects that serve the whole run, such as probe pods, and creates
     /// it if necessary. With `--namespace`, it returns that namespace.
     pub(super) async fn ensure_run_namespace(&self) -> Result<String, TargetError> {
+        self.ensure_namespace(self.run_namespace_name()).await
+    }
+
+    /// Creates a namespace of the run, and returns its name. With `--namespace`, it returns that one.
+    pub(super) async fn ensure_namespace(&self, name: String) -> Result<String, TargetError> {
         if let Some(namespace) = &self.info.lent {
             return Ok(namespace.clone());
         }
 
-        let name = self.run_namespace_name();
         let manifest = json!({
             "apiVersion": "v1",
             "kind": "Namespace",

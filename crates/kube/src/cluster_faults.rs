@@ -125,6 +125,7 @@ impl ClusterScenario {
         let in_start_order = self.nodes()?.sort_by_address(nodes).await?;
         self.record_repair(RepairAction::StartNodes { nodes: in_start_order.clone() })?;
 
+        self.note_node_loss();
         let names: Vec<&str> = in_start_order.iter().map(String::as_str).collect();
         self.nodes()?.power_off(&names, &self.cluster.journal).await
     }

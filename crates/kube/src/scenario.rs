@@ -10,7 +10,7 @@
 use super::{
     cluster::Cluster,
     error::{classify_eviction_error, classify_request_error, cluster_failure},
-    fence::{self, MIN_GRACE_SECONDS, Network, NetworkState},
+    fence::{self, NetworkState},
     guest::DeclaredStorage,
     host_folders::HostFolders,
     images::unreachable_image,
@@ -264,21 +264,6 @@ impl ClusterScenario {
         Ok(())
     }
 
-    /// Whether containers of the pod could reach other servers if it were deleted without a grace
-    /// period. Our own pods have none, and nothing runs on a stopped node.
-    async fn would_outlive_policies(
-        &self,
-        kind: &ServedKind,
-        namespace: &str,
-        name: &str,
-    ) -> Result<bool, TargetError> {
-        let Some(pod) = self.watches.get(kind, namespace, name).await? else { return Ok(false) };
-        let node = json::text(&pod, "/spec/nodeName");
-        let is_node_stopped = !self.pending_repairs(|entry| starts_node(entry, node)).is_empty();
-        let has_grace_period = pod["spec"]["terminationGracePeriodSeconds"] != 0;
-        Ok(self.cluster.network == Network::Closed && has_grace_period && !is_node_stopped)
-    }
-
     /// Whether an object belongs to the whole cluster and not to this scenario, as a node does.
     /// `cluster_name` is the object's name on the cluster.
     fn belongs_to_cluster(&self, kind: &ServedKind, key: &ObjectKey, cluster_name: &str) -> bool {
@@ -378,11 +363,11 @@ impl Target for ClusterScenario {
         self.state().network.foreign_servers.insert(server);
     }
 
-    async fn blocked_connections(
+    async fn network_assumptions(
         &self,
         verdict: ProposedVerdict,
     ) -> Result<Vec<Assumption>, TargetError> {
-        self.find_blocked_connections(verdict).await
+        self.find_network_assumptions(verdict).await
     }
 
     fn new_node_timeout(&self) -> Duration {
@@ -468,8 +453,12 @@ impl Target for ClusterScenario {
         let mut parameters = DeleteParams::background();
         parameters.grace_period_seconds =
             grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
-        if kills_frozen && self.would_outlive_policies(kind, &namespace, &name).await? {
-            parameters.grace_period_seconds = Some(MIN_GRACE_SECONDS);
+        if kills_frozen && let Some(pod) = self.watches.get(kind, &namespace, &name).await? {
+            let node = json::text(&pod, "/spec/nodeName");
+            let is_node_stopped =
+                !self.pending_repairs(|entry| starts_node(entry, node)).is_empty();
+            parameters.grace_period_seconds =
+                Some(self.forced_grace_seconds(&pod, is_node_stopped));
         }
         let response = kind.api(&namespace).delete(&name, &parameters).await;
         let response =

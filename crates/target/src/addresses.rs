@@ -13,6 +13,8 @@ pub struct OwnAddresses {
     pub all: BTreeSet<IpAddr>,
     /// Those that can lead only to a pod of the run. A proxy in an open network is not among them.
     pub identified: BTreeSet<IpAddr>,
+    /// Those that lead to a proxy for Redis.
+    pub proxies: BTreeSet<IpAddr>,
 }
 
 /// A server that our client did not write to, because it may not belong to the run.

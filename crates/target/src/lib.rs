@@ -508,9 +508,10 @@ pub trait Target: Send + Sync {
     /// Notes a server outside of [`Self::own_addresses`] that a client was sent to.
     fn note_foreign_server(&self, _server: ForeignServer) {}
 
-    /// Returns a record for each server outside the run that a pod or a client was kept from. It
-    /// looks at the pods that can affect this verdict, and remembers what earlier calls have seen.
-    async fn blocked_connections(
+    /// Returns the differences that come from keeping the run from other servers, such as a blocked
+    /// connection. It looks at the pods that can affect this verdict, and remembers what earlier
+    /// calls have seen.
+    async fn network_assumptions(
         &self,
         _verdict: ProposedVerdict,
     ) -> Result<Vec<Assumption>, TargetError> {

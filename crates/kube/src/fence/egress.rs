@@ -34,9 +34,13 @@ pub(crate) struct Egress {
 }
 
 impl Egress {
-    pub(crate) fn new(run_namespaces: Value, witness: &Witness, uses_api_server: bool) -> Self {
-        let api_server = if uses_api_server { witness.api_server.clone() } else { Vec::new() };
+    pub(crate) fn new(run_namespaces: Value, witness: &Witness) -> Self {
+        let api_server = witness.api_server.clone();
         Self { run_namespaces, pod_address: witness.pod_address, api_server }
+    }
+
+    pub(crate) fn without_api_server(self) -> Self {
+        Self { api_server: Vec::new(), ..self }
     }
 
     /// Cuts down the egress rules of a policy or of its merge patch.
@@ -59,11 +63,7 @@ impl Egress {
         let mut rules = vec![with_field(rule, "/to", inside)];
 
         // The DNS server may be a pod or a cache on the node, so only its port is known.
-        let dns_ports: Vec<Value> = ["UDP", "TCP"]
-            .into_iter()
-            .filter(|protocol| covers_port(rule, protocol, DNS_PORT))
-            .map(|protocol| json!({ "protocol": protocol, "port": DNS_PORT }))
-            .collect();
+        let dns_ports = dns_ports(rule);
         if !dns_ports.is_empty() {
             rules.push(with_field(rule, "/ports", dns_ports.into()));
         }
@@ -124,8 +124,22 @@ impl Egress {
     }
 }
 
+/// Returns the ports of DNS that a rule covers.
+fn dns_ports(rule: &Value) -> Vec<Value> {
+    let covered =
+        ["UDP", "TCP"].into_iter().filter(|protocol| covers_port(rule, protocol, DNS_PORT));
+    covered.map(|protocol| json!({ "protocol": protocol, "port": DNS_PORT })).collect()
+}
+
+/// Returns the spec of a policy that allows these pods only DNS, and one port of the witness.
+pub(crate) fn trial_spec(pods: &Value, run_namespaces: &Value) -> Value {
+    let mut spec = only_to_witness(pods, run_namespaces);
+    pointer::set(&mut spec, "/egress/-", json!({ "ports": dns_ports(&Value::Null) }));
+    spec
+}
+
 /// Returns the spec of a policy that isolates these pods, and allows one port of the witness.
-pub(crate) fn only_to_witness(pods: &Value, run_namespaces: &Value) -> Value {
+fn only_to_witness(pods: &Value, run_namespaces: &Value) -> Value {
     let witness = json!({
         "namespaceSelector": { "matchExpressions": [run_namespaces] },
         "podSelector": { "matchExpressions": [{ "key": OWN_LABEL, "operator": "Exists" }] },

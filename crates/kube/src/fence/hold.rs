@@ -1,7 +1,7 @@
 //! The init container that holds a pod back until its network is closed. This module does no I/O.
 
 use super::{MIN_GRACE_SECONDS, REMEDY, Witness};
-use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
 use redis_conformance_images::{HOLD_COMMAND, POLICY_DELAY};
 use redis_conformance_manifest::{Workload, json, pointer};
 use redis_conformance_target::status::{ContainerState, ContainerStatus};
@@ -98,12 +98,12 @@ fn raise_grace_period(pod_spec: &mut Value) {
     }
 }
 
-/// Returns a record if the workload may depend on having no grace period. Only then is the pod of a
-/// StatefulSet replaced while its node is away.
+/// Returns a record if the workload has no grace period, which [`insert`] raises. That gives Redis
+/// more time to save.
 pub(crate) fn raised_grace_period(workload: Workload<'_>) -> Option<Assumption> {
     let object = workload.object;
     let at = format!("{}{GRACE_PERIOD}", workload.pod_spec());
-    if object.kind() != "StatefulSet" || json::number(&object.json, &at) != Some(0) {
+    if json::number(&object.json, &at) != Some(0) {
         return None;
     }
 
@@ -114,7 +114,29 @@ pub(crate) fn raised_grace_period(workload: Workload<'_>) -> Option<Assumption> 
         object.place_of(&at)
     );
     let subject = format!("terminationGracePeriodSeconds of {}", object.report_name());
-    Some(Assumption::hindering(AssumptionKind::Added, subject, text))
+    let record = Assumption::new(AssumptionKind::Added, VerdictEffect::Helps, subject, text);
+    Some(record.about(VerdictTopic::Stop))
+}
+
+/// Returns a record if the pull Secrets that the hold brings along may be what lets the workload
+/// pull its own images.
+pub(crate) fn borrowed_pull_secrets(workload: Workload<'_>) -> Option<Assumption> {
+    let object = workload.object;
+    let spec = workload.pod_spec();
+    let has_own = ["imagePullSecrets", "serviceAccountName"]
+        .iter()
+        .any(|field| json::has(&object.json, &format!("{spec}/{field}")));
+    if has_own || workload.containers().all(|container| container.image().is_official()) {
+        return None;
+    }
+
+    let text = format!(
+        "{} at {}: it names no imagePullSecrets, and gets those of the other workloads",
+        object.key(),
+        object.place
+    );
+    let subject = format!("imagePullSecrets of {}", object.report_name());
+    Some(Assumption::new(AssumptionKind::Added, VerdictEffect::Helps, subject, text))
 }
 
 /// Fails if the workload makes connections from its node, where no policy applies.
@@ -132,7 +154,9 @@ pub(crate) fn require_pod_network(workload: Workload<'_>) -> Result<(), String> 
                 let at = format!("{}/{handler}/{action}/host", container.pointer);
                 if let Some(host) = object.str_at(&at).filter(|host| !is_local(host)) {
                     let place = object.place_of(&at);
-                    return Err(format!("the kubelet would connect to {host}, as {place} says"));
+                    return Err(format!(
+                        "a probe or hook at {place} connects from the node to {host}"
+                    ));
                 }
             }
         }

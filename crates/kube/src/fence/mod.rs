@@ -68,8 +68,10 @@ pub(super) struct NetworkState {
     pub(super) addresses: BTreeSet<IpAddr>,
     /// The servers that our clients did not write to.
     pub(super) foreign_servers: BTreeSet<ForeignServer>,
-    /// The records of the connections that were seen to be blocked.
-    pub(super) blocked: BTreeSet<Assumption>,
+    /// The differences that have shown so far.
+    pub(super) records: BTreeSet<Assumption>,
+    /// The differences that show only if a node is lost.
+    pub(super) records_at_node_loss: Vec<Assumption>,
 }
 
 /// Whether the object is one of those that close the network.

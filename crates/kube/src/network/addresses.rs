@@ -51,15 +51,22 @@ impl ClusterScenario {
             known.clone()
         };
         if self.cluster.network == Network::Closed {
-            return Ok(OwnAddresses { identified: all.clone(), all });
+            return Ok(OwnAddresses { identified: all.clone(), all, proxies: BTreeSet::new() });
         }
 
-        let workloads = self.state().network.servers.clone();
-        let (servers, others): (Vec<_>, Vec<_>) =
-            pods.into_iter().partition(|pod| self.is_pod_of(&workloads, pod));
-        services.retain(|service| !others.iter().any(|pod| selects(service, pod)));
-        let identified = servers.iter().chain(&services).flat_map(|object| addresses_of(object));
-        Ok(OwnAddresses { identified: identified.collect(), all })
+        let network = &self.state().network;
+        let mut identified = BTreeSet::new();
+        let mut proxies = BTreeSet::new();
+        for object in pods.iter().chain(&services) {
+            let mut behind =
+                pods.iter().filter(|pod| Arc::ptr_eq(object, pod) || selects(object, pod));
+            if behind.clone().all(|pod| self.is_pod_of(&network.servers, pod)) {
+                identified.extend(addresses_of(object));
+            } else if behind.any(|pod| self.is_pod_of(&network.proxies, pod)) {
+                proxies.extend(addresses_of(object));
+            }
+        }
+        Ok(OwnAddresses { all, identified, proxies })
     }
 }
 

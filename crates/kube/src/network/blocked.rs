@@ -10,22 +10,29 @@ use futures::future::try_join_all;
 use kube::{ResourceExt as _, api::ListParams};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic},
-    wait::at_most,
+    wait::{at_most, pause},
 };
 use redis_conformance_manifest::json;
 use redis_conformance_target::{ContainerRef, ForeignServer, TargetError, status::ContainerStatus};
 use serde_json::Value;
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// The usual ports of Redis, with and without TLS, and of Sentinel.
 const REDIS_PORTS: &[u16] = &[6379, 6380, 26379];
 /// A container on a lost node never answers.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the pause of a usual loop that waits for a server.
+const WATCH_TIME: Duration = Duration::from_secs(6);
+/// Shorter than the timeout of such a loop.
+const WATCH_INTERVAL: Duration = Duration::from_millis(700);
 
 impl ClusterScenario {
-    /// Returns the records of all blocked connections so far, after looking at the pods that can
-    /// affect this verdict.
-    pub(crate) async fn find_blocked_connections(
+    /// Returns the records so far, after looking at the pods that can affect this verdict.
+    pub(crate) async fn find_network_assumptions(
         &self,
         verdict: ProposedVerdict,
     ) -> Result<Vec<Assumption>, TargetError> {
@@ -36,9 +43,9 @@ impl ClusterScenario {
             let mut pods = self.live_objects("Pod").await?;
             pods.retain(|pod| verdict == ProposedVerdict::Failure || is_unfinished_job(pod));
             let of_pods = try_join_all(pods.iter().map(|pod| self.records_of_pod(pod))).await?;
-            let blocked = &mut self.state().network.blocked;
-            blocked.extend(of_pods.into_iter().flatten());
-            records.extend(blocked.iter().cloned());
+            let known = &mut self.state().network.records;
+            known.extend(of_pods.into_iter().flatten());
+            records.extend(known.iter().cloned());
         }
         Ok(records)
     }
@@ -72,12 +79,8 @@ impl ClusterScenario {
             return Ok(vec![Assumption::hindering(AssumptionKind::Added, name, text)]);
         }
 
-        let services = self.live_objects("Service").await?;
         let mut records = Vec::new();
-        for destination in self.destinations_of(&self.to_manifest_view(live)).await {
-            if destination.port == Some(DNS_PORT) || self.is_inside(&destination.host, &services) {
-                continue;
-            }
+        for destination in self.outside_destinations(&self.to_manifest_view(live)).await? {
             let address = self.describe(&destination).await;
             let text = format!(
                 "{name} tried to reach {address}, and the network of a run is closed; point it at \
@@ -91,17 +94,45 @@ impl ClusterScenario {
     }
 
     fn effect_of(&self, pod: &Value, destination: &Destination) -> (VerdictEffect, VerdictTopic) {
+        let is_redis = destination.port.is_some_and(|port| REDIS_PORTS.contains(&port));
         // Such a Job may have been meant to set up the Redis under test.
-        if is_unfinished_job(pod) && destination.port.is_some_and(|to| REDIS_PORTS.contains(&to)) {
+        if is_unfinished_job(pod) && is_redis {
             return (VerdictEffect::Decides, VerdictTopic::Any);
         }
 
         let network = &self.state().network;
-        let is_part_of_redis = self.is_pod_of(&network.servers, pod)
-            || self.is_pod_of(&network.proxies, pod)
-            || is_unfinished_job(pod);
-        let topic = if is_part_of_redis { VerdictTopic::Any } else { VerdictTopic::Applications };
+        if self.is_pod_of(&network.servers, pod) {
+            // A Redis that is ready does not miss the server of a log shipper beside it.
+            let matters = is_redis || !json::holds(pod, "Ready");
+            return (
+                if matters { VerdictEffect::Hinders } else { VerdictEffect::None },
+                VerdictTopic::Any,
+            );
+        }
+        let serves_redis = self.is_pod_of(&network.proxies, pod) || is_unfinished_job(pod);
+        let topic = if serves_redis { VerdictTopic::Any } else { VerdictTopic::Applications };
         (VerdictEffect::Hinders, topic)
+    }
+
+    /// Returns the servers outside the run that a pod is seen to try. A pod that is not ready may
+    /// wait for one in a loop, so it is watched for a while.
+    async fn outside_destinations(&self, pod: &Value) -> Result<Vec<Destination>, TargetError> {
+        let services = self.live_objects("Service").await?;
+        let is_outside = |destination: &Destination| {
+            destination.port != Some(DNS_PORT) && !self.is_inside(&destination.host, &services)
+        };
+        let may_be_waiting = !json::holds(pod, "Ready")
+            && ContainerStatus::all(pod).any(|status| status.is_running() && !status.ready);
+        let deadline = Instant::now() + WATCH_TIME;
+
+        loop {
+            let mut destinations = self.destinations_of(pod).await;
+            destinations.retain(is_outside);
+            if !destinations.is_empty() || !may_be_waiting || Instant::now() > deadline {
+                return Ok(destinations);
+            }
+            pause(WATCH_INTERVAL).await;
+        }
     }
 
     /// Returns the servers that the pod is connecting to, and those that its containers have named

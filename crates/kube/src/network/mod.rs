@@ -12,14 +12,13 @@ use crate::{
     cluster::Cluster,
     error::{cluster_failure, ignore_if_gone},
     fence::{
-        self, Network, REMEDY, Witness,
+        self, MIN_GRACE_SECONDS, Network, REMEDY, Witness,
         egress::{self, Egress},
         hold,
     },
     helper_pod::{NOBODY_UID, PROGRAM},
     kinds::ServedKind,
     names::{METADATA_NAME, RUN_LABEL},
-    probe::probe_verdict,
     scenario::ClusterScenario,
 };
 use anyhow::anyhow;
@@ -43,7 +42,9 @@ impl Cluster {
         if self.network == Network::Open {
             return Ok(None);
         }
-        if let Err(observation) = probe_verdict(self.check_network_policies().await)? {
+        if let Err(observation) =
+            self.check_network_policies().await.map_err(|reason| cannot_close(&reason))?
+        {
             return Err(cannot_close(&format!(
                 "{observation}, so nothing was started; use a cluster that enforces \
                  NetworkPolicies, such as --target kind"
@@ -78,8 +79,7 @@ impl Cluster {
         namespace: &str,
     ) -> anyhow::Result<()> {
         let Some(witness) = self.closed_network().await? else { return Ok(()) };
-        let uses_api_server = true;
-        let egress = Egress::new(self.run_namespaces(), witness, uses_api_server);
+        let egress = Egress::new(self.run_namespaces(), witness);
         for mut policy in egress.own_policies(&[]).map_err(|reason| cannot_close(&reason))? {
             policy["metadata"]["labels"][RUN_LABEL] = self.run_id.as_str().into();
             self.policy_kind()?.create_if_absent(namespace, policy).await?;
@@ -106,32 +106,95 @@ impl ClusterScenario {
             return Ok(objects);
         }
 
+        let pull_secrets = self.cluster.pull_secrets().clone();
+        let has_pull_secrets = !pull_secrets.names().is_empty();
         for workload in objects.iter().filter_map(Workload::of) {
             hold::require_pod_network(workload).map_err(|reason| cannot_close(&reason))?;
-            applied.assumed.extend(hold::raised_grace_period(workload));
-        }
-        for policy in objects.extract_if(.., |object| may_open_egress(object)) {
-            let text = format!(
-                "{} at {}: left out, because its egress rules could open the network; {REMEDY}",
-                policy.key(),
-                policy.place
-            );
-            for effect in [VerdictEffect::Helps, VerdictEffect::Hinders] {
-                let subject = policy.report_name();
-                let record = Assumption::new(AssumptionKind::Ignored, effect, subject, &text);
-                applied.add_reported_assumption(record);
+            self.record_raised_grace_period(workload, applied);
+            if has_pull_secrets {
+                applied.assumed.extend(hold::borrowed_pull_secrets(workload));
             }
         }
+        self.leave_out_plugin_policies(&mut objects, applied);
 
-        let pull_secrets = self.cluster.pull_secrets().clone();
         let network = &mut self.state().network;
         network.uses_api_server |= objects.iter().any(implies_api_calls);
         network.pull_secrets.get_or_insert(pull_secrets);
         Ok(objects)
     }
 
+    fn record_raised_grace_period(&self, workload: Workload<'_>, applied: &mut Applied) {
+        let network = &mut self.state().network;
+        let is_server = network.servers.contains(&workload.object.key());
+        if is_server && let Some(record) = hold::raised_grace_period(workload) {
+            // Only a pod without a grace period is replaced while its node is away.
+            let hindering = Assumption::hindering(record.kind, &record.subject, &record.text);
+            network.records_at_node_loss.push(hindering);
+            applied.assumed.push(record);
+        }
+    }
+
+    pub(super) fn note_node_loss(&self) {
+        let network = &mut self.state().network;
+        network.records.extend(network.records_at_node_loss.drain(..));
+    }
+
+    /// Takes out the policies of Cilium and Calico that could open the network of this cluster.
+    fn leave_out_plugin_policies(&self, objects: &mut Vec<Object>, applied: &mut Applied) {
+        let is_served = |object: &Object| self.cluster.kinds.for_object(&object.json).is_some();
+        let left_out: Vec<Object> =
+            objects.extract_if(.., |object| may_open_egress(object) && is_served(object)).collect();
+
+        // Another policy may deny what one of these would have allowed.
+        let mut effects = vec![VerdictEffect::Helps];
+        if objects.iter().any(|object| is_policy(object) || object.is_plugin_policy()) {
+            effects.push(VerdictEffect::Hinders);
+        }
+        for policy in left_out {
+            let text = format!(
+                "{} at {}: left out, because its egress rules could open the network; {REMEDY}",
+                policy.key(),
+                policy.place
+            );
+            for effect in &effects {
+                let subject = policy.report_name();
+                let record = Assumption::new(AssumptionKind::Ignored, *effect, subject, &text);
+                applied.add_reported_assumption(record);
+            }
+        }
+    }
+
+    /// Returns the grace period with which a pod is deleted by force. `is_node_stopped` is about
+    /// the pod's node.
+    pub(super) fn forced_grace_seconds(&self, pod: &Value, is_node_stopped: bool) -> u32 {
+        // Our own pods have no grace period, and send nothing by themselves.
+        let is_ours = pod["spec"]["terminationGracePeriodSeconds"] == 0;
+        if self.cluster.network == Network::Open || is_ours || is_node_stopped {
+            return 0;
+        }
+
+        let name = json::text(pod, "/metadata/name");
+        let mut state = self.state();
+        let is_frozen = state.frozen.keys().any(|container| container.pod == name);
+        let could_overlap = !is_frozen && pod["status"]["phase"] == "Running";
+        if could_overlap
+            && json::controller(pod).is_some_and(|owner| owner["kind"] == "StatefulSet")
+        {
+            let text = format!(
+                "{name} was deleted with a grace period of {MIN_GRACE_SECONDS} s, so it never ran \
+                 beside its replacement; --target local tests that"
+            );
+            let subject = "a grace period at the forced deletion";
+            let record =
+                Assumption::new(AssumptionKind::Added, VerdictEffect::Helps, subject, text);
+            state.network.records.insert(record);
+        }
+        MIN_GRACE_SECONDS
+    }
+
     fn egress(&self, witness: &Witness) -> Egress {
-        Egress::new(self.cluster.run_namespaces(), witness, self.state().network.uses_api_server)
+        let egress = Egress::new(self.cluster.run_namespaces(), witness);
+        if self.state().network.uses_api_server { egress } else { egress.without_api_server() }
     }
 
     /// Returns the manifest of an object, which has its names on the cluster, as the closed network

@@ -12,8 +12,10 @@ const CONNECTING: &str = "02";
 /// How many lines at the end of a log can say why its container has ended.
 const LAST_LINES: usize = 40;
 
-static FAILED_CONNECTION: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("(?i)timed? ?out|refused|unreachable|no route to host").expect("a valid pattern")
+/// Some programs name the server as they begin to connect, and not in the error that follows.
+static ABOUT_CONNECTION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?i)connecting to|timed? ?out|refused|unreachable|no route to host")
+        .expect("a valid pattern")
 });
 
 /// A host with a dot, in a URL or before a port.
@@ -67,10 +69,10 @@ fn connecting_to(line: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
 }
 
-/// Returns the servers that the end of a log names in an error about a connection.
+/// Returns the servers that the end of a log names in an attempt to connect, or in its error.
 pub(super) fn in_log(log: &str) -> Vec<Destination> {
     let last_lines = log.lines().rev().take(LAST_LINES);
-    let errors = last_lines.filter(|line| FAILED_CONNECTION.is_match(line));
+    let errors = last_lines.filter(|line| ABOUT_CONNECTION.is_match(line));
 
     let mut destinations = Vec::new();
     for found in errors.flat_map(|line| ADDRESS.captures_iter(line)) {
@@ -114,6 +116,7 @@ mod tests {
     #[case("curl: (28) Failed to connect to get.example port 443: Timeout was reached", &["get.example:443"])]
     #[case("HTTPSConnectionPool(host='a.example', port=443): timed out", &["a.example:443"])]
     #[case("fetch https://packages.example/main: operation timed out", &["packages.example"])]
+    #[case("Connecting to get.example (192.0.2.1:443)\nwget: download timed out", &["192.0.2.1:443"])]
     #[case("See https://redis.io for more", &[])]
     #[case("Could not connect to Redis at redis:6379: Connection refused", &[])]
     fn a_log_names_the_server_in_an_error(#[case] log: &str, #[case] expected: &[&str]) {

@@ -6,7 +6,7 @@
 use crate::{
     cluster::{Cluster, EnforcementCheck},
     error::cluster_failure,
-    fence::{OWN_LABEL, Witness, egress::only_to_witness, hold},
+    fence::{Network, OWN_LABEL, Witness, egress::trial_spec, hold},
     helper_pod::{HelperPod, POD_START_TIMEOUT, image_pull_error},
     probe::{ProbeVerdict, failure_message},
     workers::{place_beside_control_plane, place_beyond_faults},
@@ -27,6 +27,8 @@ use std::{
 };
 
 const NAME: &str = "redis-conformance-witness";
+/// A name that the DNS server of every cluster knows.
+const API_SERVER_NAME: &str = "kubernetes.default.svc";
 /// Long enough for two pods to start, and for a Service on a busy machine to lead to its pod.
 const TRIAL_TIMEOUT: Duration = Duration::from_mins(3);
 
@@ -48,7 +50,7 @@ impl Cluster {
         let address = self.create_witness_service(&namespace).await?;
         let starting = try_join(self.start_witness_pod(&namespace), self.api_server_addresses());
         let ((pod_address, api_server), verdict) =
-            try_join(starting, self.visit_witness(&namespace, address)).await?;
+            try_join(starting, self.visit_witness(address)).await?;
 
         self.witness.get_or_init(|| Witness { address, pod_address, api_server });
         Ok(verdict)
@@ -85,32 +87,56 @@ impl Cluster {
         } else {
             place_beside_control_plane(&mut manifest["spec"]);
         }
-        let pod = HelperPod::create(self, namespace, manifest).await?;
+        let secrets = self.pull_secrets().clone();
+        self.add_pull_secrets(&secrets, namespace, &mut manifest["spec"]).await?;
+        let pod = HelperPod::create(self, namespace, manifest.clone()).await?;
 
         // The namespace may have policies that deny all ingress.
-        let spec = json!({ "podSelector": pod.selector(), "ingress": [{}] });
-        create_policy(&pod, &spec).await?;
-        pod.wait_until(POD_START_TIMEOUT, "a pod of ours to have an address", poll_address).await
+        let selector = json!({ "matchLabels": { OWN_LABEL: NAME } });
+        let mut admission = policy(&json!({ "podSelector": selector, "ingress": [{}] }));
+        admission["metadata"]["name"] = NAME.into();
+        self.create_helper_object(self.policy_kind()?, namespace, admission).await?;
+        let goal = "a pod of ours to have an address";
+        let address = pod.wait_until(POD_START_TIMEOUT, goal, poll_address).await?;
+
+        // This adopts the pod, and replaces it if it is evicted. A pod that we create ourselves
+        // comes with the cluster's reason if it is refused.
+        let template =
+            json!({ "metadata": { "labels": { OWN_LABEL: NAME } }, "spec": manifest["spec"] });
+        let replica_set = json!({
+            "apiVersion": "apps/v1",
+            "kind": "ReplicaSet",
+            "metadata": { "name": NAME, "labels": { OWN_LABEL: NAME } },
+            "spec": { "selector": selector, "template": template },
+        });
+        self.create_helper_object(self.kind("ReplicaSet")?, namespace, replica_set).await?;
+        Ok(address)
     }
 
-    async fn visit_witness(
-        &self,
-        namespace: &str,
-        witness: IpAddr,
-    ) -> Result<ProbeVerdict, TargetError> {
+    async fn visit_witness(&self, witness: IpAddr) -> Result<ProbeVerdict, TargetError> {
+        // The cluster may allow all connections within a namespace, so this pod gets another one.
+        let namespace =
+            self.ensure_namespace(format!("redis-conformance-trial-{}", self.run_id)).await?;
         let [command, address] = hold::arguments(witness);
         let limit = POLICY_DELAY.as_secs().to_string();
-        let manifest =
-            self.canary_manifest("redis-conformance-visitor", &[&command, &address, &limit]);
-        let pod = HelperPod::create(self, namespace, manifest).await?;
+        let mut arguments = vec![command.as_str(), &address, &limit];
+        if self.network == Network::Closed {
+            arguments.push(API_SERVER_NAME);
+        }
+        let manifest = self.canary_manifest("redis-conformance-visitor", &arguments);
+        let pod = HelperPod::create(self, &namespace, manifest).await?;
 
         let trial = async {
-            create_policy(&pod, &only_to_witness(&pod.selector(), &self.run_namespaces())).await?;
-            let goal = "one pod of ours to reach another, and only as a policy allows";
+            let policy = policy(&trial_spec(&pod.selector(), &self.run_namespaces()));
+            pod.create_owned_object(policy, "a policy to exist", |_| Look::Ready(())).await?;
+            let goal = "a pod of ours to reach another, and DNS on port 53, under a policy";
             pod.wait_until(TRIAL_TIMEOUT, goal, poll_verdict).await?
         };
         let verdict = trial.await;
         pod.delete().await;
+        if self.info.lent.is_none() {
+            self.delete_namespace(&namespace).await?;
+        }
         verdict
     }
 
@@ -133,14 +159,13 @@ impl Cluster {
     }
 }
 
-async fn create_policy(pod: &HelperPod<'_>, spec: &Value) -> Result<(), TargetError> {
-    let policy = json!({
+fn policy(spec: &Value) -> Value {
+    json!({
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
         "metadata": { "labels": { OWN_LABEL: NAME } },
         "spec": spec,
-    });
-    pod.create_owned_object(policy, "a policy to be there", |_| Look::Ready(())).await
+    })
 }
 
 fn poll_address(pod: &Value) -> Look<IpAddr> {
@@ -154,7 +179,7 @@ fn poll_verdict(pod: &Value) -> Look<Result<ProbeVerdict, TargetError>> {
     let broken =
         |reason: String| Look::Ready(Err(cluster_failure("trying a policy", anyhow!(reason))));
     if let Some(reason) = image_pull_error(pod) {
-        return broken(format!("the cluster cannot have the client image: {reason}"));
+        return broken(format!("the cluster cannot pull the client image: {reason}"));
     }
 
     match ContainerStatus::first_main(pod).state {

@@ -75,6 +75,7 @@ impl Runner {
         let mut end = self.run_steps(index, case, &mut world).await;
         files::check_after_failed_start(case, &mut world, &mut end).await;
         self.confirm_pass(index, case, &mut world, &mut end).await;
+        discard_if_blocked(&mut world, &mut end).await;
         // The verdict does not count if this machine ran out of a resource, such as open files.
         if let Some(resource_limit_failure) =
             judge::discard_if_limited(&mut world, &end.outcome).await
@@ -320,6 +321,26 @@ fn evidence_error_outcome(step: &str, error: EvidenceError) -> Outcome {
     let message = format!("{:#}", anyhow::Error::from(error));
     let message = open_files::explain_failure(&message).unwrap_or(message);
     Outcome::Broken { step: step.to_owned(), message }
+}
+
+/// Discards a failure that may be due to a connection which the run has blocked.
+async fn discard_if_blocked(world: &mut World, end: &mut ScenarioEnd) {
+    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = &end.outcome else {
+        return;
+    };
+    let Some(failure) = &end.failure else { return };
+
+    let reason = match assumed::explain_by_network(&world.stage, failure).await {
+        Ok(None) => return,
+        Ok(Some(record)) => {
+            let reason = Failure::skipped(format!("{}; {message}", record.text));
+            world.stage.assumptions.add(record);
+            reason
+        }
+        Err(error) => Failure::broken(format!("{message}; {error}")),
+    };
+    judge::discard_event(world);
+    end.discard(reason);
 }
 
 /// Discards the verdict if the case has a mutant that changed nothing, because it then says nothing

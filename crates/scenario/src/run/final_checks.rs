@@ -10,7 +10,7 @@ use crate::{
         survival::whole_run,
     },
 };
-use redis_conformance_base::assumption::Assumption;
+use redis_conformance_base::assumption::{Assumption, ProposedVerdict};
 use redis_conformance_verdicts::{Qualifier, ScenarioResult};
 
 /// The reservations with which a scenario passes.
@@ -56,6 +56,8 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
 
     // Qualify the pass if a server was not queried, or if the run relied on other assumptions.
     Box::pin(fault_caveats::qualify_pass(world)).await?;
+    let of_network = assumed::network_assumptions(&world.stage, ProposedVerdict::Pass).await?;
+    world.stage.assumptions.extend(of_network);
     let qualifiers = assumed::check_pass_against_assumptions(&world.stage)?;
     Ok(QualifiedPass { qualifiers, crash })
 }

@@ -61,7 +61,7 @@ impl SurvivalRun {
             }
             self.observation.borrow_mut().before.problems.extend(problems);
             // Where a proxy tries to connect can be seen only while clients use it.
-            self.target().blocked_connections(ProposedVerdict::Failure).await?;
+            self.target().network_assumptions(ProposedVerdict::Failure).await?;
         }
         Err(SurvivalError::Undecided(format!(
             "clients cannot write before the event: {}",

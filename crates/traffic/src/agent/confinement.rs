@@ -31,8 +31,7 @@ impl Confinement {
         address.is_loopback() || address.is_unspecified() || self.own.all.contains(&address)
     }
 
-    pub(super) async fn report(&self, host: &str, address: SocketAddr, was_asked: bool) {
-        let server = ForeignServer { host: host.to_owned(), address, was_asked };
+    pub(super) async fn report(&self, server: ForeignServer) {
         // This fails only if the output is closed, and then the whole agent exits.
         let _ = self.notices.send(RecordBody::Foreign(server)).await;
     }
@@ -65,8 +64,8 @@ pub(super) async fn objection(accepts: impl Fn(&Confinement) -> bool) -> Option<
 pub(super) async fn report_unknown(host: &str, addresses: &[SocketAddr]) {
     let Some(confinement) = current() else { return };
     for address in addresses.iter().filter(|address| !confinement.has(address.ip())) {
-        let was_asked = false;
-        confinement.report(host, *address, was_asked).await;
+        let server = ForeignServer { host: host.to_owned(), address: *address, was_asked: false };
+        confinement.report(server).await;
     }
 }
 

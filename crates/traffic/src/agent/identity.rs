@@ -8,7 +8,13 @@ use super::{
     wire::{Limits, RedisAddress, TlsVerification, Value},
 };
 use futures::{StreamExt as _, future::ready, stream::FuturesUnordered};
-use redis_conformance_target::OwnAddresses;
+use redis_conformance_target::{ForeignServer, OwnAddresses};
+use std::{collections::BTreeSet, net::SocketAddr};
+use tokio::sync::Mutex;
+
+/// The proxies that have led to a Redis of the run. If a later check of one fails, a fault is the
+/// likely cause, so it is not reported.
+static TRUSTED_BEFORE: Mutex<BTreeSet<SocketAddr>> = Mutex::const_new(BTreeSet::new());
 
 /// Like [`RedisConnection::open`], but fails unless the server belongs to the run.
 pub(super) async fn open_identified(
@@ -43,17 +49,45 @@ async fn require_own_server(
     if let Ok(Value::Bytes(info)) = connection.command(&["INFO", "server"]).await
         && is_own_redis(&info.text(), &confinement.own, address, limits).await
     {
+        TRUSTED_BEFORE.lock().await.insert(peer);
         return Ok(());
     }
     if objection(is_identified).await.is_none() {
         return Ok(());
     }
 
-    let was_asked = true;
-    confinement.report(&address.host, peer, was_asked).await;
-    Err(ExchangeError::NotSent(format!(
+    Err(refuse(&confinement, address, peer).await)
+}
+
+/// Fails if `peer` is a proxy for Redis that does not lead to a Redis of the run. This is for a
+/// connection on which the agent must send nothing, so it asks on another one.
+pub(super) async fn require_own_backend(
+    address: &RedisAddress,
+    peer: SocketAddr,
+    limits: Limits,
+) -> Result<(), ExchangeError> {
+    if let Some(confinement) = current()
+        && confinement.own.proxies.contains(&peer.ip())
+        && open_identified(address, limits).await.is_err()
+    {
+        return Err(refuse(&confinement, address, peer).await);
+    }
+    Ok(())
+}
+
+async fn refuse(
+    confinement: &Confinement,
+    address: &RedisAddress,
+    peer: SocketAddr,
+) -> ExchangeError {
+    let was_trusted = TRUSTED_BEFORE.lock().await.contains(&peer);
+    if !was_trusted {
+        let server = ForeignServer { host: address.host.clone(), address: peer, was_asked: true };
+        confinement.report(server).await;
+    }
+    ExchangeError::NotSent(format!(
         "{CANNOT_CONNECT} {address:?}: the server behind {peer} is no known pod of the run"
-    )))
+    ))
 }
 
 /// Whether a server of the run has the `run_id` of this reply to `INFO server`. If it is the same

@@ -8,6 +8,7 @@ use super::{
     confinement,
     connection::{ExchangeError, RedisConnection},
     discovery::connect,
+    identity::require_own_backend,
     output::{OutputClosed, RecordSink},
     wire::{Bytes, Limits, RecordBody, RedisAddress},
 };
@@ -101,8 +102,10 @@ async fn connect_without_handshake(
 
     // Without a password, on database 0 and with INFO disabled, the handshake has no commands.
     let info_disabled = BTreeMap::from([("INFO".to_owned(), String::new())]);
-    let bare_address = RedisAddress { password: None, db: 0, renamed: info_disabled, ..address };
+    let bare_address =
+        RedisAddress { password: None, db: 0, renamed: info_disabled, ..address.clone() };
     let connection = RedisConnection::open(&bare_address, limits).await?;
     confinement::require_own_address(connection.peer).await.map_err(ExchangeError::NotSent)?;
+    require_own_backend(&address, connection.peer, limits).await?;
     Ok(connection)
 }

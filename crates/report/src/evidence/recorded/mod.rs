@@ -554,11 +554,11 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.inner.note_foreign_server(server);
     }
 
-    async fn blocked_connections(
+    async fn network_assumptions(
         &self,
         verdict: ProposedVerdict,
     ) -> Result<Vec<Assumption>, TargetError> {
-        self.inner.blocked_connections(verdict).await
+        self.inner.network_assumptions(verdict).await
     }
 
     async fn limit_hit(&self) -> Option<redis_conformance_target::Unsupported> {

@@ -175,26 +175,36 @@ pub(crate) fn can_explain_failed_start(stage: &ScenarioStage) -> bool {
 
 /// Whether Redis may have failed to start because the run kept a pod from another server.
 pub(crate) async fn is_start_blocked(stage: &ScenarioStage) -> StepResult<bool> {
-    let record = find_blocked_connection(stage, ProposedVerdict::Failure, &[VerdictTopic::Start]);
-    Ok(record.await?.is_some())
+    Ok(network_explanation(stage, &[VerdictTopic::Start]).await?.is_some())
 }
 
-/// Returns the record of a connection that the run has blocked, if it takes the verdict back.
-pub(crate) async fn blocked_connection(
+/// Returns the record by which the closed network explains a failure. What an application cannot
+/// reach explains no loss of the writes that our clients have made.
+pub(crate) async fn explain_by_network(
     stage: &ScenarioStage,
-    verdict: ProposedVerdict,
+    failure: &Failure,
 ) -> StepResult<Option<Assumption>> {
-    find_blocked_connection(stage, verdict, &topics_of_steps(stage)).await
+    let topics = if failure.has_loss() { Vec::new() } else { topics_of_steps(stage) };
+    network_explanation(stage, &topics).await
 }
 
-async fn find_blocked_connection(
+async fn network_explanation(
     stage: &ScenarioStage,
-    verdict: ProposedVerdict,
     topics: &[VerdictTopic],
 ) -> StepResult<Option<Assumption>> {
-    let Some(target) = &stage.unrecorded_target else { return Ok(None) };
-    let records = target.blocked_connections(verdict).await?;
-    Ok(check_against_assumptions(verdict, topics, &records).err().cloned())
+    let records = network_assumptions(stage, ProposedVerdict::Failure).await?;
+    Ok(check_against_assumptions(ProposedVerdict::Failure, topics, &records).err().cloned())
+}
+
+/// Returns the differences that come from keeping the run from other servers.
+pub(crate) async fn network_assumptions(
+    stage: &ScenarioStage,
+    verdict: ProposedVerdict,
+) -> StepResult<Vec<Assumption>> {
+    match &stage.unrecorded_target {
+        Some(target) => Ok(target.network_assumptions(verdict).await?),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Returns the topics that the steps have marked, and those that follow from their faults.

@@ -9,10 +9,10 @@
 
 use crate::steps::{
     Circumstance, Failure, StepResult, World,
-    stage::{assumed, workload::RedisUnderTest},
+    stage::workload::RedisUnderTest,
     survival::{deploy, workers},
 };
-use redis_conformance_base::{assumption::ProposedVerdict, open_files};
+use redis_conformance_base::open_files;
 use redis_conformance_manifest::{ObjectIndex, Remark, RemarkKind, Workload, compose::Wording};
 use redis_conformance_observation::{
     check::check,
@@ -416,34 +416,12 @@ fn measured_row(
     row
 }
 
-/// Discards the event's result if the run or a container hit a limit of this machine or of the
-/// run's network. Returns the failure that names the limit.
+/// Discards the event's result if the run or a container hit a resource limit of this machine.
+/// Returns the failure that names the limit.
 pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> Option<Failure> {
-    let limit_failure = match world.stage.limit_hit().await.or_else(|| open_files_failure(outcome))
-    {
-        Some(failure) => failure,
-        None => check_for_blocked_connection(world, outcome).await.err()?,
-    };
+    let limit_failure = world.stage.limit_hit().await.or_else(|| open_files_failure(outcome))?;
     discard_event(world);
     Some(limit_failure)
-}
-
-/// Fails if the outcome may be due to a connection that the run has blocked.
-async fn check_for_blocked_connection(world: &mut World, outcome: &Outcome) -> StepResult {
-    let (verdict, seen) = match outcome {
-        Outcome::Passed => (ProposedVerdict::Pass, String::new()),
-        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
-            (ProposedVerdict::Failure, format!("; {message}"))
-        }
-        _ => return Ok(()),
-    };
-    let Some(record) = assumed::blocked_connection(&world.stage, verdict).await? else {
-        return Ok(());
-    };
-
-    let failure = Failure::skipped(format!("{}{seen}", record.text));
-    world.stage.assumptions.add(record);
-    Err(failure)
 }
 
 /// Discards the measurements of the scenario's event.
