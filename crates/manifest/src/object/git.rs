@@ -134,12 +134,6 @@ pub(crate) fn ignored_below(top: &Path, root: &BaseFolder) -> HashSet<PathBuf> {
     if ignored.contains(top) { HashSet::new() } else { ignored }
 }
 
-/// Whether git would ignore a file, which need not exist. Always false if `folder` itself is
-/// ignored.
-pub(crate) fn ignores(folder: &Path, file: &Path) -> bool {
-    check_ignore(folder, file) && !check_ignore(folder, &canonical_path(folder))
-}
-
 /// Returns those of the files of a repository that git ignores. Returns `None` if git fails.
 pub(crate) fn ignored_among(repository: &Path, files: &[&Path]) -> Option<HashSet<PathBuf>> {
     let command = "--literal-pathspecs ls-files --others --ignored --exclude-standard -z --";

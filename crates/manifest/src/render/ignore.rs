@@ -81,27 +81,16 @@ pub(super) fn gitignores(file: &Path, root: &BaseFolder) -> Vec<PathBuf> {
 
 /// Whether a file that `folder` needs is missing because git ignores it.
 pub(super) fn is_missing_and_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
-    !file.under(root).exists() && is_ignored(folder, file, root)
+    if file.under(root).exists() {
+        return false;
+    }
+    let Some(FileLocation { existing_folder, path }) = locate(file, root) else { return false };
+    let is_ignored_by_git = git::check_ignore(&existing_folder, &path);
+    ProjectIgnores::of(folder, root).ignores(&path, is_ignored_by_git)
 }
 
-/// Whether git ignores a file, but not the `folder` that needs it.
-fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
-    let Some(FileLocation { path, .. }) = locate(file, root) else { return false };
-    let ignore_files = gitignores(file, root);
-    let folder = root.canonicalize(folder);
-
-    // We match the patterns ourselves, because git cannot be asked in the copies that `gate` and
-    // `fix` make.
-    let mut patterns = IgnoreMatcher::default();
-    let is_ignored_by_patterns = patterns.ignores(&ignore_files, &path, root)
-        && !patterns.ignores(&ignore_files, &folder, root);
-    is_ignored_by_patterns || git::ignores(&folder, &path)
-}
-
-/// Returns those of the files that exist and that git ignores.
-///
-/// `folder` is that of the manifests which read them. The whole project may lie in an ignored
-/// folder, as a copy does. A file is not ignored merely because it is in such a folder too.
+/// Returns those of the files that exist and that git ignores. `folder` is that of the
+/// manifests which read them.
 pub fn ignored_files<'f>(
     folder: &Path,
     files: impl IntoIterator<Item = &'f Path>,
@@ -114,9 +103,7 @@ pub fn ignored_files<'f>(
         by_repository.entry(repository).or_default().push((file, path));
     }
 
-    let project = locate(&Path::new(".").join(folder), root).map_or_default(|found| found.path);
-    let mut patterns = IgnoreMatcher::default();
-    let mut is_folder_ignored = BTreeMap::new();
+    let mut project = ProjectIgnores::of(folder, root);
     let mut ignored = BTreeSet::new();
     for (repository, files) in by_repository {
         let paths: Vec<&Path> = files.iter().map(|(_, path)| path.as_path()).collect();
@@ -126,17 +113,46 @@ pub fn ignored_files<'f>(
             if by_git.as_ref().is_some_and(|ignored| !ignored.contains(path)) {
                 continue;
             }
-            let shared = path.ancestors().find(|above| project.starts_with(above)).unwrap_or(path);
-            let git_decides = by_git.is_some()
-                && !*is_folder_ignored
-                    .entry(shared.to_owned())
-                    .or_insert_with(|| git::check_ignore(shared, shared));
-            if git_decides || patterns.ignores_apart_from(shared, path, root) {
+            if project.ignores(path, by_git.is_some()) {
                 ignored.insert(file.to_path_buf());
             }
         }
     }
     ignored
+}
+
+/// Decides which files count as ignored for the manifests of one folder.
+///
+/// The whole project may lie in an ignored folder, as a copy does. A file is not ignored merely
+/// because it is in such a folder too.
+struct ProjectIgnores<'r> {
+    folder: PathBuf,
+    root: &'r BaseFolder,
+    patterns: IgnoreMatcher,
+    is_folder_ignored: BTreeMap<PathBuf, bool>,
+}
+
+impl<'r> ProjectIgnores<'r> {
+    fn of(folder: &Path, root: &'r BaseFolder) -> Self {
+        Self {
+            folder: locate(&Path::new(".").join(folder), root).map_or_default(|found| found.path),
+            root,
+            patterns: IgnoreMatcher::default(),
+            is_folder_ignored: BTreeMap::new(),
+        }
+    }
+
+    /// Whether a canonical path counts as ignored.
+    fn ignores(&mut self, path: &Path, is_ignored_by_git: bool) -> bool {
+        let shared = path.ancestors().find(|above| self.folder.starts_with(above)).unwrap_or(path);
+        let git_decides = is_ignored_by_git
+            && !*self
+                .is_folder_ignored
+                .entry(shared.to_owned())
+                .or_insert_with(|| git::check_ignore(shared, shared));
+        // Git cannot be asked in the copies that `gate` and `fix` make.
+        git_decides || self.patterns.ignores_apart_from(shared, path, self.root)
+    }
 }
 
 /// Whether the name of a file, or of its folder, suggests that the file holds secrets.
