@@ -66,7 +66,7 @@ pub use render::{
     kustomization::{folders_near, kustomize_root_under},
     options::LoadOptions,
     plan::plain_files,
-    private::register_script_inputs,
+    private::scripts::{paths_of_command, register_script_inputs},
     release::{
         ChartOptions, EffectiveValues, GivenSecrets, ObjectRemoval, OwnedObjects, OwningRelease,
         ProvenValues, ReleaseSummary, Releases, ValueChange, ValueSearches, is_chart_reference,

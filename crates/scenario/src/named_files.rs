@@ -5,6 +5,7 @@
 
 use crate::steps::phrase::files_read_by;
 use cucumber::gherkin::Step;
+use redis_conformance_manifest::paths_of_command;
 use redis_conformance_plan::{
     config_file::Config,
     spec::{Document, Property, has_step_function},
@@ -95,27 +96,6 @@ fn folders_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
 /// Returns the components of a glob pattern before the first one with a wildcard.
 fn before_wildcard(pattern: &Path) -> PathBuf {
     pattern.iter().take_while(|part| !part.to_string_lossy().contains(['*', '?', '['])).collect()
-}
-
-/// Returns every part of a shell command that could be a path.
-pub fn paths_of_command(command: &str) -> BTreeSet<PathBuf> {
-    let is_separator = |letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter);
-
-    // The text between two quotes may be one path with spaces, or several words.
-    let segments = command.split(['"', '\'', '\\']);
-    let words = segments.clone().flat_map(|segment| segment.split(is_separator));
-
-    segments.chain(words).map(literal_suffix).filter(|path| path.file_name().is_some()).collect()
-}
-
-/// Returns the part of a path after its last `..`, `.` or variable: `a/b` for `$PWD/../a/b`.
-fn literal_suffix(path: &str) -> PathBuf {
-    let parts_from_end: Vec<&str> = path
-        .trim_end_matches('/')
-        .rsplit('/')
-        .take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$'))
-        .collect();
-    parts_from_end.into_iter().rev().collect()
 }
 
 /// Returns the paths after `$REPOSITORY_ROOT/` in the doc string and the text of a step.

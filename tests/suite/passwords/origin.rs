@@ -326,11 +326,8 @@ fn a_kustomization_that_a_runbook_applies_keeps_its_ignored_values() {
     shop.passes(r#"grep -r '"OWNER": "\[redacted' .redis-conformance"#);
 }
 
-#[rstest]
-#[case::a_runbook("the document's commands are run\n\"\"\"\n§\n\"\"\"")]
-#[case::this_machine("the command \"§\" is run on this machine")]
-fn a_script_prints_no_private_value(#[case] step: &str) {
-    let script = "(echo $SHELL_WORD; env | grep ^SHELL_P; cat $REPOSITORY_ROOT/local.env) | xargs >&2; false";
+/// Returns a repository with these files and a scenario that runs a script in `step`.
+fn shop_with_script(step: &str, script: &str, files: &[(&str, &str)]) -> Shop {
     let step = step.replace('§', script);
     let feature = format!(
         r#"Feature: Shop
@@ -343,12 +340,53 @@ fn a_script_prints_no_private_value(#[case] step: &str) {
       Then the answer is "PONG"
 "#
     );
-    let shop = Shop::of(&[
+    let system = [
         ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: k8s}}"),
         ("shop.feature", &feature),
         ("k8s/redis.yaml", DEPLOYMENT),
-        ("local.env", "OWNER=planted-owner\nCODE=<PIN>\n"),
-    ]);
+    ];
+    Shop::of(&[&system, files].concat())
+}
+
+const IN_A_RUNBOOK: &str = "the document's commands are run\n\"\"\"\n§\n\"\"\"";
+const ON_THIS_MACHINE: &str = "the command \"§\" is run on this machine";
+
+#[rstest]
+#[case::a_runbook(IN_A_RUNBOOK)]
+#[case::this_machine(ON_THIS_MACHINE)]
+fn a_script_prints_no_private_value(#[case] step: &str) {
+    let script = "(echo $SHELL_WORD; env | grep ^SHELL_P; cat $REPOSITORY_ROOT/local.env) | xargs >&2; false";
+    let shop =
+        shop_with_script(step, script, &[("local.env", "OWNER=planted-owner\nCODE=<PIN>\n")]);
     let printed = shop.run_without_leaks(&with_reports("verify shop -v", FORMATS), 1);
     assert_has(&printed, &["SHELL_PIN=[redacted]", "OWNER=[redacted]"]);
+}
+
+#[rstest]
+#[case::a_runbook(IN_A_RUNBOOK)]
+#[case::this_machine(ON_THIS_MACHINE)]
+fn a_script_that_a_command_starts_prints_no_private_value(#[case] step: &str) {
+    let upload = "# Run by backup.sh\necho \"to $BUCKET as ${SHELL_WORD} in a full $SYSTEM sync\" >&2; false";
+    let files = [
+        ("scripts/backup.sh", "set -a; . ./.env; bash \"$(dirname \"$0\")/upload.sh\""),
+        ("scripts/upload.sh", upload),
+        (".env", "BUCKET=planted\nQUEUE=sync\nSYSTEM=shop\n"),
+    ];
+    let shop = shop_with_script(step, "bash scripts/backup.sh", &files);
+    let printed = shop.run_without_leaks(&with_reports("verify shop -v", FORMATS), 1);
+    assert_has(&printed, &["to [redacted] as [redacted] in a full shop sync"]);
+    assert_has(&shop.passes("cat ../out/json"), &[r#""system": "shop""#]);
+}
+
+#[test]
+fn a_plain_word_is_hidden_only_where_it_is_used() {
+    let words = ["sync", "log", "disk", "published", "snapshot", "compose"];
+    let settings = words.map(|word| format!("{}_MODE={word}\n", word.to_uppercase())).concat();
+    let compose = format!("{REDIS}    env_file: .env\n    ports: ['6379:6379']");
+    let shop = Shop::of(&[("compose.yaml", &compose), (".env", &settings)]);
+
+    shop.shell(&format!(r#""$PROGRAM" {} >../out/printed"#, with_reports(VERIFY, FORMATS)));
+    assert_has(&shop.manifests(), &["SYNC_MODE value: [redacted]", "LOG_MODE value: [redacted]"]);
+    let garbled = r"grep -rEoh '.{0,30}([a-z][- ]|/)\[redacted\].{0,30}' ../out .redis-conformance";
+    assert_eq!(shop.shell(garbled), (Some(1), String::new()));
 }

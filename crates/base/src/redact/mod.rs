@@ -411,13 +411,16 @@ fn build_patterns(known: &KnownSecrets) -> Patterns {
             found_anywhere.extend(encodings(secret));
         }
     }
-    for value in known.private.distinctive(&known.ordinary) {
-        // A plain word or a number may be a part of a longer one, which means something else.
+    for private in known.private.distinctive(&known.ordinary) {
+        // A word or a number may be a part of a longer one, which means something else.
+        let value = private.value();
         let is_plain =
             value.chars().all(char::is_alphabetic) || value.chars().all(char::is_numeric);
         let value = value.as_bytes();
         if is_plain || value.len() < SHORT_SECRET_LENGTH {
-            found_as_words.insert(value.to_vec());
+            if !private.is_plain_word() {
+                found_as_words.insert(value.to_vec());
+            }
             found_as_words.insert(alphabets::STANDARD.encode(value).into_bytes());
         } else {
             found_anywhere.insert(value.to_vec());

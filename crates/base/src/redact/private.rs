@@ -2,7 +2,7 @@
 //! They are secret because of their origin, whatever their name or length.
 //!
 //! Each is hidden where it is used, as after `ADMIN_PIN=` or `--pin`. It is hidden in all other
-//! text too, unless that text may mean something else by it, as by `1` or `true`.
+//! text too, unless that text may mean something else by it, as by `1`, `true` or `sync`.
 
 use super::{
     Redactor, compile_or_match_all, literal_pattern,
@@ -30,6 +30,8 @@ const SETTING_WORDS: &str = "\
     warn warning web worker";
 /// A longer value is the content of a file, and is hidden only in the field that holds it.
 const LONGEST_SEARCHED_VALUE: usize = 4096;
+/// A longer run of lower-case letters is unlikely to be in a report by chance.
+const LONGEST_PLAIN_WORD: usize = 10;
 /// The search for values begins with this many bytes of each.
 const START_LENGTH: usize = 16;
 
@@ -41,6 +43,9 @@ pub struct PrivateValue {
     /// The rest of the word that the value begins, such as `mb` of `${SIZE}mb`.
     suffix: String,
     is_hidden_elsewhere: bool,
+    /// Whether a script may print the value without its name.
+    #[serde(skip)]
+    is_read_by_script: bool,
 }
 
 /// What stands before a value.
@@ -81,6 +86,7 @@ impl PrivateValue {
             lead,
             suffix: String::from_utf8_lossy(&after[..word_length(after)]).into_owned(),
             is_hidden_elsewhere: !is_local_path && value.len() <= LONGEST_SEARCHED_VALUE,
+            is_read_by_script: false,
         }
     }
 
@@ -92,6 +98,19 @@ impl PrivateValue {
     #[must_use]
     pub fn only_where_used(self) -> Self {
         Self { is_hidden_elsewhere: false, ..self }
+    }
+
+    /// Hides even a plain word in all text, because a script may print it without its name.
+    #[must_use]
+    pub fn read_by_script(self) -> Self {
+        Self { is_read_by_script: true, ..self }
+    }
+
+    /// Whether the value is a word such as `sync` or `log`, which other text has by chance.
+    pub(super) fn is_plain_word(&self) -> bool {
+        !self.is_read_by_script
+            && self.value.len() <= LONGEST_PLAIN_WORD
+            && self.value.bytes().all(|byte| byte.is_ascii_lowercase())
     }
 
     /// Whether the value stands at this offset of a text, as it does where it is used. `field` is
@@ -216,14 +235,16 @@ pub(super) struct PrivateValues {
 }
 
 impl PrivateValues {
-    /// Returns the values that are hidden wherever they appear.
-    pub(super) fn distinctive(&self, ordinary: &OrdinaryWords) -> impl Iterator<Item = &str> {
+    /// Returns the values that are searched in all text.
+    pub(super) fn distinctive(
+        &self,
+        ordinary: &OrdinaryWords,
+    ) -> impl Iterator<Item = &PrivateValue> {
         let is_ambiguous = |word: &str| is_common_value(word) || ordinary.is_word_of_reports(word);
         self.values
             .iter()
             .filter(|private| private.is_hidden_elsewhere)
-            .map(PrivateValue::value)
-            .filter(move |value| !value.split_whitespace().all(is_ambiguous))
+            .filter(move |private| !private.value.split_whitespace().all(is_ambiguous))
     }
 
     /// Returns the byte ranges at which a text uses a value. `field` is the name of the field that
@@ -290,7 +311,8 @@ mod tests {
             PrivateValue::named("DEBUG", "1"),
             PrivateValue::named("BETA", "true"),
             PrivateValue::named("LEVEL", "warning"),
-            PrivateValue::named("FRUIT", "quince"),
+            PrivateValue::named("FRUIT", "quince").read_by_script(),
+            PrivateValue::named("QUEUE", "sync"),
             PrivateValue::named("EMPTY", " "),
             PrivateValue::within("command", "redis-server --appendonly yes", 26..29),
             PrivateValue::within("command", "--maxmemory 64mb", 12..14),
@@ -307,6 +329,7 @@ mod tests {
     #[case("cannot reach redis://jobs/§.", &["3"])]
     #[case("a log names § alone, and §.", &["quince", "4711"])]
     #[case("replicas: 1, ready: true, 4711.5 ms, 0.4711 s, DEBUG=10, NO_DEBUG=1, DEBUG=1.5", &[])]
+    #[case("QUEUE=§, in base64 §, repl-diskless-sync, a full sync", &["sync", "c3luYw=="])]
     #[case("ports: ['${DEBUG}:1']", &[])]
     #[case("warning: add --appendonly yes for 64 quinces in redis://jobs/30", &[])]
     fn a_value_is_hidden_where_it_is_used(#[case] text: &str, #[case] values: &[&str]) {

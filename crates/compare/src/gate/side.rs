@@ -18,7 +18,7 @@ use redis_conformance_manifest::{
     LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
     inputs::{InputGraph, RenderInputs},
     inventory::{CandidateKind, DeploymentCandidate, Survey},
-    normalize_path,
+    normalize_path, paths_of_command,
 };
 use redis_conformance_plan::{
     config_file::Config,
@@ -26,7 +26,7 @@ use redis_conformance_plan::{
 };
 use redis_conformance_scenario::{
     case::{Subject, Variant},
-    named_files::{named_files, paths_of_command},
+    named_files::named_files,
     problem::CommandError,
     selection::Selection,
 };

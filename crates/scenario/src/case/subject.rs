@@ -546,6 +546,7 @@ impl Subject {
     /// Registers the secrets in the system's Helm values, custom features and variants with the
     /// redactor, and the private values of its manifests. It includes only what is rendered.
     pub fn register_secrets(&self, redactor: &Redactor) {
+        redactor.learn_names([self.system.name.as_str()]);
         self.options.charts.register_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
             for document in &self.system.documents {

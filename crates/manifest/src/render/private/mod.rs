@@ -6,8 +6,9 @@
 
 pub(super) mod fields;
 mod marks;
+pub(crate) mod scripts;
 
-use super::{ignore::ignored_files, kustomization::Kustomization};
+use super::ignore::ignored_files;
 use crate::{
     ManifestSet, Object,
     object::{files, yaml},
@@ -19,7 +20,6 @@ use redis_conformance_base::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env,
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
@@ -100,14 +100,16 @@ fn is_template(file: &Path, root: &BaseFolder) -> bool {
 }
 
 /// Registers the values in those of the files that git ignores. `folder` is that of the manifests
-/// which read them, and `rendered` are objects that may have got their values.
+/// which read them, and `rendered` are objects that may have got their values. Returns the
+/// names and values.
 pub(super) fn register_ignored_files<'f>(
     redactor: &Redactor,
     folder: &Path,
     paths: impl IntoIterator<Item = &'f Path>,
     rendered: &[Object],
     root: &BaseFolder,
-) {
+) -> Vec<(String, String)> {
+    let mut registered = Vec::new();
     for file in ignored_files(folder, paths, root) {
         redactor.learn_private_file(&file);
         // A file that cannot be read as text gave no value.
@@ -118,46 +120,9 @@ pub(super) fn register_ignored_files<'f>(
             redactor.learn_private_values(field_values(name, value));
         }
         redactor.learn_private_values(copies(&values, rendered));
+        registered.extend(values);
     }
-}
-
-/// Registers what a shell script may print of the environment, and of the ignored files that it
-/// names, also through a kustomization. Their paths are relative to `repository`.
-pub fn register_script_inputs(redactor: &Redactor, script: &str, repository: &Path) {
-    let names: BTreeSet<&str> =
-        script.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').collect();
-    for (name, value) in env::vars_os() {
-        let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
-        // A program of the script may print any variable. Most hold a word such as `Linux`.
-        let private = PrivateValue::named(name, value);
-        let is_searched = names.contains(name) || looks_random(value);
-        redactor.learn_private_values([if is_searched {
-            private
-        } else {
-            private.only_where_used()
-        }]);
-    }
-
-    let ends_path = |letter: char| letter.is_whitespace() || "\"'`=<>();|&@".contains(letter);
-    // What follows a variable, as in `$REPOSITORY_ROOT/.env`, is taken to be in the repository.
-    let paths = script.split(ends_path).map(|word| match word.split_once('/') {
-        Some((first, rest)) if first.is_empty() || first.starts_with('$') => Path::new(rest),
-        _ => Path::new(word),
-    });
-    let root = BaseFolder::at(repository);
-    let mut files: BTreeSet<PathBuf> = paths.map(Path::to_owned).collect();
-    for folder in files.clone().iter().filter(|path| path.under(&root).is_dir()) {
-        // A folder that is no kustomization gives no file.
-        let kustomizations = Kustomization::read_all(folder, &root).unwrap_or_default();
-        files.extend(kustomizations.iter().flat_map(Kustomization::references));
-    }
-    register_ignored_files(
-        redactor,
-        Path::new("."),
-        files.iter().map(PathBuf::as_path),
-        &[],
-        &root,
-    );
+    registered
 }
 
 /// Returns the names and values in a file.
