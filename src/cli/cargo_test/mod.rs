@@ -106,7 +106,8 @@ fn exec_as_cli() -> ExitCode {
 /// Plans the tests for the `verify` arguments of the test program, and runs the selected ones.
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
     if !flags.common.list {
-        report_file::empty_earlier_reports(arguments.iter().map(OsString::from))?;
+        let words = ["verify"].iter().chain(arguments);
+        report_file::empty_earlier_reports(words.map(OsString::from))?;
     }
     let shard_flag =
         if has_flag(arguments, "--shard") { None } else { shard::flag_from_environment()? };

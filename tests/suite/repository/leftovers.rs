@@ -61,6 +61,14 @@ fn git_ignores_a_folder_of_evidence_but_not_what_the_user_adds_to_it() {
 }
 
 #[test]
+fn a_report_in_the_folder_of_evidence_is_no_file_of_the_user() {
+    let repository = shop(QUICK);
+    repository.shell("mkdir out").passes();
+    repository.run("verify shop --evidence out --report junit=out/r.xml").passes();
+    assert_eq!(repository.shell("git status --porcelain -uall").stdout, "?? out/r.xml\n");
+}
+
+#[test]
 fn only_folders_of_runs_are_removed_as_old() {
     let repository = shop(QUICK);
     repository.shell("mkdir -p apps/{a..l}/.run").passes();
@@ -72,6 +80,7 @@ fn only_folders_of_runs_are_removed_as_old() {
 #[case::a_wrong_feature("verify shop", "echo nonsense >shop.feature", 3)]
 #[case::a_wrong_config_file("verify shop", "echo 'a: b' >redis-conformance.yaml", 2)]
 #[case::a_wrong_flag("verify shop --stict", "true", 2)]
+#[case::a_wrong_report("--color never verify shop --report text=shop.feature", "true", 2)]
 #[case::check("check k8s", "echo 'a: b' >redis-conformance.yaml", 2)]
 #[case::check_of_no_path("check absent", "true", 2)]
 #[case::gate("gate", "true", 2)]
@@ -85,6 +94,24 @@ fn a_refused_run_leaves_no_earlier_report(
     repository.shell(&format!("{prepare}; echo green | tee a.xml >b.json")).passes();
     repository.run(&format!("{command} --report junit=a.xml --report=json=b.json")).is(exit, &[]);
     assert_eq!(repository.shell("cat a.xml b.json").output, "");
+}
+
+#[rstest]
+#[case::no_such_flag("list --report json=notes.txt", "unexpected argument")]
+#[case::no_such_format("verify shop --report config=notes.txt", "there is no format")]
+#[case::the_config("verify shop --report json=redis-conformance.yaml", "name another file")]
+#[case::a_named_config("--config notes.txt check --report text=./notes.txt", "name another file")]
+#[case::a_feature("verify shop --report text=shop.feature", "name another file")]
+#[case::a_manifest("check k8s --report json=k8s/redis.yaml", "name another file")]
+#[case::a_manifest_in_json("check k8s --report json=map.json", "name another file")]
+#[case::a_link("check k8s --report json=link.json", "name another file")]
+fn a_wrong_report_destroys_no_file(#[case] command: &str, #[case] message: &str) {
+    let repository = shop(QUICK);
+    repository.write(&[("notes.txt", "systems: {}"), ("map.json", r#"{"apiVersion": "v1"}"#)]);
+    repository.shell("ln -s k8s/redis.yaml link.json").passes();
+    repository.commit();
+    repository.run(command).is(2, &[message]);
+    assert_eq!(repository.shell("git status --porcelain").stdout, "");
 }
 
 #[test]

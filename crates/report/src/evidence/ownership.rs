@@ -13,6 +13,8 @@ pub(super) const LOCK_FILE: &str = ".run";
 /// The link to the newest run.
 pub(super) const LATEST: &str = "latest";
 pub(super) const GITIGNORE: &str = ".gitignore";
+/// The usual endings of the files of `--report`.
+const REPORT_ENDINGS: [&str; 7] = ["html", "json", "md", "ndjson", "sarif", "txt", "xml"];
 
 static RUN_ID: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^\d{8}-\d{6}-[0-9a-f]{4}$").expect("a constant expression"));
@@ -23,7 +25,7 @@ pub fn paths_of_user(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut others = Vec::new();
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
-        if !is_of_a_run(&path) {
+        if !is_of_a_run(&path) && !is_awaited_report(&path) {
             others.push(path);
         }
     }
@@ -34,6 +36,13 @@ pub fn paths_of_user(root: &Path) -> io::Result<Vec<PathBuf>> {
     others.retain(|path| path.ends_with(LATEST));
     others.push(root.join(GITIGNORE));
     Ok(others)
+}
+
+/// Whether the path may be a file of `--report`, which is empty from a run's start to its end.
+fn is_awaited_report(path: &Path) -> bool {
+    let ending = path.extension().and_then(|ending| ending.to_str());
+    ending.is_some_and(|ending| REPORT_ENDINGS.contains(&ending))
+        && path.symlink_metadata().is_ok_and(|file| file.is_file() && file.len() == 0)
 }
 
 /// Whether the path is the folder of a run that has begun. Other programs use the name `.run` too.
