@@ -5,13 +5,13 @@
 //! This scan lets a run report unsupported calls before it starts a scenario.
 
 use super::{
+    script_file::read_shell_script,
     tools::BuiltInTool,
     verbs::{has_variable_verb, refusal_by_docker, refusal_by_kubectl},
 };
 use redis_conformance_shell::written_commands;
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -21,8 +21,6 @@ const SHELLS: [&str; 4] = ["sh", "bash", "source", "."];
 /// Programs that run commands which are not in a shell script, so we cannot scan them.
 const OPAQUE_RUNNERS: [&str; 8] =
     ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
-/// Larger scripts are not read.
-const MAX_SCRIPT_BYTES: u64 = 1 << 20;
 
 /// The problems that the text of a script shows in its calls.
 #[derive(Default)]
@@ -215,23 +213,6 @@ fn opens_branch(line: &str) -> bool {
     let tests_argument = line.starts_with("if ") && (line.contains("$1") || line.contains("${1"));
     let defines_function = line.contains("()") || line.starts_with("function ");
     tests_argument || defines_function || line.starts_with("case ")
-}
-
-/// Returns the text of a shell script. Returns `None` if the file is unreadable or too large, or
-/// if its `#!` line names no shell.
-fn read_shell_script(path: &Path) -> Option<String> {
-    let metadata = path.metadata().ok()?;
-    if !metadata.is_file() || metadata.len() > MAX_SCRIPT_BYTES {
-        return None;
-    }
-
-    let text = fs::read_to_string(path).ok()?;
-    let first_line = text.lines().next().unwrap_or_default();
-    let names_shell = first_line.split(' ').any(|word| word.ends_with("sh"));
-    if first_line.starts_with("#!") && !names_shell {
-        return None;
-    }
-    Some(text)
 }
 
 #[cfg(test)]

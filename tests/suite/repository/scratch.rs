@@ -134,6 +134,52 @@ fn a_write_outside_the_copy_is_stopped_and_gives_no_verdict(#[case] script: &str
         .is(3, &["a runbook changes no file of this machine"]);
 }
 
+#[rstest]
+#[case::a_log("exec 2>>backup.log; mkdir -p $OUTSIDE/backups/new", "/backups/new;")]
+#[case::no_errors("true\ncp .env $OUTSIDE/backups/new 2>/dev/null", "/backups/new;")]
+#[case::a_test("test -w $OUTSIDE/backups || exit 1", "/backups;")]
+#[case::a_variable("to=$OUTSIDE/backups; tar czf $to/$(date +%F).tgz k8s 2>&-", ".tgz;")]
+#[case::another_folder("cd $OUTSIDE/backups; touch new 2>/dev/null", "/backups/new;")]
+#[case::a_script("bash save.sh $OUTSIDE/backups", "/backups/new;")]
+#[case::a_file_beside_the_repository("cat ../backups/dump.rdb", "../backups/dump.rdb is outside")]
+#[case::its_content("wc -c <../backups/dump.rdb", "../backups/dump.rdb is outside")]
+#[case::a_file_in_the_home("cat ~/backups/dump.rdb", "/backups/dump.rdb is outside")]
+fn a_failure_that_the_copy_explains_gives_no_verdict(#[case] script: &str, #[case] path: &str) {
+    let repository = shop("k8s", &(commands(script) + PING));
+    repository.write(&[("save.sh", "exec 2>/dev/null\nsave() { date >$1/new; }\nsave $1\n")]);
+    run_harmlessly(&repository, VERIFY).is(3, &["could not be tested", path]);
+}
+
+#[rstest]
+#[case::in_a_pod("kubectl exec redis -- sh -c 'touch /data/a; ls /data /absent'")]
+#[case::usual_paths(
+    "/usr/bin/env cp /etc/os-release /tmp/$$.txt >/dev/null; echo a >/dev/stderr; false"
+)]
+#[case::a_file_that_nobody_has("cat ../backups/absent.rdb")]
+#[case::a_removed_file("rm -rf backups ../backups; cat backups/dump.rdb")]
+#[case::before_a_write("false\ntouch $OUTSIDE/backups/new")]
+fn any_other_failure_is_a_violation(#[case] script: &str) {
+    run_harmlessly(&shop("k8s", &(commands(script) + PING)), VERIFY).is(1, &["is violated"]);
+}
+
+#[rstest]
+#[case::a_new_file("kubectl cp redis:/login/password backups/daily/new.rdb", 0, "holds")]
+#[case::a_redirection("test -s backups/dump.rdb; echo new >backups/dump.rdb", 0, "holds")]
+#[case::a_removal("rm -rf backups/daily/*; rmdir backups/daily", 0, "holds")]
+#[case::a_huge_file("echo new >>backups/huge.rdb", 3, ": backups/huge.rdb is too large to copy")]
+#[case::many_files(
+    "kubectl cp redis:/login/password backups/many/new",
+    3,
+    "backups/many is too large to copy"
+)]
+fn a_block_writes_among_large_backups(#[case] script: &str, #[case] exit: i32, #[case] text: &str) {
+    let repository = shop("k8s", &(commands(script) + PING));
+    let grow = "cd backups; mkdir daily many; truncate -s 40M dump.rdb daily/old.rdb
+        truncate -s 257M huge.rdb; touch many/{1..2001}";
+    repository.shell(grow).passes();
+    run_harmlessly(&repository, VERIFY).is(exit, &[text]);
+}
+
 #[test]
 fn a_read_only_folder_in_a_container_is_a_violation() {
     let steps = commands("kubectl exec redis -- touch /login/new") + PING;

@@ -18,6 +18,13 @@ impl SizeBudget {
         rest.is_some()
     }
 
+    /// Like [`Self::take`], but counts only the files, whatever their size.
+    pub(super) fn take_entries(&mut self, path: &Path) -> bool {
+        let rest = Self { bytes: u64::MAX, ..*self }.without(path);
+        self.files = rest.map_or(self.files, |rest| rest.files);
+        rest.is_some()
+    }
+
     /// Stops as soon as the budget is spent, so that a huge folder costs no more than a small one.
     fn without(mut self, path: &Path) -> Option<Self> {
         // What cannot be read cannot be copied either, and so costs nothing.

@@ -2,7 +2,7 @@
 //!
 //! A folder with tracked files or with the manifests is always copied. Any other folder, such as
 //! `node_modules` or `.git`, is copied whole only if it is small. If it is large, its copy gets the
-//! files that fit, and a stand-in for each other entry.
+//! files that fit and the subfolders that have few files, and a stand-in for each other entry.
 //!
 //! Where the run can mount, the stand-in is a link to the original, which a block can only read.
 //! Elsewhere a block could write through such a link, so the entry is left out.
@@ -58,18 +58,18 @@ pub(super) struct RepositoryCopy<'a> {
     scratch: &'a Scratch,
     root: &'a Path,
     required: RequiredFolders,
-    left_out: Vec<PathBuf>,
+    too_large: Vec<PathBuf>,
 }
 
 impl<'a> RepositoryCopy<'a> {
-    /// Copies the repository at `root`. Returns the paths that were left out, relative to `root`.
+    /// Copies the repository at `root`. Returns the paths that were too large, relative to `root`.
     pub(super) fn make(
         scratch: &'a Scratch,
         root: &'a Path,
         manifests: &Path,
     ) -> io::Result<Vec<PathBuf>> {
         let required = RequiredFolders::of(root, manifests, &scratch.roots);
-        let mut copy = Self { scratch, root, required, left_out: Vec::new() };
+        let mut copy = Self { scratch, root, required, too_large: Vec::new() };
         let top = scratch.copy_of(root);
         copy.copy_required_folder(root, &top)?;
 
@@ -78,7 +78,7 @@ impl<'a> RepositoryCopy<'a> {
         if scratch.mounting.is_none() && git_file.is_file() {
             fs::remove_file(git_file)?;
         }
-        Ok(copy.left_out)
+        Ok(copy.too_large)
     }
 
     fn copy_required_folder(&mut self, from: &Path, to: &Path) -> io::Result<()> {
@@ -107,7 +107,12 @@ impl<'a> RepositoryCopy<'a> {
     fn copy_link(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let target = link_target(from)?;
         if !target.starts_with(self.root) {
-            return self.add_stand_in(&target, to);
+            let is_read_only = self.scratch.mounting.is_some();
+            return if is_read_only {
+                symlink(target, to)
+            } else {
+                self.leave_too_large(&target, to)
+            };
         }
 
         let written = from.read_link()?;
@@ -120,9 +125,9 @@ impl<'a> RepositoryCopy<'a> {
         if budget.take(from) {
             self.copy_whole(from, to)
         } else if from.is_dir() {
-            self.copy_top_of_large_folder(from, to)
+            self.copy_large_folder(from, to, &mut budget)
         } else {
-            self.add_stand_in(from, to)
+            self.leave_too_large(from, to)
         }
     }
 
@@ -139,25 +144,42 @@ impl<'a> RepositoryCopy<'a> {
         Ok(())
     }
 
-    fn copy_top_of_large_folder(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut budget = SMALL;
+    /// Copies the files that fit into `budget`, those of the folder itself first.
+    fn copy_large_folder(
+        &mut self,
+        from: &Path,
+        to: &Path,
+        budget: &mut SizeBudget,
+    ) -> io::Result<()> {
+        let mut subfolders = Vec::new();
         for (from, to) in self.create_and_list(from, to)? {
-            if from.is_symlink() || (!from.is_dir() && budget.take(&from)) {
+            if from.is_dir() && !from.is_symlink() {
+                subfolders.push((from, to));
+            } else if from.is_symlink() || budget.take(&from) {
                 self.copy_whole(&from, &to)?;
             } else {
-                self.add_stand_in(&from, &to)?;
+                self.leave_too_large(&from, &to)?;
+            }
+        }
+
+        // A stand-in costs about as much as a small file, so their number is limited too.
+        let mut entries = SMALL;
+        for (from, to) in subfolders {
+            if entries.take_entries(&from) {
+                self.copy_large_folder(&from, &to, budget)?;
+            } else {
+                self.leave_too_large(&from, &to)?;
             }
         }
         Ok(())
     }
 
-    fn add_stand_in(&mut self, original: &Path, to: &Path) -> io::Result<()> {
+    fn leave_too_large(&mut self, original: &Path, to: &Path) -> io::Result<()> {
+        let top = self.scratch.copy_of(self.root);
+        self.too_large.extend(to.strip_prefix(top).ok().map(Path::to_owned));
         if self.scratch.mounting.is_some() {
             return symlink(original, to);
         }
-
-        let top = self.scratch.copy_of(self.root);
-        self.left_out.extend(to.strip_prefix(top).ok().map(Path::to_owned));
         if original.is_dir() { fs::create_dir(to) } else { Ok(()) }
     }
 

@@ -11,6 +11,8 @@ mod budget;
 mod copy;
 pub(crate) mod launcher;
 mod mounts;
+mod obstacles;
+mod paths;
 mod temporary;
 
 pub(crate) use budget::SizeBudget;
@@ -18,6 +20,8 @@ use copy::RepositoryCopy;
 use launcher::Launch;
 use mounts::MountPlan;
 pub(crate) use mounts::Protections;
+pub use obstacles::ScratchObstacle;
+pub use paths::NamedPath;
 use redis_conformance_manifest::{guard::canonical_path, normalize_path};
 use std::{
     collections::BTreeMap,
@@ -61,8 +65,8 @@ pub struct Scratch {
     created_at: SystemTime,
     /// `None` if the run cannot mount.
     mounting: Option<Mounting>,
-    /// The paths that are missing in a copy because of their size, relative to its root.
-    left_out: Vec<PathBuf>,
+    /// The paths that were not copied because of their size, relative to their root.
+    too_large: Vec<PathBuf>,
 }
 
 /// What the programs of a block need in order to start with their own mounts.
@@ -84,7 +88,7 @@ impl Scratch {
             .tempdir_in(env::temp_dir().canonicalize()?)?
             .keep();
         let created_at = SystemTime::now();
-        let mut scratch = Self { folder, roots, created_at, mounting: None, left_out: Vec::new() };
+        let mut scratch = Self { folder, roots, created_at, mounting: None, too_large: Vec::new() };
 
         fs::create_dir(scratch.home())?;
         fs::create_dir(scratch.temp_dir())?;
@@ -93,11 +97,11 @@ impl Scratch {
             scratch.mounting = Some(Mounting { launcher, temporary_folders });
         }
 
-        let mut left_out = Vec::new();
+        let mut too_large = Vec::new();
         for root in &scratch.roots {
-            left_out.extend(RepositoryCopy::make(&scratch, root, manifests)?);
+            too_large.extend(RepositoryCopy::make(&scratch, root, manifests)?);
         }
-        scratch.left_out = left_out;
+        scratch.too_large = too_large;
         Ok(scratch)
     }
 
@@ -128,9 +132,12 @@ impl Scratch {
         self.roots.iter().any(|root| self.copy_of(root) == folder)
     }
 
-    /// Returns a path that a message names, and that was too large to be copied.
+    /// Returns a path that a message names, and that is missing because it was too large.
     pub fn left_out_path_in(&self, message: &str) -> Option<&Path> {
-        let mut paths = self.left_out.iter().map(PathBuf::as_path);
+        if self.mounting.is_some() {
+            return None;
+        }
+        let mut paths = self.too_large.iter().map(PathBuf::as_path);
         paths.find(|path| message.contains(&*path.to_string_lossy()))
     }
 

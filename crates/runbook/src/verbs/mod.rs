@@ -37,7 +37,7 @@ mod table;
 mod wait;
 mod yaml;
 
-use super::{scope::ToolScope, scratch::WRITE_REMEDY, tools::BuiltInTool, wire::FrameTag};
+use super::{scope::ToolScope, tools::BuiltInTool, wire::FrameTag};
 pub(super) use docker::refusal as refusal_by_docker;
 pub(super) use error::CallError;
 use flags::Args;
@@ -99,10 +99,7 @@ impl ToolCall {
         let Some(scratch) = &self.scope.scratch else { return Ok(()) };
         match scratch.prepare_write(path) {
             Ok(true) => Ok(()),
-            Ok(false) => Err(CallError::Refused(format!(
-                "it would write {}; {WRITE_REMEDY}",
-                path.display()
-            ))),
+            Ok(false) => Err(CallError::Refused(scratch.obstacle_to_write(path).to_string())),
             Err(error) => Err(CallError::error(format!("{}: {error}", path.display()))),
         }
     }

@@ -22,13 +22,15 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, Roles, register_script_inputs};
 use redis_conformance_runbook::{
-    Block, KubectlCall, READ_ONLY_ERROR, Runbook, RunbookOutput, Scratch, ToolScope, WRITE_REMEDY,
+    Block, KubectlCall, NamedPath, READ_ONLY_ERROR, Runbook, RunbookOutput, Scratch,
+    ScratchObstacle, ToolScope, WRITE_REMEDY,
 };
 use redis_conformance_shell::KeyDeletion;
 use redis_conformance_survival::run::{SurvivalRun, tracker};
 use redis_conformance_target::{Applied, Target, WithoutProgram};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -58,6 +60,8 @@ pub(in crate::steps) async fn run_block(
     }
     let scratch = world.stage.scratch().await?;
     let environment = block_environment(world, variables).await?;
+    let paths = scratch.paths_in(block, directory, &environment);
+    copy_written_files(&scratch, &paths).await?;
     let repository = world.stage.case.subject.config.repository_root();
     register_script_inputs(world.evidence().redactor(), &block.text, &repository);
     // The commands are kept to explain a failed restore later.
@@ -85,7 +89,8 @@ pub(in crate::steps) async fn run_block(
     record_changed_files(world, name, &files_before);
     save_transcript(world, name, block, &output);
     let location = failure_location(world, block, &output);
-    if let Some(obstacle) = obstacle_from_scratch(&output, &scratch, &user_data_folders) {
+    let at_path = scratch.obstacle_for(&paths, last_line_run(block, &output));
+    if let Some(obstacle) = obstacle_from_scratch(&output, at_path, &scratch, &user_data_folders) {
         return Err(not_tested(name, &obstacle, location));
     }
     require_unhindered_by_test(world, name, &output, &location)?;
@@ -100,6 +105,21 @@ pub(in crate::steps) async fn run_block(
         faults::restart_recovery_clock(world, started_at);
     }
     Ok(())
+}
+
+/// Copies the large files that a block writes to, on another thread.
+async fn copy_written_files(scratch: &Arc<Scratch>, paths: &[NamedPath]) -> StepResult {
+    let (scratch, paths) = (Arc::clone(scratch), paths.to_vec());
+    let copying = tokio::task::spawn_blocking(move || scratch.copy_written_files(&paths)).await;
+    copying.map_err(io::Error::other).flatten().map_err(|error| {
+        Failure::broken(format!("a large file cannot be copied for the runbook: {error}"))
+    })
+}
+
+/// Returns a line after which nothing of the block has run.
+fn last_line_run(block: &Block, output: &RunbookOutput) -> u64 {
+    let stops_at_failure = !has_word(&block.text, &["+e", "+eu", "+o"]);
+    output.failed_line.filter(|_| stops_at_failure).unwrap_or(u64::MAX)
 }
 
 /// Whether a script has a path that may lead into this folder of the machine. An absolute path
@@ -385,10 +405,12 @@ fn not_tested(name: &str, reason: &str, location: Place) -> Failure {
     Failure::broken(format!("{name} could not be tested: {reason}")).standing_at([location])
 }
 
-/// Returns how the scratch folder has kept the block from working, if it has. `user_data_folders`
-/// hold the data of the user's own Redis, and their copies are read-only too.
+/// Returns how the scratch folder has kept the block from working, if it has. `at_path` is what
+/// the block's text shows. `user_data_folders` hold the data of the user's own Redis, and their
+/// copies are read-only too.
 fn obstacle_from_scratch(
     output: &RunbookOutput,
+    at_path: Option<ScratchObstacle>,
     scratch: &Scratch,
     user_data_folders: &[PathBuf],
 ) -> Option<String> {
@@ -398,6 +420,9 @@ fn obstacle_from_scratch(
     let is_from_container = |line: &str| output.calls.iter().any(|call| call.stderr.contains(line));
     let mut lines = output.stderr.lines().chain(stdout.lines());
     if let Some(error) = lines.find(|it| it.contains(READ_ONLY_ERROR) && !is_from_container(it)) {
+        if let Some(obstacle @ ScratchObstacle::TooLarge(_)) = at_path {
+            return Some(obstacle.to_string());
+        }
         let data = user_data_folders.first().map(|folder| user_data_message(folder));
         let data_hint = data.map_or_default(|message| format!("; {message}"));
         return Some(format!("{}; {WRITE_REMEDY}{data_hint}", error.trim()));
@@ -405,6 +430,9 @@ fn obstacle_from_scratch(
 
     if output.succeeded() {
         return None;
+    }
+    if let Some(obstacle) = at_path {
+        return Some(obstacle.to_string());
     }
     let path = scratch.left_out_path_in(&output.stderr)?.display();
     Some(format!(
