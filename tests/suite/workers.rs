@@ -172,7 +172,7 @@ fn without_an_image_or_client_list_nothing_is_guessed() {
 #[rstest]
 #[case::never_by_default(&[], 0, "no acknowledged write is lost")]
 #[case::a_wrong_name(&["--run-applications=wroker"], 4, "no application wroker")]
-#[cfg_attr(feature = "kind", case::on_a_cluster(&["--run-applications", "--target=kind"], 2, "name the workloads"))]
+#[cfg_attr(feature = "kind", case::in_an_open_network(&["--run-applications", "--target=kind", "--allow-network"], 2, "name the workloads"))]
 fn applications_run_only_as_asked(
     #[case] arguments: &[&str],
     #[case] code: i32,

@@ -234,6 +234,10 @@ mod tests {
     /// The rule for keeping claims away from unclaimed volumes. A run also begins without it.
     const VOLUME_RULES: &[RequiredRule] = &[needs("", &["persistentvolumes"], &["list"])];
 
+    /// The rule for finding the API server, which a role gives for the one object `kubernetes`.
+    const API_SERVER_RULES: &[RequiredRule] =
+        &[needs("discovery.k8s.io", &["endpointslices"], &["get"])];
+
     fn rule(groups: &[&str], resources: &[&str], verbs: &[&str]) -> ResourceRule {
         let owned = |list: &[&str]| list.iter().map(|&item| item.to_owned()).collect::<Vec<_>>();
         ResourceRule {
@@ -261,7 +265,7 @@ mod tests {
     #[rstest]
     #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES, PARTITION_RULES, VOLUME_RULES])]
     #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES, PARTITION_RULES])]
-    #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES, VOLUME_RULES])]
+    #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES, VOLUME_RULES, API_SERVER_RULES])]
     fn the_roles_that_we_hand_out_give_what_is_needed_and_no_more(
         #[case] text: &str,
         #[case] kind: &str,
@@ -269,8 +273,11 @@ mod tests {
     ) {
         let set = ManifestSet::parse(text, "a role").expect("a manifest");
         let role = set.objects.iter().find(|object| object.kind() == kind).expect("a role");
-        let rules: Vec<ResourceRule> =
+        let mut rules: Vec<ResourceRule> =
             serde_json::from_value(role.json["rules"].clone()).expect("rules");
+        for rule in &mut rules {
+            rule.resource_names.take_if(|names| *names == ["kubernetes"]);
+        }
         let needed: Vec<Right> = needed.iter().copied().flat_map(rights_in).collect();
         let lacking: Vec<String> = needed
             .iter()
