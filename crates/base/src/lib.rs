@@ -7,7 +7,8 @@
 //! Several files are the only place for a decision. Only `wait/` sleeps, and its timeouts report
 //! the last state that was seen. Only `redact/names.rs` says which names hold a secret; a
 //! `Redactor` takes secrets out of text. Only `products.rs` lists what counts as Redis, only
-//! `host/` lists what a machine must have, and only `output.rs` prints.
+//! `host/` lists what a machine must have, only `text.rs` decodes files, and only `output.rs`
+//! prints.
 //!
 //! `Trust` limits what an untrusted change may use outside its repository. `BaseFolder` is where
 //! relative paths begin, because no command changes the current folder. An `Assumption` records how
@@ -29,6 +30,7 @@ pub mod products;
 pub mod redact;
 pub mod remedy;
 pub mod root;
+pub mod text;
 pub mod time;
 pub mod tls;
 pub mod trust;

@@ -26,7 +26,6 @@ pub use object::{
     cluster_host::ClusterHost,
     defaults,
     edit::{Edit, with_field_addresses},
-    encoding::decode,
     error::ManifestError,
     expand::expand_within_budget,
     fact::FactSource,
@@ -43,7 +42,7 @@ pub use object::{
     platform::{Platform, Vocabulary},
     remark::{Remark, RemarkKind},
     resources, setters,
-    yaml::only_document,
+    yaml::{check_no_break_spaces, only_document},
 };
 pub use redis::{
     loose_ends::{LooseEnd, LooseEndFinder},

@@ -10,9 +10,9 @@ use super::{
     registries::{Registries, RepositoryEndpoint, is_loopback},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use redis_conformance_base::wait;
+use redis_conformance_base::{text, wait};
 use serde::Deserialize;
-use std::{fs, io, sync::LazyLock, time::Duration};
+use std::{io, sync::LazyLock, time::Duration};
 use tokio_rustls::rustls::{self, CertificateError};
 use ureq::{
     Agent, Body, Error, Proxy, Timeout,
@@ -337,10 +337,10 @@ fn trusted_certificates(registries: &Registries) -> Result<Vec<Certificate<'stat
     let mut certificates = MACHINE_CERTIFICATES.clone();
     for file in &registries.authorities {
         let unusable = |reason: String| ImageError::Authority { file: file.clone(), reason };
-        let pem = fs::read(file).map_err(|error| unusable(error.to_string()))?;
+        let pem = text::read(file).map_err(|error| unusable(error.to_string()))?;
 
         let count_before = certificates.len();
-        for item in parse_pem(&pem).flatten() {
+        for item in parse_pem(pem.as_bytes()).flatten() {
             if let PemItem::Certificate(certificate) = item {
                 certificates.push(certificate);
             }

@@ -5,9 +5,10 @@
 //! the runbook code parses Markdown.
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+use redis_conformance_base::text;
 use redis_conformance_manifest::Place;
 use std::{
-    fs, io,
+    io,
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
@@ -107,7 +108,7 @@ impl Document {
     /// # Errors
     /// [`MarkdownError::Unreadable`].
     pub fn read(file: &Path) -> Result<Self, MarkdownError> {
-        let text = fs::read_to_string(file)
+        let text = text::read(file)
             .map_err(|cause| MarkdownError::Unreadable { file: file.to_owned(), cause })?;
         Ok(Self::parse(&text, file))
     }

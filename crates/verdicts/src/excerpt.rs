@@ -1,11 +1,10 @@
 //! Reads the line of a manifest that a reported problem points to, and removes its secrets so that
 //! reports can quote it.
 
-use redis_conformance_base::redact::Redactor;
+use redis_conformance_base::{redact::Redactor, text};
 use redis_conformance_manifest::Place;
 use std::{
     collections::HashMap,
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -47,7 +46,7 @@ impl Excerpts {
 
 /// Returns no lines if the file cannot be read.
 fn read_lines(path: &Path) -> Vec<String> {
-    fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).collect()
+    text::read_searchable(path).lines().map(str::to_owned).collect()
 }
 
 /// Returns the line at `index` after its context, or `None` if the line must not be quoted.
@@ -75,6 +74,7 @@ fn is_in_secret(lines: &[String], index: usize) -> bool {
 mod tests {
     use super::*;
     use rstest::rstest;
+    use std::fs;
 
     #[rstest]
     #[case::known("a: b\nargs: [start.sh, hunter22]\n", 2, Some("args: [start.sh, [redacted]]"))]

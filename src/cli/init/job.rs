@@ -3,10 +3,10 @@
 
 use crate::cli::this_build::{COMMIT, ORIGIN};
 use anyhow::Context as _;
-use redis_conformance_base::argument;
+use redis_conformance_base::{argument, text};
 use redis_conformance_manifest::{embedded, guard::canonical_path};
 use serde_json::Value;
-use std::{fmt::Write as _, fs, path::Path};
+use std::{fmt::Write as _, path::Path};
 
 const MANUAL: &str = include_str!("../../../docs/changes/ci.md");
 /// The command that the job runs.
@@ -56,8 +56,8 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
 /// Returns the job for a team's `.gitlab-ci.yml`, with the `workflow` that keeps their other jobs
 /// in the pipeline of a merge request. Appends to `notes` what the team must check.
 fn gitlab_job(file: &Path, notes: &mut String) -> anyhow::Result<String> {
-    let text = fs::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
-    let pipeline = embedded(&String::from_utf8_lossy(&text)).unwrap_or_default();
+    let text = text::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
+    let pipeline = embedded(&text).unwrap_or_default();
 
     let mut job = yaml_in_manual("## GitLab")?.to_owned();
     match pipeline["stages"].as_array() {

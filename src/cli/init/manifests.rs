@@ -5,6 +5,7 @@
 //! alternatives and scaffolds.
 
 use super::{DiscoveredRedis, choice::is_scaffold, links::ManifestLinks};
+use redis_conformance_base::text;
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles,
     guard::canonical_path,
@@ -13,7 +14,6 @@ use redis_conformance_manifest::{
 };
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -169,7 +169,7 @@ impl ManifestFile {
             return None;
         }
 
-        let text = fs::read_to_string(path).ok()?;
+        let text = text::read_searchable(path);
         let set = ManifestSet::parse(&text, path).ok()?;
         if set.objects.is_empty() {
             return None;

@@ -101,7 +101,7 @@ fn the_page_names_the_commit_of_the_manifests(
 #[case::missing("rm till.md", 2, "till.md does not exist")]
 #[case::large("truncate -s 10M till.md", 2, "till.md is too large")]
 #[case::empty(": > till.md", 2, "till.md has no heading")]
-#[case::binary(r"printf '\xff' >> till.md", 2, "till.md is not UTF-8")]
+#[case::binary(r"printf '\xff' >> till.md", 2, "is not UTF-8 text: save the file as UTF-8")]
 #[case::unknown_system(
     "echo '  tilt: {documents: [till.md]}' >> redis-conformance.yaml",
     2,

@@ -28,6 +28,7 @@ mod own_systems;
 mod problems;
 mod procedures;
 mod races;
+mod saved;
 mod scratch;
 mod secrets;
 mod services;

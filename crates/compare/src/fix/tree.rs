@@ -2,7 +2,7 @@
 //! writes the edited files over the originals.
 
 use anyhow::{Context as _, bail};
-use redis_conformance_base::{redact::Redactor, root::BaseFolder};
+use redis_conformance_base::{redact::Redactor, root::BaseFolder, text};
 use redis_conformance_manifest::{Edit, ignored_files, normalize_path, relative};
 use similar::TextDiff;
 use std::{
@@ -129,13 +129,17 @@ impl FileTree {
             else {
                 return Err(format!("{name} is not one of the project's files"));
             };
-            let old_text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
+            let old_text = text::decode(content).map_err(|error| format!("in {name}, {error}"))?;
+            // In UTF-8, only a byte-order mark can come before the bytes of the text.
+            let Some(mark) = content.strip_suffix(old_text.as_bytes()) else {
+                return Err(format!("{name} is UTF-16, which is not edited: save it as UTF-8"));
+            };
 
             let edits_of_file = edits.iter().filter(|edit| edit.file() == Some(file));
-            let Some(new_text) = Edit::apply(old_text, edits_of_file) else {
+            let Some(new_text) = Edit::apply(&old_text, edits_of_file) else {
                 return Err(format!("the change does not fit the way {name} is written"));
             };
-            *content = new_text.into_bytes();
+            *content = [mark, new_text.as_bytes()].concat();
         }
 
         if edited.contents == self.contents {
@@ -146,7 +150,7 @@ impl FileTree {
 
     /// Whether any file contains this text.
     pub(super) fn contains_text(&self, text: &str) -> bool {
-        self.contents.values().any(|content| String::from_utf8_lossy(content).contains(text))
+        self.contents.values().any(|content| text::searchable(content).contains(text))
     }
 
     /// Returns the files that differ in `edited`, which must have the same paths as this tree.
@@ -280,7 +284,8 @@ mod tests {
 
     #[rstest::rstest]
     #[case("b", b"old", "new", "b is not one of the project's files")]
-    #[case("a", b"old \xe9", "new", "a is not UTF-8")]
+    #[case("a", b"old \xe9", "new", "in a, line 1 is not UTF-8")]
+    #[case("a", b"\xff\xfeo\0l\0d\0", "new", "a is UTF-16")]
     #[case("a", b"x: &x old\ny: *x", "new", "does not fit the way a is written")]
     #[case("a", b"old", "old", "already have the change")]
     fn a_refused_edit_has_one_reason(
@@ -296,6 +301,20 @@ mod tests {
         let edit = Edit::replace(&Place { line: 1, ..Place::of_file(file) }, "", "old", new);
         let reason = tree.edited(Path::new("/"), &[edit]).err().expect("a refusal");
         assert!(reason.contains(expected), "{reason}");
+    }
+
+    #[test]
+    fn an_edit_keeps_the_byte_order_mark_and_the_line_ends() {
+        let tree_of = |value: &str| FileTree {
+            contents: BTreeMap::from([(
+                "/a".into(),
+                format!("\u{feff}a: {value}\r\nb: 1\r\n").into(),
+            )]),
+            ..FileTree::default()
+        };
+        let edit = Edit::replace(&Place { line: 1, ..Place::of_file("a") }, "", "old", "new");
+        let edited = tree_of("old").edited(Path::new("/"), &[edit]).expect("an edit that fits");
+        assert_eq!(edited.contents, tree_of("new").contents);
     }
 
     #[test]

@@ -7,14 +7,13 @@ use super::{
     side::{ComparedSide, RenderedDeployment},
     version::VersionCheckout,
 };
-use redis_conformance_base::root::Under as _;
+use redis_conformance_base::{root::Under as _, text};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, ObjectRemoval, OwnedObjects, OwningRelease, ReleaseSummary,
     Releases, is_manifest_name,
 };
 use std::{
     collections::{BTreeSet, HashMap},
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -271,9 +270,7 @@ fn data_holders_in(file: &Path, version: &VersionCheckout) -> Vec<Object> {
     }
 
     // A file that cannot be read is reported when its folder is rendered.
-    let Ok(text) = fs::read_to_string(file.under(version.working_folder_as_root())) else {
-        return Vec::new();
-    };
+    let text = text::read_searchable(&file.under(version.working_folder_as_root()));
     if !DATA_HOLDERS.iter().any(|kind| text.contains(kind)) {
         return Vec::new();
     }

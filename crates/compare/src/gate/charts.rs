@@ -10,6 +10,7 @@ use super::{
 use redis_conformance_base::{
     products::mentions_redis,
     root::{BaseFolder, Under as _},
+    text,
 };
 use redis_conformance_manifest::{
     embedded, has_redis_below,
@@ -22,7 +23,6 @@ use redis_conformance_scenario::{problem::CommandError, selection::Selection};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -247,10 +247,8 @@ fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<St
             continue;
         }
 
-        if has_redis_below(&file, root)
-            && let Ok(template) = fs::read_to_string(file.under(root))
-            && template.contains("containers:")
-        {
+        let template = text::read_searchable(&file.under(root));
+        if template.contains("containers:") && has_redis_below(&file, root) {
             conditions.push(keys_of_first_condition(&template));
         }
     }
@@ -437,7 +435,7 @@ fn path_from_folder(side: &ComparedSide<'_>, file: &Path) -> PathBuf {
 
 /// Returns `Null` for a file that is missing or is not YAML.
 fn read_yaml(file: &Path) -> Value {
-    fs::read_to_string(file).ok().and_then(|text| embedded(&text)).unwrap_or_default()
+    embedded(&text::read_searchable(file)).unwrap_or_default()
 }
 
 #[cfg(test)]

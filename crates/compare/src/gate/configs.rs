@@ -14,6 +14,7 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use anyhow::Context as _;
+use redis_conformance_base::text;
 use redis_conformance_manifest::{
     RedisContent, embedded, inventory::is_example, is_manifest_name, relative,
 };
@@ -277,8 +278,8 @@ fn repair_base_config(
     change_config: &Config,
     comparison: &mut Changes,
 ) -> Result<Config, CommandError> {
-    let broken_text =
-        fs::read_to_string(file).context("the config file of the base cannot be read")?;
+    let bytes = fs::read(file).context("the config file of the base cannot be read")?;
+    let broken_text = text::searchable(&bytes);
 
     // A key is valid if a config file with only that key can be read.
     let mut valid = Map::new();
@@ -429,11 +430,7 @@ fn uses_only_files_of(base: &VersionCheckout, system: &str, config: &Config) -> 
 
 /// Reads a config file as JSON. Returns an empty object if it is missing or holds no YAML mapping.
 pub(super) fn read_as_json(file: &Path) -> Value {
-    fs::read_to_string(file)
-        .ok()
-        .and_then(|text| embedded(&text))
-        .filter(Value::is_object)
-        .unwrap_or(json!({}))
+    embedded(&text::read_searchable(file)).filter(Value::is_object).unwrap_or(json!({}))
 }
 
 fn write_config(file: &Path, config: &Value) -> anyhow::Result<()> {

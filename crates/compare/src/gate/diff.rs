@@ -4,13 +4,13 @@
 //! top of the repository.
 
 use super::version::VersionCheckout;
+use redis_conformance_base::text;
 use redis_conformance_manifest::{
     LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, relative,
     significant_content,
 };
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -79,7 +79,7 @@ pub(super) fn objects_in(version: &VersionCheckout, file: &Path) -> Vec<Object> 
     if !is_manifest_name(file) {
         return Vec::new();
     }
-    let Ok(text) = fs::read_to_string(version.repository_top.join(file)) else { return Vec::new() };
+    let text = text::read_searchable(&version.repository_top.join(file));
     ManifestSet::parse(&text, file).map_or_default(|set| set.objects)
 }
 

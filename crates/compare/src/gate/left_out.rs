@@ -1,14 +1,14 @@
 //! Reports the changed submodules and links that could not be copied out of git.
 
 use super::{diff::Diff, side::ComparedSide};
-use redis_conformance_base::products::mentions_redis;
+use redis_conformance_base::{products::mentions_redis, text};
 use redis_conformance_manifest::{
     inputs::files_below,
     inventory::{CandidateKind, DeploymentCandidate},
     is_manifest_name,
 };
 use redis_conformance_verdicts::change::Changes;
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, path::Path};
 
 /// Each leaves the change undecided, except a submodule that nothing reads.
 pub(super) fn report(sides: &[ComparedSide<'_>; 2], diff: &Diff, changes: &mut Changes) {
@@ -41,10 +41,7 @@ fn may_read(side: &ComparedSide<'_>, submodule: &Path) -> bool {
     let all_files = files_below(top, side.version.working_folder_as_root());
     files.extend(all_files.into_iter().filter(|file| is_manifest_name(file)));
     files.insert(side.version.working_folder.join(side.request.config_file()));
-    files
-        .iter()
-        .filter_map(|file| fs::read_to_string(file).ok())
-        .any(|text| has_folder(&text, &name))
+    files.iter().any(|file| has_folder(&text::read_searchable(file), &name))
 }
 
 /// Whether the submodule lies in or above a path of the command line, or in a folder whose

@@ -14,12 +14,13 @@ use super::{
 use redis_conformance_base::{
     products::mentions_redis,
     root::{BaseFolder, Under as _},
+    text,
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, ReleaseSummary, Roles, has_redis_below, inputs::RenderInputs,
     is_built_in, is_policy,
 };
-use std::{collections::BTreeSet, fs};
+use std::collections::BTreeSet;
 
 /// The names of deployments or of releases.
 type NameSet = BTreeSet<String>;
@@ -260,8 +261,7 @@ impl<'r> ReleaseTexts<'r> {
         self.inputs
             .files
             .iter()
-            .filter_map(|file| fs::read_to_string(file.under(self.root)).ok())
-            .any(|text| text.contains(needle))
+            .any(|file| text::read_searchable(&file.under(self.root)).contains(needle))
     }
 }
 

@@ -10,11 +10,11 @@ use super::{
     systems::is_feature,
     version::{Side, VersionCheckout},
 };
+use redis_conformance_base::text;
 use redis_conformance_manifest::{inventory::DeploymentCandidate, is_kustomization_file};
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,
-    fs,
     io::ErrorKind,
     path::{Path, PathBuf},
 };
@@ -117,8 +117,7 @@ impl Heading {
     /// Returns the headings of the tagged Rules in a feature file, without drafts. A missing file
     /// has none.
     fn all_in(feature: &Path) -> BTreeSet<Self> {
-        let bytes = fs::read(feature).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
+        let text = text::read_searchable(feature);
         let lines: Vec<&str> = text
             .lines()
             .map(str::trim)
@@ -166,7 +165,7 @@ fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) ->
     let edited: Vec<&PathBuf> = set.sources.iter().filter(|file| diff.edits(file)).collect();
     let [file] = edited[..] else { return false };
     let old_and_new_text =
-        sides.each_ref().map(|side| fs::read_to_string(side.version.repository_top.join(file)));
+        sides.each_ref().map(|side| text::read(&side.version.repository_top.join(file)));
     match old_and_new_text {
         [Ok(old), Ok(new)] => {
             corrects_a_typo(&old, &new)

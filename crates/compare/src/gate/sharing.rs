@@ -15,9 +15,9 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use redis_conformance_base::text;
 use redis_conformance_manifest::{
-    ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, pointer,
+    ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, json, pointer,
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_verdicts::{ScenarioResult, change::Changes};
@@ -251,8 +251,7 @@ fn mentions(object: &Object, word: &str) -> bool {
         .into_iter()
         .filter_map(|field| object.json[field].as_object())
         .flat_map(serde_json::Map::values);
-    let mut decoded =
-        entries.filter_map(|entry| STANDARD.decode(entry.as_str()?.replace(['\n', '\r'], "")).ok());
+    let mut decoded = entries.filter_map(json::bytes);
     object.json.to_string().contains(word)
-        || decoded.any(|bytes| String::from_utf8_lossy(&bytes).contains(word))
+        || decoded.any(|bytes| text::searchable(&bytes).contains(word))
 }

@@ -13,7 +13,7 @@ use super::{
     runbook::{procedures, steps_of},
     version::VersionCheckout,
 };
-use redis_conformance_base::{products::mentions_redis, root::Under as _, trust::Trust};
+use redis_conformance_base::{products::mentions_redis, root::Under as _, text, trust::Trust};
 use redis_conformance_manifest::{
     LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
     inputs::{InputGraph, RenderInputs},
@@ -32,7 +32,6 @@ use redis_conformance_scenario::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -388,9 +387,7 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
             return false;
         }
 
-        let Ok(text) = fs::read_to_string(self.side.version.repository_top.join(file)) else {
-            return false;
-        };
+        let text = text::read_searchable(&self.side.version.repository_top.join(file));
         mentions_redis(&text) && self.edited_names.iter().any(|name| text.contains(*name))
     }
 }

@@ -257,7 +257,8 @@ fn configuration_digest(workload: &Workload<'_>, index: &ObjectIndex<'_>) -> Str
     let used = WorkloadReference::for_workload(index, workload)
         .into_iter()
         .filter_map(|reference| index.get(&reference.to));
-    let data =
-        used.flat_map(|object| ["data", "stringData"].map(|field| object.json[field].to_string()));
+    let data = used.flat_map(|object| {
+        ["data", "binaryData", "stringData"].map(|field| object.json[field].to_string())
+    });
     digest(fields.chain(data).collect::<Vec<_>>())
 }

@@ -13,6 +13,7 @@ use super::{
     state::DeploymentState,
     version::{Side, VersionCheckout},
 };
+use redis_conformance_base::text;
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     Object, RedisContent, compose,
@@ -24,7 +25,6 @@ use redis_conformance_shell::variable_references;
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -130,9 +130,7 @@ fn redis_definitions(side: &ComparedSide<'_>, file: &Path) -> BTreeSet<String> {
 
     let services = redis_services_above(side, file);
     let used_variables = variables_in(&services);
-    // This version may not have the file.
-    let text = fs::read_to_string(top.join(file)).unwrap_or_default();
-    for line in text.lines() {
+    for line in text::read_searchable(&top.join(file)).lines() {
         if let Some((name, _)) = line.split_once('=')
             && used_variables.contains(name.trim_start_matches("export ").trim())
         {
@@ -289,10 +287,8 @@ fn is_named_by_script(
         runbook::scripts_in_steps(&state.rendered.subject.system, version.working_folder_as_root());
     for file in state.required_files.iter().filter(|file| !is_manifest_name(file)) {
         let file = version.repository_top.join(file);
-        if version.trust.is_inside_repository(&file)
-            && let Ok(script) = fs::read_to_string(&file)
-        {
-            scripts.push(script);
+        if version.trust.is_inside_repository(&file) {
+            scripts.push(text::read_searchable(&file));
         }
     }
 

@@ -9,7 +9,7 @@ use super::{
     recipes::{self, Recipe},
     shell_words,
 };
-use redis_conformance_base::glob::Glob;
+use redis_conformance_base::{glob::Glob, text};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -107,8 +107,7 @@ pub(super) fn used_by(
 }
 
 fn read_recipes(file: &Path) -> Vec<PendingRecipe> {
-    let bytes = fs::read(file).unwrap_or_default();
-    recipes::split_file(file, &String::from_utf8_lossy(&bytes))
+    recipes::split_file(file, &text::read_searchable(file))
         .into_iter()
         .map(|recipe| PendingRecipe { file: file.to_owned(), recipe })
         .collect()

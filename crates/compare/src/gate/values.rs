@@ -7,12 +7,12 @@ use super::{
     set::ComparedSet,
     version::{Side, VersionCheckout},
 };
+use redis_conformance_base::text;
 use redis_conformance_manifest::{
     Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative,
 };
 use redis_conformance_verdicts::change::Changes;
 use std::{
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -87,9 +87,9 @@ fn edited_values([base, change]: &[VersionCheckout; 2], file: &Path) -> Option<V
         &change.repository_top.join(file),
     )));
     let old =
-        only_document(&fs::read_to_string(base.repository_top.join(file)).ok()?, &reported_path)?;
+        only_document(&text::read_searchable(&base.repository_top.join(file)), &reported_path)?;
     let new =
-        only_document(&fs::read_to_string(change.repository_top.join(file)).ok()?, &reported_path)?;
+        only_document(&text::read_searchable(&change.repository_top.join(file)), &reported_path)?;
     let is_kubernetes_object = new.at("/apiVersion").is_some();
     if is_kubernetes_object {
         return None;
@@ -122,7 +122,7 @@ fn unchanged_template_line(
         return None;
     }
 
-    let text = fs::read_to_string(version.repository_top.join(file)).ok()?;
+    let text = text::read_searchable(&version.repository_top.join(file));
     let line_index = usize::try_from(place.line.checked_sub(1)?).ok()?;
     text.lines().nth(line_index).map(str::to_owned)
 }

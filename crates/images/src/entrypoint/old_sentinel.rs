@@ -13,11 +13,12 @@ use std::{
 /// Replaces the host names of the masters in a config file with their addresses. A newer Sentinel
 /// would follow a name to a new pod, and so survive more than the real image does.
 pub(super) fn resolve_masters(config: &Path) -> io::Result<()> {
-    let original = fs::read_to_string(config)?;
-    let resolved: String = original
-        .split_inclusive('\n')
-        .map(|line| with_address(line, resolve).unwrap_or_else(|| line.to_owned()))
-        .collect();
+    let original = fs::read(config)?;
+    let mut resolved = Vec::new();
+    for line in original.split_inclusive(|byte| *byte == b'\n') {
+        let replaced = str::from_utf8(line).ok().and_then(|line| with_address(line, resolve));
+        resolved.extend_from_slice(replaced.as_ref().map_or(line, String::as_bytes));
+    }
     if resolved == original { Ok(()) } else { fs::write(config, resolved) }
 }
 

@@ -10,7 +10,11 @@ use super::{
     json::{list, text},
 };
 use crate::runtime::facts;
-use redis_conformance_manifest::{Container, Object, Workload, json::every_text};
+use redis_conformance_manifest::{
+    Container, Object, Workload,
+    json::{every_text, map},
+    pointer,
+};
 use redis_conformance_shell::{file_name, possible_commands};
 use redis_conformance_target::{Capability, ContainerRef, Target as _, Unsupported};
 use serde_json::Value;
@@ -84,13 +88,12 @@ fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]
 
     let mut scripts = Vec::new();
     for config_map in config_maps {
-        let Some(files) = config_map.json["data"].as_object() else { continue };
-        for (file_name, content) in files {
-            if command_line.contains(file_name.as_str())
-                && let Some(script) = content.as_str()
-            {
-                scripts.push(script.to_owned());
-            }
+        for field in ["/data", "/binaryData"] {
+            let names = map(&config_map.json, field).keys();
+            let scripts_run = names.filter(|name| command_line.contains(name.as_str()));
+            scripts.extend(
+                scripts_run.filter_map(|name| config_map.text_at(&pointer::join(field, name))),
+            );
         }
     }
     scripts.push(command_line);

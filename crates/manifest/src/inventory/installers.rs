@@ -66,7 +66,7 @@ pub fn find_below(paths: &[PathBuf]) -> Vec<Installer> {
             if metadata.is_dir() && is_searched_folder(&entry.file_name()) {
                 folders.push(path);
             } else if may_have_commands(&path, &metadata)
-                && let Ok(text) = files::read_text(&path, BaseFolder::CURRENT)
+                && let Ok(text) = files::read_searchable(&path, BaseFolder::CURRENT)
             {
                 installers.extend(in_text(&text, &files::normalize_path(&path)));
             }

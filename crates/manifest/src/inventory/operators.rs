@@ -22,7 +22,7 @@ pub async fn load_for_api_group(
     let mut paths = BTreeSet::new();
     for file in &tree.files {
         // A file that cannot be read is not part of an operator that can run.
-        let Ok(text) = files::read_text(file, root) else { continue };
+        let Ok(text) = files::read_searchable(file, root) else { continue };
         if !text.contains(group) {
             continue;
         }

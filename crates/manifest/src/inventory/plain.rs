@@ -17,11 +17,10 @@ use crate::{
         sources::find_releases,
     },
 };
-use redis_conformance_base::{products::mentions_redis, root::Under as _};
+use redis_conformance_base::products::{mentions_any_server, mentions_redis};
 use std::{
     cell::{LazyCell, OnceCell},
     collections::{BTreeMap, BTreeSet, HashMap},
-    fs,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
@@ -87,9 +86,7 @@ impl PlainFile {
         let text = match text {
             Ok(text) => text,
             Err(error @ ManifestError::NotText { .. }) => {
-                let bytes = fs::read(path.under(options.root())).unwrap_or_default();
-                let text = String::from_utf8_lossy(&bytes).into_owned();
-                return Some(Self::broken(path, text, &error, options));
+                return Some(Self::undecodable(path, &error, options));
             }
             Err(error) => return Some(Self::broken(path, String::new(), &error, options)),
         };
@@ -112,6 +109,24 @@ impl PlainFile {
             FileAnalysis::known(FileContent::Supporting)
         };
         Some(Self { path: path.to_owned(), objects: Ok(set), analysis, options: options.clone() })
+    }
+
+    /// Returns a file without objects for one in a wrong encoding. It counts as a Redis if it would
+    /// have a Redis or a release once it is saved as UTF-8.
+    fn undecodable(path: &Path, error: &ManifestError, options: &LoadOptions) -> Self {
+        let text = match files::read_searchable(path, options.root()) {
+            Ok(text) => text,
+            Err(error) => return Self::broken(path, String::new(), &error, options),
+        };
+
+        let saved_again = Self::parse(path, Ok(text.clone()), options);
+        let may_have_redis =
+            mentions_any_server(&text) && saved_again.is_some_and(|file| !file.is_supporting());
+        let mut file = Self::broken(path, text, error, options);
+        if may_have_redis {
+            file.analysis = FileAnalysis::known(FileContent::Redis);
+        }
+        file
     }
 
     /// Returns a file without objects, and guesses from its name and text whether it has a Redis.

@@ -6,7 +6,7 @@
 
 use super::{CandidateKind, DeploymentCandidate, DiscoveredDeployment};
 use crate::{BuildRepair, Edit, LoadOptions, ManifestSet, Place, Releases, Roles, object::files};
-use redis_conformance_base::root::Under as _;
+use redis_conformance_base::{root::Under as _, text};
 use std::{
     env,
     fs::{self, Permissions},
@@ -189,7 +189,7 @@ impl ScratchCopy {
     /// is not in the copy.
     fn apply(&mut self, repair: &BuildRepair) -> io::Result<bool> {
         let file = repair.place.file.canonicalize()?;
-        let old_text = fs::read_to_string(&file)?;
+        let old_text = text::read(&file)?;
         let Some(new_text) = Edit::apply(&old_text, &repair.edits) else { return Ok(false) };
         // A kustomization can lead out of the copy by an absolute path. The file is then one of the
         // user's own, which must not be written.

@@ -444,9 +444,7 @@ fn classify(
     let has_services = |text: &str| is_compose_file(path, text, rendered_paths, options.root());
     let is_compose = match &text {
         Ok(text) => has_services(text),
-        Err(_) => {
-            files::read_text_in_any_encoding(path, options.root()).is_ok_and(|it| has_services(&it))
-        }
+        Err(_) => files::read_searchable(path, options.root()).is_ok_and(|it| has_services(&it)),
     };
     if is_compose {
         return if is_ignored { FileClass::Other } else { FileClass::Compose(path.to_owned()) };

@@ -181,7 +181,7 @@ impl DeploymentCandidate {
 }
 
 fn chart_has_remote_dependency(folder: &Path, base_folder: &BaseFolder) -> bool {
-    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), base_folder) else {
+    let Ok(chart_yaml) = files::read_searchable(&folder.join("Chart.yaml"), base_folder) else {
         return false;
     };
     let metadata = yaml::embedded(&chart_yaml).unwrap_or_default();

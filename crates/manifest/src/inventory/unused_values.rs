@@ -81,5 +81,8 @@ fn fits_chart(values: &Value, chart_defaults: &Value) -> bool {
 
 /// Returns null if the file cannot be read or is not YAML.
 fn read_values(file: &Path, root: &BaseFolder) -> Value {
-    files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).unwrap_or_default()
+    files::read_searchable(file, root)
+        .ok()
+        .and_then(|text| yaml::embedded(&text))
+        .unwrap_or_default()
 }

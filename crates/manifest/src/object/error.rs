@@ -55,10 +55,8 @@ pub enum ManifestError {
         /// The size limit in MiB.
         limit_mib: u64,
     },
-    /// The file is neither valid UTF-8 nor valid UTF-16.
-    #[error(
-        "{place}: not UTF-8 text: save the file as UTF-8, or name the manifests' folder itself"
-    )]
+    /// The file is neither UTF-8 nor UTF-16 with a byte-order mark.
+    #[error("{place}: not UTF-8 text: save the file as UTF-8")]
     NotText {
         /// The line of the first invalid byte.
         place: Place,

@@ -4,9 +4,11 @@
 //! Paths are relative to a [`BaseFolder`], the current folder or a copy of it.
 //! `path.under(base_folder)` gives the path for the operating system.
 
-use super::encoding;
 use crate::{ManifestError, Place, STANDARD_INPUT};
-use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    text::{self, NotText},
+};
 use std::{
     fs::{self, File},
     io::{self, Read},
@@ -41,8 +43,8 @@ pub fn standard_input() -> io::Result<Vec<u8>> {
     cached.clone().map_err(io::Error::from)
 }
 
-/// Returns the text of a file or of standard input. Fails if it is larger than [`MAX_MIB`].
-pub(crate) fn read_text(path: &Path, base_folder: &BaseFolder) -> Result<String, ManifestError> {
+/// Returns the bytes of a file or of standard input. Fails if it is larger than [`MAX_MIB`].
+pub(crate) fn read_bytes(path: &Path, base_folder: &BaseFolder) -> Result<Vec<u8>, ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let too_large = || ManifestError::TooLarge { path: path.to_owned(), limit_mib: MAX_MIB };
 
@@ -62,26 +64,23 @@ pub(crate) fn read_text(path: &Path, base_folder: &BaseFolder) -> Result<String,
     if bytes.len() as u64 > MAX_BYTES {
         return Err(too_large());
     }
-
-    encoding::decode(bytes)
-        .map_err(|line| ManifestError::NotText { place: Place { line, ..Place::of_file(path) } })
+    Ok(bytes)
 }
 
-/// Like [`read_text`], but also reads a file in a code page such as Windows-1252. Its letters
-/// beyond ASCII are taken for those of Latin-1.
-pub(crate) fn read_text_in_any_encoding(
+/// Returns the text of a file or of standard input.
+pub(crate) fn read_text(path: &Path, base_folder: &BaseFolder) -> Result<String, ManifestError> {
+    text::decode(&read_bytes(path, base_folder)?).map_err(|NotText { line }| {
+        ManifestError::NotText { place: Place { line, ..Place::of_file(path) } }
+    })
+}
+
+/// Returns the [`text::searchable`] text of a file. A search uses this, so that a file in a wrong
+/// encoding is still found, and [`read_text`] refuses it when it is loaded.
+pub(crate) fn read_searchable(
     path: &Path,
     base_folder: &BaseFolder,
 ) -> Result<String, ManifestError> {
-    let result = read_text(path, base_folder);
-    if matches!(result, Err(ManifestError::NotText { .. }))
-        && let Ok(bytes) = File::open(path.under(base_folder)).and_then(read_limited)
-        // A zero byte shows a binary file, such as one that git-crypt has encrypted.
-        && !bytes.contains(&0)
-    {
-        return Ok(bytes.into_iter().map(char::from).collect());
-    }
-    result
+    Ok(text::searchable(&read_bytes(path, base_folder)?))
 }
 
 /// Reads at most one byte more than the limit, which shows the caller that there is too much.

@@ -82,11 +82,11 @@ pub fn holds(object: &Value, kind: &str) -> bool {
     condition(object, kind).is_some_and(|condition| condition["status"] == "True")
 }
 
-/// Decodes a base64 string, such as a value in a Secret's `data`. Returns `None` if the field is
-/// not valid base64.
+/// Decodes a base64 string, such as a value in a Secret's `data`. Like the API server, it skips line
+/// breaks. Returns `None` if the field is not valid base64.
 #[must_use]
 pub fn bytes(field: &Value) -> Option<Vec<u8>> {
-    STANDARD.decode(field.as_str()?).ok()
+    STANDARD.decode(field.as_str()?.replace(['\r', '\n'], "")).ok()
 }
 
 /// Whether the field at a JSON pointer exists and is not null.
@@ -112,6 +112,7 @@ mod tests {
     #[test]
     fn what_is_no_base64_has_no_bytes() {
         assert_eq!(bytes(&json!("c2VjcmV0")).as_deref(), Some(b"secret".as_slice()));
+        assert_eq!(bytes(&json!("c2Vj\r\ncmV0\n")).as_deref(), Some(b"secret".as_slice()));
         assert_eq!(bytes(&json!("c2Vj cmV0")), None);
     }
 }

@@ -2,7 +2,7 @@
 //! only in comments or layout.
 
 use super::{files, yaml};
-use redis_conformance_base::root::BaseFolder;
+use redis_conformance_base::{root::BaseFolder, text};
 use std::{fs, path::Path, sync::Arc};
 
 /// The extensions of languages in which `//` starts a comment.
@@ -13,13 +13,19 @@ const SLASH_COMMENT_EXTENSIONS: [&str; 5] = ["tf", "tfvars", "jsonnet", "libsonn
 /// A file that cannot be read as text is returned as it is. Returns `None` if there is no such
 /// file.
 pub fn significant_content(file: &Path) -> Option<Vec<u8>> {
-    let Ok(mut text) = files::read_text(file, BaseFolder::CURRENT) else {
+    let Ok(bytes) = files::read_bytes(file, BaseFolder::CURRENT) else {
         return fs::read(file).ok();
     };
+    let is_yaml = files::is_manifest_name(file);
+    // A pod may read any other file, so its encoding and its byte-order mark count.
+    let decoded =
+        if is_yaml { text::decode(&bytes).ok() } else { String::from_utf8(bytes.clone()).ok() };
+    let Some(mut text) = decoded else { return Some(bytes) };
+
     if has_slash_comments(file) {
         text = without_lines(&text, |line| line.trim_start().starts_with("//"));
     }
-    Some(significant_text(&text, files::is_manifest_name(file)).into_bytes())
+    Some(significant_text(&text, is_yaml).into_bytes())
 }
 
 fn has_slash_comments(file: &Path) -> bool {

@@ -4,7 +4,6 @@
 pub(super) mod cluster_host;
 pub mod defaults;
 pub(super) mod edit;
-pub(super) mod encoding;
 pub(super) mod error;
 pub(super) mod expand;
 pub(super) mod fact;

@@ -195,18 +195,17 @@ fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestErr
     Ok(None)
 }
 
-/// Removes the fields that the server manages, and the line breaks in a Secret's base64.
+/// Removes the fields that the server manages, and the line breaks in base64 data.
 ///
-/// A YAML block scalar brings such line breaks, and an API server accepts and drops them. Dropping
-/// them here means that code which decodes or redacts a Secret sees only one form.
+/// Kustomize and YAML block scalars bring such line breaks, and an API server accepts and drops
+/// them. Dropping them here means that code which compares or redacts the data sees only one form.
 fn as_applied(mut json: Value) -> Value {
     for field in SERVER_MANAGED_FIELDS {
         pointer::remove(&mut json, field);
     }
 
-    if json["kind"] == "Secret"
-        && let Some(Value::Object(data)) = json.get_mut("data")
-    {
+    let base64_field = if json["kind"] == "Secret" { "data" } else { "binaryData" };
+    if let Some(Value::Object(data)) = json.get_mut(base64_field) {
         for value in data.values_mut() {
             if let Value::String(encoded) = value {
                 encoded.retain(|character| !matches!(character, '\r' | '\n'));

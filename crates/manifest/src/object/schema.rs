@@ -95,6 +95,10 @@ fn go_base64_message(message: &str) -> Option<String> {
     None
 }
 
+fn expects_base64(expected: &dyn de::Expected) -> bool {
+    expected.to_string().contains("base64")
+}
+
 fn json_type_name(unexpected: Unexpected<'_>) -> &'static str {
     match unexpected {
         Unexpected::Bool(_) => "bool",
@@ -137,6 +141,10 @@ impl<'de> Decoder<'de, '_> {
         let result: Result<V::Value, TypeMismatch> = match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
+            // Go's decoder skips line breaks in base64, and that of `k8s_openapi` does not.
+            Value::String(text) if text.contains('\n') && expects_base64(&visitor) => {
+                visitor.visit_str(&text.replace(['\r', '\n'], ""))
+            }
             Value::String(text) => visitor.visit_borrowed_str(text),
             Value::Number(number) => {
                 if let Some(unsigned) = number.as_u64() {

@@ -110,7 +110,7 @@ pub(crate) fn find_in_folder(folder: &Path, trust: &Trust) -> Option<(&'static J
             continue;
         }
 
-        let Ok(text) = files::read_text(&path, trust.root()) else { continue };
+        let Ok(text) = files::read_searchable(&path, trust.root()) else { continue };
         if let Some((library, line)) = find_in_text(&text) {
             return Some((library, Place { line, ..Place::of_file(path) }));
         }

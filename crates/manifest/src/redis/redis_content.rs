@@ -80,7 +80,7 @@ pub(crate) fn is_tool_file(name: &str) -> bool {
 /// Whether a text looks like a Compose file.
 pub(crate) fn is_compose(text: &str) -> bool {
     text.contains("services:")
-        && text.lines().any(|line| line.trim_start_matches('\u{feff}').starts_with("services:"))
+        && text.lines().any(|line| line.starts_with("services:"))
         && ["image:", "build:", "extends:", "command:"].iter().any(|key| text.contains(key))
 }
 
@@ -143,7 +143,7 @@ impl RedisContent {
     /// read or belongs to a development tool.
     pub fn read(top: &Path, path: &Path) -> Self {
         let is_ignored = path.iter().any(|part| is_tool_file(&part.to_string_lossy()));
-        match files::read_text(&top.join(path), BaseFolder::CURRENT) {
+        match files::read_searchable(&top.join(path), BaseFolder::CURRENT) {
             Ok(text) if !is_ignored => Self::from_text(path, &text),
             _ => Self::default(),
         }

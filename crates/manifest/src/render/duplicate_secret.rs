@@ -83,7 +83,8 @@ fn generator_entries(generator: &Value, folder: &Path, root: &BaseFolder) -> Opt
         let file = file.as_str()?;
         let file_name = file.rsplit('/').next()?;
         let (key, path) = file.split_once('=').unwrap_or((file_name, file));
-        entries.insert(key.to_owned(), files::read_text(&folder.join(path), root).ok()?);
+        let bytes = files::read_bytes(&folder.join(path), root).ok()?;
+        entries.insert(key.to_owned(), String::from_utf8(bytes).ok()?);
     }
 
     for env_file in list(generator, "/envs").iter().chain(generator.get("env")) {

@@ -109,7 +109,7 @@ impl ErrorRedactor {
             if !path.under(root).is_file() {
                 continue;
             }
-            let Ok(text) = files::read_text(&path, root) else { continue };
+            let Ok(text) = files::read_searchable(&path, root) else { continue };
             // A file that is not valid YAML may still hold secrets. This call learns them, and its
             // result is not needed.
             self.redactor.without_secret_maps(&text);
@@ -153,7 +153,7 @@ impl ErrorRedactor {
 
         for file in strings("/files").chain(strings("/envs")).chain(generator["env"].as_str()) {
             let path = kustomization.folder.join(without_key(file));
-            let Ok(text) = files::read_text(&path, &kustomization.root) else { continue };
+            let Ok(text) = files::read_searchable(&path, &kustomization.root) else { continue };
             for line in text.lines() {
                 self.learn_secret_entry(line);
             }

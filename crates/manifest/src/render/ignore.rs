@@ -166,7 +166,7 @@ pub(super) fn names_secrets(path: &str) -> bool {
 
 /// Reads an ignore file. An unreadable file has no patterns.
 fn read_patterns(file: &Path, root: &BaseFolder) -> Vec<Gitignore> {
-    files::read_text(file, root).map_or_default(|text| parse(&text))
+    files::read_searchable(file, root).map_or_default(|text| parse(&text))
 }
 
 /// Builds a separate matcher for each valid line, because in Flux a later line about a folder

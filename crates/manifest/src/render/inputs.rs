@@ -65,7 +65,7 @@ impl RenderInputs {
     pub fn texts_with_redis(&self, root: &BaseFolder) -> impl Iterator<Item = (&PathBuf, String)> {
         self.files
             .iter()
-            .filter_map(|file| Some((file, files::read_text(file, root).ok()?)))
+            .filter_map(|file| Some((file, files::read_searchable(file, root).ok()?)))
             .filter(|(_, text)| mentions_redis(text))
     }
 }
@@ -163,7 +163,7 @@ impl InputGraph {
         node.own.files.insert(file.to_owned());
 
         // Loading reports a file that cannot be read.
-        let text = files::read_text(file, root).unwrap_or_default();
+        let text = files::read_searchable(file, root).unwrap_or_default();
         let mut releases = Vec::new();
         if files::is_kustomization_file(file)
             && let Ok(Some(kustomization)) = Kustomization::read(&file.with_file_name(""), root)
@@ -281,7 +281,7 @@ fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
     let mut chart_files: Vec<PathBuf> =
         CHART_PARTS.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
     let texts: Vec<String> =
-        chart_files.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
+        chart_files.iter().filter_map(|file| files::read_searchable(file, root).ok()).collect();
 
     // Add the files that templates read, as in `{{ .Files.Get "conf/redis.conf" }}`.
     let texts_after_files = texts.iter().flat_map(|text| text.split(".Files").skip(1));

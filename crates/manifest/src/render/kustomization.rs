@@ -30,6 +30,8 @@ pub(crate) const RESOURCES: [&str; 3] = ["/resources", "/bases", "/components"];
 const LOADED_FIELDS: [&str; 6] =
     ["resources", "bases", "components", "generators", "transformers", "validators"];
 
+const PATCH_FIELDS: [&str; 3] = ["/patches", "/patchesStrategicMerge", "/patchesJson6902"];
+
 /// A string of this length or more is not taken for a path.
 const PATH_LENGTH_LIMIT: usize = 1024;
 
@@ -62,11 +64,11 @@ struct PatchText {
 
 impl Kustomization {
     /// Reads the kustomization of a folder. `None` if there is none, or if it is not YAML, which
-    /// kustomize reports later.
+    /// kustomize reports later. A wrong encoding is left to [`Self::check_references`].
     pub(crate) fn read(folder: &Path, root: &BaseFolder) -> Result<Option<Self>, ManifestError> {
         let Some(file) = files::kustomization_in(folder, root) else { return Ok(None) };
         let place = Place::of_file(files::normalize_path(&file));
-        let documents = yaml::documents(&files::read_text(&file, root)?, &place.file);
+        let documents = yaml::documents(&files::read_searchable(&file, root)?, &place.file);
         let Some(document) = documents.into_iter().next() else { return Ok(None) };
         Ok(Some(Self {
             folder: folder.to_owned(),
@@ -164,6 +166,7 @@ impl Kustomization {
         let root = trust.root();
         if let Some(file) = files::kustomization_in(folder, root) {
             check_size(&file, root)?;
+            check_encoding(&file, root)?;
         }
         let Some(kustomization) = Self::edited_or_read(folder, edited, root)? else {
             return Ok(Vec::new());
@@ -186,9 +189,13 @@ impl Kustomization {
             }
         }
 
+        let parsed_files = kustomization.parsed_files();
         for path in kustomization.references() {
             if path.under(root).is_file() && trust.is_inside_repository(&path) {
                 check_size(&path, root)?;
+                if parsed_files.contains(&path) {
+                    check_encoding(&path, root)?;
+                }
             }
         }
         Ok(next_folders)
@@ -197,8 +204,27 @@ impl Kustomization {
     /// Returns every existing file and folder that any string in this kustomization names, either
     /// as a whole or in the form `key=path`.
     pub(crate) fn references(&self) -> BTreeSet<PathBuf> {
+        self.paths_named_in([&self.object.json])
+    }
+
+    /// Returns the references that kustomize parses, unlike the `files` of a generator.
+    fn parsed_files(&self) -> BTreeSet<PathBuf> {
+        let json = &self.object.json;
+        let mut values = Vec::from(LOADED_FIELDS.map(|field| &json[field]));
+        for patch in PATCH_FIELDS.into_iter().flat_map(|field| list(json, field)) {
+            values.push(if patch.is_object() { &patch["path"] } else { patch });
+        }
+        for field in ["/configMapGenerator", "/secretGenerator"] {
+            values.extend(list(json, field).iter().map(|generator| &generator["envs"]));
+        }
+        self.paths_named_in(values)
+    }
+
+    fn paths_named_in<'v>(&self, values: impl IntoIterator<Item = &'v Value>) -> BTreeSet<PathBuf> {
         let mut strings = Vec::new();
-        every_text(&self.object.json, &mut strings);
+        for value in values {
+            every_text(value, &mut strings);
+        }
 
         let mut candidates = Vec::new();
         for string in strings {
@@ -221,7 +247,7 @@ impl Kustomization {
     /// that we cannot read is left out without an error, because kustomize has accepted it.
     pub(crate) fn patches(&self) -> Vec<Patch> {
         let mut patches = Vec::new();
-        for field in ["/patches", "/patchesStrategicMerge", "/patchesJson6902"] {
+        for field in PATCH_FIELDS {
             for (pointer, entry) in self.object.items_at(field) {
                 let Some(patch_text) = self.patch_text(&pointer, entry) else { continue };
                 for document in patch_text.documents() {
@@ -343,6 +369,18 @@ fn check_size(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
         Err(error) if error.kind == YamlErrorKind::Limit => Err(error.into()),
         _ => Ok(()),
     }
+}
+
+/// Refuses a file that is no text. It also refuses a second document in UTF-16, because kustomize
+/// drops that without a word.
+fn check_encoding(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
+    let text = files::read_text(file, root)?;
+    let is_utf_16 =
+        text.contains("\n---") && str::from_utf8(&files::read_bytes(file, root)?).is_err();
+    if is_utf_16 && let Some(second) = yaml::documents(&text, &Arc::new(file.to_owned())).get(1) {
+        return Err(ManifestError::NotText { place: Place { column: 0, ..second.place.clone() } });
+    }
+    Ok(())
 }
 
 /// Returns the folder that holds a kustomization and all those that it builds on. For

@@ -86,7 +86,7 @@ pub(crate) struct Origins {
 /// One key of the ConfigMap or Secret that a generator produces.
 struct GeneratedEntry {
     key: String,
-    value: String,
+    value: Vec<u8>,
     place: Place,
 }
 
@@ -176,7 +176,9 @@ impl Origins {
         let name_place = kustomization.place_of(&format!("{at}/name"));
         object.places.insert("/metadata/name".to_owned(), name_place);
         for entry in self.generated_entries(kustomization, &at, folder) {
-            object.places.insert(pointer::join("/data", &entry.key), entry.place);
+            if let Some((_, at)) = object.entry_bytes(&entry.key) {
+                object.places.insert(at, entry.place);
+            }
         }
         self.locate_patched_entries(object);
     }
@@ -238,8 +240,10 @@ impl Origins {
         }
 
         for GeneratedEntry { key, value, place } in merged {
-            if object.entries().get(&key).is_some_and(|(rendered, _)| *rendered == value) {
-                object.places.insert(pointer::join("/data", &key), place);
+            if let Some((rendered, at)) = object.entry_bytes(&key)
+                && rendered == value
+            {
+                object.places.insert(at, place);
             }
         }
     }
@@ -277,7 +281,7 @@ impl Origins {
         let path = files::normalize_path(&folder.join(path));
         GeneratedEntry {
             key: key.into(),
-            value: files::read_text(&path, BaseFolder::CURRENT).unwrap_or_default(),
+            value: files::read_bytes(&path, BaseFolder::CURRENT).unwrap_or_default(),
             place: Place::of_file(self.file_namer.name(&path)),
         }
     }

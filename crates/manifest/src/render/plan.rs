@@ -119,13 +119,13 @@ pub fn plain_files(path: &Path, base_folder: &BaseFolder) -> Option<Vec<PathBuf>
 }
 
 fn has_compose_content(file: &Path, base_folder: &BaseFolder) -> bool {
-    files::read_text(file, base_folder).is_ok_and(|text| is_compose(&text))
+    files::read_searchable(file, base_folder).is_ok_and(|text| is_compose(&text))
 }
 
 /// Whether a folder is a chart that can produce objects: it has a `Chart.yaml`, and templates or
 /// dependencies.
 pub(crate) fn is_chart(folder: &Path, base_folder: &BaseFolder) -> bool {
-    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), base_folder) else {
+    let Ok(chart_yaml) = files::read_searchable(&folder.join("Chart.yaml"), base_folder) else {
         return false;
     };
     chart_yaml.contains("dependencies:")
@@ -210,7 +210,7 @@ pub(crate) fn hints_at_redis(text: &str) -> bool {
 }
 
 fn file_hints_at_redis(file: &Path, base_folder: &BaseFolder) -> bool {
-    files::read_text(file, base_folder).is_ok_and(|text| hints_at_redis(&text))
+    files::read_searchable(file, base_folder).is_ok_and(|text| hints_at_redis(&text))
 }
 
 /// Whether rendering a folder may produce a Redis. In doubt the answer is yes.

@@ -80,7 +80,7 @@ fn default_chart_values(set: &ManifestSet, root: &BaseFolder) -> Vec<Value> {
     folders
         .into_iter()
         .filter(|folder| folder.join("Chart.yaml").under(root).is_file())
-        .filter_map(|chart| files::read_text(&chart.join("values.yaml"), root).ok())
+        .filter_map(|chart| files::read_searchable(&chart.join("values.yaml"), root).ok())
         .filter_map(|text| yaml::embedded(&text))
         .collect()
 }
@@ -88,9 +88,8 @@ fn default_chart_values(set: &ManifestSet, root: &BaseFolder) -> Vec<Value> {
 /// Returns the text of a Compose file and of its `.env`, and the environment variables that the
 /// file names.
 fn compose_variables(file: &Path, root: &BaseFolder) -> Value {
-    let text = files::read_text(file, root).unwrap_or_default();
-    let dotenv =
-        files::read_text_in_any_encoding(&file.with_file_name(".env"), root).unwrap_or_default();
+    let text = files::read_searchable(file, root).unwrap_or_default();
+    let dotenv = files::read_searchable(&file.with_file_name(".env"), root).unwrap_or_default();
 
     let names = variable_references(&text).map(|reference| reference.name);
     let environment: Value = names.filter_map(|name| Some((name, env::var(name).ok()?))).collect();

@@ -90,7 +90,7 @@ fn collect_for_plan(
 fn possible_declarations(sources: &BTreeSet<PathBuf>, root: &BaseFolder) -> Vec<Object> {
     let mut objects = Vec::new();
     for file in sources {
-        if let Ok(text) = files::read_text(file, root)
+        if let Ok(text) = files::read_searchable(file, root)
             && may_declare_release(&text)
         {
             objects.extend(yaml::documents(&text, &files::normalize_path(file).into()));

@@ -22,11 +22,15 @@ mod systems;
 use crate::built_in::{BuiltIn, BuiltIns};
 use bytesize::ByteSize;
 pub use exemptions::Exemption;
-use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    text,
+};
 pub use redis_conformance_manifest::applications::Use;
 use redis_conformance_manifest::{
-    ObjectKey,
+    ManifestError, ObjectKey,
     applications::{ApplicationAnalysis, RedisUsage},
+    check_no_break_spaces,
     roles::Redis,
 };
 use redis_conformance_registry::{ImageError, Registries};
@@ -252,6 +256,9 @@ pub enum ConfigError {
         /// The parser's message.
         problem: String,
     },
+    /// The file has a no-break space where YAML needs a space.
+    #[error(transparent)]
+    NoBreakSpace(ManifestError),
     /// A registry has a name or an address that cannot be used.
     #[error("{}: {cause}", file.display())]
     Registries {
@@ -448,7 +455,7 @@ fn read_text(path: &Path, base: &BaseFolder) -> Result<String, ConfigError> {
             "it has {length} bytes; at most {MAX_FILE_SIZE} are read"
         ))));
     }
-    fs::read_to_string(path.under(base)).map_err(unreadable)
+    text::read(&path.under(base)).map_err(unreadable)
 }
 
 fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
@@ -458,6 +465,7 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
         return Ok(Config::default());
     }
 
+    check_no_break_spaces(text, path).map_err(ConfigError::NoBreakSpace)?;
     let options = serde_saphyr::options! { coerce_quoted_scalars: true };
     serde_saphyr::from_str_with_options(text, options)
         .map(Option::unwrap_or_default)

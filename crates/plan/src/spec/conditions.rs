@@ -6,7 +6,10 @@
 //! tree's README marks a block of commands with that id.
 
 use super::{Document, SpecError};
-use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    text,
+};
 use redis_conformance_manifest::kustomize_root_under;
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -34,7 +37,7 @@ impl Conditions {
         if let Some(path) = readmes.into_iter().find(|path| path.under(root).is_file()) {
             let bytes = fs::read(path.under(root))
                 .map_err(|cause| SpecError::Unreadable { path, cause })?;
-            for line in String::from_utf8_lossy(&bytes).lines() {
+            for line in text::searchable(&bytes).lines() {
                 if let Some(id) = line.trim().strip_prefix("# runbook:") {
                     true_conditions.insert(format!("runbook:{}", id.trim()));
                 }

@@ -4,8 +4,11 @@
 //! `@SHOP-1`. The "family" of an id is its prefix, `SHOP`.
 
 use super::{STEP_TAG, SpecError, is_guarantee_id, parse};
-use redis_conformance_base::root::{BaseFolder, Under as _};
-use redis_conformance_manifest::{Place, decode, guard::Guard};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    text::{self, NotText},
+};
+use redis_conformance_manifest::{Place, guard::Guard};
 use std::{
     collections::BTreeSet,
     fs, io,
@@ -206,8 +209,7 @@ struct IdTags {
 
 impl IdTags {
     fn from_bytes(bytes: &[u8]) -> Self {
-        let text = decode_text(bytes.to_vec())
-            .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+        let text = with_unix_line_ends(&text::searchable(bytes));
         let non_rule_tags = tags_outside_rule_headings(&text);
         let mut tags = Self { defines_steps: has_definitions(&text), ..Self::default() };
 
@@ -273,14 +275,15 @@ pub(super) fn read_text(path: &Path, root: &BaseFolder) -> Result<String, SpecEr
     let bytes = fs::read(path.under(root))
         .map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
     let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
-    decode_text(bytes)
-        .map_err(|line| SpecError::Form { place: Place { line, ..Place::of_file(path) }, problem })
+    let text = text::decode(&bytes).map_err(|NotText { line }| SpecError::Form {
+        place: Place { line, ..Place::of_file(path) },
+        problem,
+    })?;
+    Ok(with_unix_line_ends(&text))
 }
 
-/// Decodes a file and normalizes its line ends. The error is the number of the first line that
-/// cannot be decoded.
-fn decode_text(bytes: Vec<u8>) -> Result<String, u64> {
-    Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+fn with_unix_line_ends(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@
 
 use anyhow::{Context as _, ensure};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag};
+use redis_conformance_base::text;
 use redis_conformance_manifest::Place;
 use std::{
     collections::HashMap,
-    fs,
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -53,12 +53,7 @@ impl Markdown {
              it"
         );
 
-        let text = String::from_utf8(fs::read(path).with_context(unreadable)?);
-        let text = text.with_context(|| {
-            format!("the document {name} is not UTF-8 text; save it as Markdown in UTF-8")
-        })?;
-
-        let document = Self::parse(text.trim_start_matches('\u{feff}'), path);
+        let document = Self::parse(&text::read(path).with_context(unreadable)?, path);
         ensure!(
             !document.sections.is_empty(),
             "the document {name} has no heading; begin each section with a line such as `## \

@@ -7,6 +7,7 @@ use super::{
     flags::Args,
     kinds::{self, Resource},
 };
+use redis_conformance_base::text;
 use redis_conformance_manifest::{LoadOptions, ManifestError, ManifestSet, Object, ObjectKey};
 use redis_conformance_target::Applied;
 use serde_json::{Value, json};
@@ -171,8 +172,8 @@ async fn load_files(
     let mut manifest_set = ManifestSet::default();
     for given_path in paths {
         for (file, bytes) in read_files(call, args, given_path).await? {
-            let text = String::from_utf8(bytes)
-                .map_err(|_| CallError::error(format!("{} is no UTF-8 text", file.display())))?;
+            let text = text::decode(&bytes)
+                .map_err(|error| CallError::error(format!("in {}, {error}", file.display())))?;
             let parsed = ManifestSet::parse(&text, &file).map_err(load_error)?;
             manifest_set.objects.extend(parsed.objects);
         }

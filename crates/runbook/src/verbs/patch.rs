@@ -2,6 +2,7 @@
 //! scenario. All three are merge patches.
 
 use super::{CallError, ToolCall, fields::texts, flags::Args, select};
+use redis_conformance_base::text;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -34,7 +35,7 @@ async fn read_patch(call: &ToolCall, args: &Args) -> Result<Value, CallError> {
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => {
             let file = call.local_path(file);
-            tokio::fs::read_to_string(&file).await.map_err(|error| {
+            text::read(&file).map_err(|error| {
                 CallError::error(format!("unable to read patch file: {}: {error}", file.display()))
             })?
         }

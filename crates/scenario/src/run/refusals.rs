@@ -9,9 +9,9 @@ use crate::{
     steps::{requests::form, stage::file_near, words::unescaped},
 };
 use cucumber::gherkin::Step;
+use redis_conformance_base::text;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_runbook::{Document, ScriptCalls};
-use std::fs;
 
 /// Returns the reasons why a run would refuse the step at `step_index`. For each thing that only a
 /// real run can find out, adds a note to the report of the system under test.
@@ -31,7 +31,10 @@ pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
         reasons.push("nothing was applied by an earlier step; begin with: Given Redis runs".into());
     }
 
-    let calls = scan_script_of_step(case, step).unwrap_or_default();
+    let calls = match scan_script_of_step(case, step) {
+        Ok(calls) => calls,
+        Err(reason) => return [reasons, vec![reason]].concat(),
+    };
     if let Some(line) = case.scenario.source_lines(step_index).last() {
         for question in calls.open_questions {
             case.subject.remark(format!("{}: a dry run cannot tell {question}", line.place));
@@ -41,22 +44,31 @@ pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
     reasons
 }
 
-/// Scans the script that a step runs on this machine for calls of `kubectl` and `docker`. Returns
-/// `None` if the step runs no script, or if its runbook cannot be read, which the real run reports.
-fn scan_script_of_step(case: &Case, step: &Step) -> Option<ScriptCalls> {
+/// Scans the script that a step runs on this machine for calls of `kubectl` and `docker`. There are
+/// none if the step runs no script, or if its procedure is missing, which the real run reports.
+/// Fails if the runbook cannot be read.
+fn scan_script_of_step(case: &Case, step: &Step) -> Result<ScriptCalls, String> {
     let root = case.subject.root_of_features();
     if Property::RunsDocString.applies_to(step) {
-        return Some(ScriptCalls::in_script(step.docstring.as_ref()?, &root, &root));
+        let script = step.docstring.as_ref();
+        return Ok(script.map_or_default(|script| ScriptCalls::in_script(script, &root, &root)));
     }
     if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
         let root = case.subject.config.repository_root();
-        return Some(ScriptCalls::on_this_machine(&unescaped(command), &root));
+        return Ok(ScriptCalls::on_this_machine(&unescaped(command), &root));
     }
 
-    let block_id = Property::RunsRunbook.first_argument(step)?;
+    let Some(block_id) = Property::RunsRunbook.first_argument(step) else {
+        return Ok(ScriptCalls::default());
+    };
     let path = file_near(&case.subject.system.tree, "README.md");
-    let markdown = fs::read_to_string(&path).ok()?;
+    if !path.exists() {
+        return Ok(ScriptCalls::default());
+    }
+
+    let markdown =
+        text::read(&path).map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
     let document = Document::parse(&markdown, &path);
-    let block = document.block(block_id).ok()?;
-    Some(ScriptCalls::in_script(&block.text, &root, &case.subject.root_of_runbook()))
+    let Ok(block) = document.block(block_id) else { return Ok(ScriptCalls::default()) };
+    Ok(ScriptCalls::in_script(&block.text, &root, &case.subject.root_of_runbook()))
 }

@@ -2,15 +2,15 @@
 //! test, without running it.
 
 use super::Selection;
-use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    text,
+};
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::{LoadOptions, STANDARD_INPUT, inventory};
 use redis_conformance_monitoring::Dashboard;
 use redis_conformance_plan::config_file::Config;
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 impl Selection {
     /// Returns the files and folders that a run reads for the paths on the command line. A
@@ -62,11 +62,7 @@ fn enclosing_tree(path: &Path, root: &BaseFolder) -> PathBuf {
 
 /// Whether the path is a file with a top-level `services:` key.
 fn has_compose_services(path: &Path, root: &BaseFolder) -> bool {
-    if !path.under(root).is_file() {
-        return false;
-    }
-    let Ok(text) = fs::read_to_string(path.under(root)) else { return false };
-    text.lines().any(|line| line.starts_with("services:"))
+    text::read_searchable(&path.under(root)).lines().any(|line| line.starts_with("services:"))
 }
 
 /// Returns the sources of these manifests that lie outside their own tree. Helm releases can refer

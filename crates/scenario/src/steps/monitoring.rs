@@ -20,6 +20,7 @@ use crate::steps::{
 use cucumber::then;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
+    text,
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{
@@ -139,11 +140,11 @@ fn dashboards(stage: &ScenarioStage) -> StepResult<Vec<Dashboard>> {
 
     let file = Dashboard::file_near(&stage.case.subject.system.tree)
         .ok_or_else(|| Failure::absent(NO_DASHBOARD))?;
-    let bytes = std::fs::read(&file)
+    let text = text::read(&file)
         .map_err(|error| Failure::broken(format!("cannot read {}: {error}", file.display())))?;
 
     let place = Place::of_file(&file);
-    let json = serde_json::from_slice(&bytes)
+    let json = serde_json::from_str(&text)
         .map_err(|error| unimportable_dashboard(&place, &error.to_string()))?;
     let dashboard = Dashboard::from_json(&json, place.clone())
         .ok_or_else(|| unimportable_dashboard(&place, "it has no panels"))?;

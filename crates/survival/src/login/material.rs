@@ -10,7 +10,7 @@ use super::{
     credentials::{Credentials, distinct},
 };
 use k8s_openapi::api::core::v1;
-use redis_conformance_base::redact::Redactor;
+use redis_conformance_base::{redact::Redactor, text};
 use redis_conformance_manifest::{
     Container, ManifestSet, ObjectKey, Roles, Workload,
     roles::{Config, ContainerId, Server},
@@ -19,7 +19,7 @@ use redis_conformance_plan::config_file::login::ClientConfig;
 use redis_conformance_target::{ContainerRef, Target, TargetError};
 use redis_conformance_traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification};
 use serde::de::DeserializeOwned;
-use std::{collections::BTreeMap, env, fs, path::Path};
+use std::{collections::BTreeMap, env, path::Path};
 
 const MAX_CLIENT_CERTIFICATES: usize = 12;
 /// The line that starts a certificate in a PEM file.
@@ -339,7 +339,7 @@ fn read_password(client: &ClientConfig) -> Result<Option<String>, String> {
 }
 
 fn read_file(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| format!("{} cannot be read: {error}", path.display()))
+    text::read(path).map_err(|error| format!("{} cannot be read: {error}", path.display()))
 }
 
 /// Returns the workloads that may be given the server's password: its own, those of the

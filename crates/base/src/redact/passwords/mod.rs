@@ -118,9 +118,7 @@ impl PasswordSearch {
                     .unwrap_or_else(|_| text.into_bytes())
             };
 
-            if let Ok(text) = std::str::from_utf8(&bytes) {
-                self.search_field(key, text);
-            }
+            self.search_field(key, &crate::text::searchable(&bytes));
             if data_field != DataField::ConfigMapBase64 {
                 self.secret_values.push(bytes);
             }

@@ -128,20 +128,17 @@ impl Edit {
     /// Returns the text with all edits made. Returns `None` if an edit does not fit, if two edits
     /// overlap, or if a JSON file would no longer be JSON.
     pub fn apply<'e>(text: &str, edits: impl IntoIterator<Item = &'e Self>) -> Option<String> {
-        let body = text.trim_start_matches('\u{feff}');
-        let byte_order_mark = &text[..text.len() - body.len()];
-
-        let syntax = SyntaxTree::parse(body);
+        let syntax = SyntaxTree::parse(text);
         let mut splices = Vec::new();
         for edit in edits {
-            splices.extend(edit.splices(body, &syntax)?);
+            splices.extend(edit.splices(text, &syntax)?);
         }
 
-        let edited = apply_splices(body, splices)?;
-        if is_json(body) && !is_json(&edited) {
+        let edited = apply_splices(text, splices)?;
+        if is_json(text) && !is_json(&edited) {
             return None;
         }
-        Some(byte_order_mark.to_owned() + &edited)
+        Some(edited)
     }
 
     /// Returns the splices that make this edit, with `\n` for line ends. Returns `None` if the edit

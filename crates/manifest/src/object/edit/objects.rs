@@ -14,6 +14,7 @@ use crate::{
     object::{json, pointer},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use redis_conformance_base::text;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -80,20 +81,21 @@ fn all_pointers(root: &Value) -> Vec<String> {
 
 impl Object {
     fn is_base64_field(&self, field_pointer: &str) -> bool {
-        self.kind() == "Secret" && field_pointer.starts_with("/data/")
+        let field = if self.kind() == "Secret" { "/data/" } else { "/binaryData/" };
+        field_pointer.starts_with(field)
     }
 
-    /// Returns the string at a pointer. The data of a Secret is decoded.
+    /// Returns the string at a pointer. A field in base64 is decoded.
     #[doc(hidden)]
     pub fn text_at(&self, field_pointer: &str) -> Option<String> {
         if self.is_base64_field(field_pointer) {
-            String::from_utf8(json::bytes(self.at(field_pointer)?)?).ok()
+            Some(text::with_mark(&json::bytes(self.at(field_pointer)?)?).into_owned())
         } else {
             self.str_at(field_pointer).map(str::to_owned)
         }
     }
 
-    /// Sets the string at a pointer. The data of a Secret is encoded.
+    /// Sets the string at a pointer. A field in base64 is encoded.
     pub(crate) fn set_text(&mut self, field_pointer: &str, text: String) {
         let stored = if self.is_base64_field(field_pointer) { STANDARD.encode(text) } else { text };
         pointer::set(&mut self.json, field_pointer, stored.into());

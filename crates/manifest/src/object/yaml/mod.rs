@@ -19,13 +19,13 @@ use super::{
         limit_error,
     },
 };
-use crate::{Object, Place};
+use crate::{ManifestError, Object, Place};
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
 use serde_json::Value;
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap},
-    path::PathBuf,
+    path::{Path, PathBuf},
     rc::Rc,
     sync::Arc,
 };
@@ -78,30 +78,38 @@ pub(crate) fn read(text: &str, file: &Arc<PathBuf>) -> Result<ParsedYaml, YamlEr
 }
 
 /// Reads all documents of a file in a dialect.
-///
-/// A no-break space looks like a space, but YAML takes it for a letter. After the colon in
-/// `port: 6379`, it silently turns the map into a string. So a text that has one is read a second
-/// time with ordinary spaces, and is refused if that gives other documents. A no-break space inside
-/// a value is harmless.
 pub(crate) fn read_as(
     dialect: Dialect,
     text: &str,
     file: &Arc<PathBuf>,
 ) -> Result<ParsedYaml, YamlError> {
-    let as_written = parse_with_workarounds(dialect, text, file);
+    check_spaces(dialect, text, file)?;
+    parse_with_workarounds(dialect, text, file)
+}
+
+/// Refuses a no-break space that changes the meaning of a YAML file which another parser reads.
+pub fn check_no_break_spaces(text: &str, file: &Path) -> Result<(), ManifestError> {
+    Ok(check_spaces(Dialect::Compose, text, &Arc::new(file.to_owned()))?)
+}
+
+/// A no-break space looks like a space, but YAML takes it for a letter. After the colon in
+/// `port: 6379`, it silently turns the map into a string. So a text that has one is read a second
+/// time with ordinary spaces, and is refused if that gives other documents. A no-break space inside
+/// a value is harmless.
+fn check_spaces(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<(), YamlError> {
     if !text.contains(NO_BREAK_SPACE) {
-        return as_written;
+        return Ok(());
     }
 
     let Ok((with_spaces, _)) =
         parse_with_workarounds(dialect, &text.replace(NO_BREAK_SPACE, " "), file)
     else {
-        return as_written;
+        return Ok(());
     };
-    if let Ok((documents, _)) = &as_written
-        && json_with_plain_spaces(documents) == json_with_plain_spaces(&with_spaces)
+    if let Ok((documents, _)) = parse_with_workarounds(dialect, text, file)
+        && json_with_plain_spaces(&documents) == json_with_plain_spaces(&with_spaces)
     {
-        return as_written;
+        return Ok(());
     }
 
     let message = "this is a no-break space (U+00A0), which YAML takes for a letter: use a space";
@@ -151,8 +159,6 @@ fn parse_with_workarounds(
     text: &str,
     file: &Arc<PathBuf>,
 ) -> Result<ParsedYaml, YamlError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-
     // Tabs are white space in JSON but may not indent YAML. Replacing them changes no value,
     // because JSON does not allow them inside strings.
     let is_json_with_tabs = text.trim_start().starts_with('{') && text.contains('\t');
@@ -731,9 +737,9 @@ fn looks_like_template(text: &str, error_line: u64) -> bool {
     has_template_syntax || text.lines().take(3).any(|line| line.trim_start().starts_with("{{"))
 }
 
-/// Decodes base64 that may contain white space, as in `!!binary` values and Secrets. Returns `None`
-/// if it is not base64 or the result is not UTF-8.
-pub(crate) fn decode_base64_text(text: &str) -> Option<String> {
+/// Decodes a `!!binary` value, which may contain white space. Returns `None` if it is not base64 or
+/// the result is not UTF-8.
+fn decode_base64_text(text: &str) -> Option<String> {
     let compact: String = text.split_whitespace().collect();
     String::from_utf8(bytes(&Value::String(compact))?).ok()
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     Container, Object, ObjectIndex, ObjectKey, Place, expand_within_budget,
-    object::{guard::Guard, pointer, yaml::decode_base64_text},
+    object::{guard::Guard, json, pointer},
 };
 use redis_conformance_shell::mark_unresolved;
 use serde_json::Value;
@@ -222,24 +222,32 @@ impl Object {
             .filter_map(|key| decoded_entry(self, &key).map(|entry| (key, entry)))
             .collect()
     }
+
+    /// Returns the bytes that a key of a ConfigMap or Secret holds, and the JSON pointer to them.
+    pub(crate) fn entry_bytes(&self, key: &str) -> Option<(Vec<u8>, String)> {
+        // Each field is paired with whether it is in base64. `stringData` comes first, because it
+        // overrides `data`.
+        let is_secret = self.kind() == "Secret";
+        let fields = [("/stringData", false), ("/data", is_secret), ("/binaryData", true)];
+
+        for (field, is_base64) in fields {
+            let value_pointer = pointer::join(field, key);
+            if let Some(value) = self.at(&value_pointer)
+                && let Some(text) = value.as_str()
+            {
+                let bytes = if is_base64 { json::bytes(value)? } else { text.into() };
+                return Some((bytes, value_pointer));
+            }
+        }
+        None
+    }
 }
 
 /// Returns the decoded value of a key of a ConfigMap or Secret, and the JSON pointer to it. `None`
 /// if there is no such key, or if its value is not text.
-pub(super) fn decoded_entry(object: &Object, key: &str) -> Option<(String, String)> {
-    // Each field is paired with whether it is in base64. `stringData` comes first, because it
-    // overrides `data`.
-    let is_secret = object.kind() == "Secret";
-    let fields = [("/stringData", false), ("/data", is_secret), ("/binaryData", true)];
-
-    for (field, is_base64) in fields {
-        let value_pointer = pointer::join(field, key);
-        if let Some(text) = object.str_at(&value_pointer) {
-            let value = if is_base64 { decode_base64_text(text)? } else { text.to_owned() };
-            return Some((value, value_pointer));
-        }
-    }
-    None
+fn decoded_entry(object: &Object, key: &str) -> Option<(String, String)> {
+    let (bytes, value_pointer) = object.entry_bytes(key)?;
+    Some((String::from_utf8(bytes).ok()?, value_pointer))
 }
 
 #[cfg(test)]

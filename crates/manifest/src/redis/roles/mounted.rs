@@ -6,6 +6,7 @@ use crate::{
     Container, Object, ObjectIndex, ObjectKey, Place, Workload,
     object::{json, pointer},
 };
+use redis_conformance_base::text;
 use redis_conformance_shell::Entry;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -82,10 +83,13 @@ pub(super) fn files_in_volume(
 
             for (path_in_volume, key) in paths_and_keys(object, reference) {
                 let Some(path) = map_path(&path_in_volume) else { continue };
-                let Some((content, value_pointer)) = environment::decoded_entry(object, &key)
-                else {
+                let Some((bytes, value_pointer)) = object.entry_bytes(&key) else { continue };
+                let content = text::with_mark(&bytes).into_owned();
+                let is_binary = content.contains('\0');
+                if is_binary {
                     continue;
-                };
+                }
+
                 let place = Place { column: 0, ..object.place_of(&value_pointer) };
                 volume_files.push(MountedFile { path, content, place, source: Some(object.key()) });
             }

@@ -13,10 +13,13 @@
 use super::{Project, port::ComposePort, service::replicas};
 use crate::{
     ManifestSet, Object, Place, Roles,
-    object::json::{every_text, list, map, text},
+    object::json::{bytes, every_text, list, map, text},
     redis::roles::Server,
 };
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    text,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{
@@ -472,12 +475,16 @@ fn mentioned_words(set: &ManifestSet, deployment: &Object) -> BTreeSet<String> {
     let pod = &deployment.json["spec"]["template"]["spec"];
     let mut texts = Vec::new();
     every_text(&pod["containers"], &mut texts);
+    let mut decoded_files = Vec::new();
     for volume in list(pod, "/volumes") {
         let name = text(volume, "/configMap/name");
         if let Some(config_map) = set.of_kind("ConfigMap").find(|object| object.name() == name) {
             every_text(&config_map.json["data"], &mut texts);
+            let contents = map(&config_map.json, "/binaryData").values().filter_map(bytes);
+            decoded_files.extend(contents.map(|content| text::searchable(&content)));
         }
     }
+    texts.extend(decoded_files.iter().map(String::as_str));
 
     let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter);
     texts

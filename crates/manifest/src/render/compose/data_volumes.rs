@@ -265,7 +265,8 @@ fn replace_config_map_by_claim(
     let config_map = set.of_kind("ConfigMap").find(|object| object.name() == config_map_name)?;
     let claim_name = format!("folder-{config_map_name}");
 
-    let keys = map(&config_map.json, "/data").keys();
+    let keys =
+        map(&config_map.json, "/data").keys().chain(map(&config_map.json, "/binaryData").keys());
     let mut script: Vec<String> = keys.map(|key| format!("cp /from/{key} /to/{key}")).collect();
     script.push(last_command);
     let init_container = json!({

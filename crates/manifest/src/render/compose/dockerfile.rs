@@ -60,7 +60,7 @@ impl Project {
         let content = match build["dockerfile_inline"].as_str() {
             Some(inline) => inline.to_owned(),
             None if self.trust.is_inside_repository(&dockerfile) => {
-                files::read_text(&dockerfile, self.trust.root()).ok()?
+                files::read_searchable(&dockerfile, self.trust.root()).ok()?
             }
             None => return None,
         };

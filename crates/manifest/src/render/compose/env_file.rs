@@ -13,8 +13,6 @@ use crate::{
 };
 use std::path::Path;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
-
 /// The syntax of an env file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EnvFileFormat {
@@ -50,7 +48,7 @@ pub(super) fn parse(
     origins: &ValueOrigins,
     guard: &Guard,
 ) -> Result<Option<Place>, ManifestError> {
-    let mut rest = text.trim_start_matches(BYTE_ORDER_MARK).trim_start();
+    let mut rest = text.trim_start();
     let mut first_invalid = None;
     while !rest.is_empty() {
         let parsed_text = &text[..text.len() - rest.len()];
@@ -217,7 +215,7 @@ mod tests {
 
     #[test]
     fn an_env_file_has_quotes_comments_and_earlier_variables() {
-        let text = "\u{feff}# note\r\nexport A = 1 # one\r\nB='$A # b'\r\nC=\"${A}\\\"\" # \
+        let text = "# note\r\nexport A = 1 # one\r\nB='$A # b'\r\nC=\"${A}\\\"\" # \
                     c\r\nD=x#y\r\nE\r\n";
         assert_eq!(parsed(text).0, ["A=1", "B=$A # b", "C=1\"", "D=x#y"]);
     }

@@ -21,9 +21,9 @@ use crate::{
         json::{list, map, text, texts},
         remark::{InputRemark, RemarkKind},
     },
-    redis::redis_content::is_password,
+    redis::redis_content::{is_password, is_redis_service},
 };
-use redis_conformance_base::trust::Trust;
+use redis_conformance_base::{products::mentions_any_server, root::Under as _, trust::Trust};
 use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +35,8 @@ use std::{
 pub(super) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 /// Common suffixes in the names of sample env files, as in `.env.example`.
 const SAMPLE_SUFFIXES: [&str; 5] = [".example", ".sample", ".template", ".dist", "-example"];
+/// The first word of a file that git-crypt has encrypted.
+const GIT_CRYPT_HEADER: &str = "GITCRYPT";
 
 /// Reads env files, and keeps track of those that were read, missing or invalid.
 pub(super) struct EnvLoader {
@@ -48,7 +50,30 @@ pub(super) struct EnvLoader {
     missing_files: BTreeMap<PathBuf, Place>,
     /// The first invalid line of each file.
     invalid_lines: BTreeMap<PathBuf, Place>,
+    /// The env files that exist and were skipped, each with the reason.
+    unreadable_files: BTreeMap<PathBuf, ManifestError>,
     guard: Guard,
+}
+
+/// What an env file is read for. One in a wrong encoding is refused if it concerns Redis, and is
+/// skipped otherwise.
+#[derive(Clone, Copy)]
+enum EnvFileRole {
+    ProjectOrRedis,
+    OtherService,
+    Sample,
+}
+
+impl EnvFileRole {
+    fn concerns_redis(self, content: &str) -> bool {
+        match self {
+            // An encrypted file gets stand-ins, like a missing one.
+            _ if content.starts_with(GIT_CRYPT_HEADER) => false,
+            Self::ProjectOrRedis => true,
+            Self::OtherService => mentions_any_server(content),
+            Self::Sample => false,
+        }
+    }
 }
 
 /// Fails if the manifests are not trusted and the file is outside the repository. The error points
@@ -74,6 +99,7 @@ impl EnvLoader {
             origins: ValueOrigins::default(),
             missing_files: BTreeMap::new(),
             invalid_lines: BTreeMap::new(),
+            unreadable_files: BTreeMap::new(),
         }
     }
 
@@ -101,15 +127,26 @@ impl EnvLoader {
     fn read_file(
         &mut self,
         file: &Path,
+        role: EnvFileRole,
         format: EnvFileFormat,
         outer: &[&ComposeVariables],
         defined: &mut ComposeVariables,
     ) -> Result<bool, ManifestError> {
-        if !self.trust.admits_path(file) {
+        let root = self.trust.root();
+        if !self.trust.admits_path(file) || !file.under(root).is_file() {
             return Ok(false);
         }
-        let Ok(text) = files::read_text_in_any_encoding(file, self.trust.root()) else {
-            return Ok(false);
+        let text = match files::read_text(file, root) {
+            Ok(text) => text,
+            Err(error @ ManifestError::NotText { .. })
+                if role.concerns_redis(&files::read_searchable(file, root)?) =>
+            {
+                return Err(error);
+            }
+            Err(error) => {
+                self.unreadable_files.insert(file.to_owned(), error);
+                return Ok(false);
+            }
         };
         self.files.insert(files::normalize_path(file));
 
@@ -140,7 +177,13 @@ impl EnvLoader {
             if let Some(place) = named_at {
                 check_path_is_allowed(file, place, &self.trust)?;
             }
-            let was_read = self.read_file(file, EnvFileFormat::Dotenv, &[outer], &mut variables)?;
+            let was_read = self.read_file(
+                file,
+                EnvFileRole::ProjectOrRedis,
+                EnvFileFormat::Dotenv,
+                &[outer],
+                &mut variables,
+            )?;
             if !was_read && let Some(place) = named_at {
                 self.missing_files.insert(file.clone(), place.clone());
             }
@@ -163,7 +206,13 @@ impl EnvLoader {
         let mut variables = ComposeVariables::new();
         for sample_name in with_suffix.chain(with_prefix) {
             let sample = file.with_file_name(sample_name);
-            if self.read_file(&sample, EnvFileFormat::Dotenv, &[outer], &mut variables)? {
+            if self.read_file(
+                &sample,
+                EnvFileRole::Sample,
+                EnvFileFormat::Dotenv,
+                &[outer],
+                &mut variables,
+            )? {
                 // Invalid lines in a sample are not reported.
                 self.invalid_lines.remove(&sample);
                 break;
@@ -182,6 +231,8 @@ impl EnvLoader {
         place: &Place,
     ) -> Result<Value, ManifestError> {
         let inline = texts(service, "/environment");
+        let is_redis = is_redis_service(/* name */ "", service);
+        let role = if is_redis { EnvFileRole::ProjectOrRedis } else { EnvFileRole::OtherService };
         let mut from_files = ComposeVariables::new();
         for entry in list(service, "/env_file") {
             let file = files::normalize_path(&folder.join(text(entry, "/path")));
@@ -189,7 +240,8 @@ impl EnvLoader {
 
             let format =
                 if entry["format"] == "raw" { EnvFileFormat::Raw } else { EnvFileFormat::Dotenv };
-            let was_read = self.read_file(&file, format, &[outer, &inline], &mut from_files)?;
+            let was_read =
+                self.read_file(&file, role, format, &[outer, &inline], &mut from_files)?;
             let is_required = entry["required"] != false;
             if !was_read && is_required {
                 from_files.extend(self.stand_ins_for_file(&file, service, outer, place)?);
@@ -234,9 +286,14 @@ impl EnvLoader {
         Ok(stand_ins)
     }
 
-    /// Returns a remark for each file with an invalid line, and one for all missing files.
+    /// Returns a remark for each file that is unreadable or has an invalid line, and one for all
+    /// missing files.
     pub(super) fn remarks(&self) -> Vec<InputRemark> {
         let mut remarks = Vec::new();
+        for error in self.unreadable_files.values() {
+            let message = format!("an env file is skipped: {error}");
+            remarks.push((RemarkKind::Note, error.place(), message));
+        }
         for place in self.invalid_lines.values() {
             let message =
                 "this line cannot be read and is skipped: write NAME=value, and close each quote";

@@ -43,7 +43,7 @@ pub fn is_compose_file(path: &Path, root: &BaseFolder) -> bool {
     if !path.under(root).is_file() {
         return false;
     }
-    let Ok(text) = files::read_text(path, root) else { return false };
+    let Ok(text) = files::read_searchable(path, root) else { return false };
 
     // The values file of a Helm chart may have a key `services` too.
     let has_compose_content = is_compose(&text) && !is_values_file(path, root);

@@ -17,6 +17,7 @@ use crate::{
         pointer,
     },
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use serde_json::{Value, json};
 use std::{
@@ -40,6 +41,8 @@ const OUTSIDE_BIND: &str = "/outside-bind/";
 const HOST_TMP_BIND: &str = "/host-tmp-bind/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE_FILES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
+/// The limit for the binary files of one mount, which is that of a ConfigMap.
+const MAX_BINARY_MIB: u64 = 1;
 const READABLE_BY_ALL: u32 = 0o444;
 const PERMISSION_BITS: u32 = 0o777;
 
@@ -100,7 +103,7 @@ struct MountedContent {
 }
 
 struct BoundFile {
-    text: String,
+    bytes: Vec<u8>,
     source: Place,
     mode: u32,
 }
@@ -108,7 +111,7 @@ struct BoundFile {
 impl MountedContent {
     /// Content for a single file that does not exist on disk.
     fn from_text(key: &str, text: &str, place: Place) -> Self {
-        let file = BoundFile { text: text.to_owned(), source: place, mode: READABLE_BY_ALL };
+        let file = BoundFile { bytes: text.into(), source: place, mode: READABLE_BY_ALL };
         Self { files: BTreeMap::from([(key.to_owned(), file)]), single_key: Some(key.to_owned()) }
     }
 
@@ -123,13 +126,21 @@ impl MountedContent {
         };
 
         let mut files = BTreeMap::new();
+        let mut binary_length = 0;
         for path in &paths {
             let metadata = fs::metadata(path.under(root)).map_err(unreadable)?;
             let file = BoundFile {
-                text: files::read_text(path, root)?,
+                bytes: files::read_bytes(path, root)?,
                 source: Place::of_file(path),
                 mode: READABLE_BY_ALL | (metadata.permissions().mode() & PERMISSION_BITS),
             };
+            if str::from_utf8(&file.bytes).is_err() {
+                binary_length += file.bytes.len() as u64;
+            }
+            if binary_length > MAX_BINARY_MIB << 20 {
+                let limit_mib = MAX_BINARY_MIB;
+                return Err(ManifestError::TooLarge { path: path.clone(), limit_mib });
+            }
             files.insert(config_map_key(path), file);
         }
         Ok(Self { files, single_key })
@@ -253,12 +264,17 @@ pub(super) fn new_claim(name: &str, place: &Place) -> Object {
     Object::made(claim, place.clone())
 }
 
-/// Whether a bind-mounted path becomes a claim, because it is a folder for data or a folder whose
-/// files cannot be copied.
+/// Whether a bind-mounted path becomes a claim, because it is a folder for data, a folder with a
+/// snapshot, or a folder whose files cannot be copied.
 fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
     // This fails for a path that cannot be listed, such as a single file.
     let Ok(is_for_data) = is_data_folder(path, root) else { return false };
-    is_for_data || (path.under(root).is_dir() && MountedContent::read(path, root).is_err())
+    if is_for_data || !path.under(root).is_dir() {
+        return is_for_data;
+    }
+
+    let Ok(content) = MountedContent::read(path, root) else { return true };
+    content.files.keys().any(|name| Path::new(name).extension().is_some_and(|it| it == "rdb"))
 }
 
 /// Whether a bound path is absolute, and not in the project's folder as `${PWD}/conf` is.
@@ -517,15 +533,20 @@ impl FileStore {
 
     /// Returns the ConfigMap or Secret that holds the content.
     fn object(self, name: &str, content: MountedContent, place: &Place) -> Object {
-        let (kind, field) = match self {
-            Self::ConfigMap => ("ConfigMap", "data"),
-            Self::Secret => ("Secret", "stringData"),
+        let (kind, text_field, base64_field) = match self {
+            Self::ConfigMap => ("ConfigMap", "data", "binaryData"),
+            Self::Secret => ("Secret", "stringData", "data"),
         };
+        let metadata = json!({ "name": name });
         let json =
-            json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name }, field: {} });
+            json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, text_field: {} });
         let mut object = Object::made(json, place.clone());
 
-        for (key, BoundFile { text, source, .. }) in content.files {
+        for (key, BoundFile { bytes, source, .. }) in content.files {
+            let (field, text) = match String::from_utf8(bytes) {
+                Ok(text) => (text_field, text),
+                Err(error) => (base64_field, STANDARD.encode(error.as_bytes())),
+            };
             let json_pointer = pointer::join(&format!("/{field}"), &key);
             pointer::set(&mut object.json, &json_pointer, json!(text));
             object.places.insert(json_pointer, source);

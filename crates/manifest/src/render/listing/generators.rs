@@ -9,9 +9,9 @@ use crate::{
     object::{files, pointer},
     render::kustomization::Kustomization,
 };
-use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_base::root::BaseFolder;
 use serde_json::{Value, json};
-use std::{fs, path::Path};
+use std::path::Path;
 
 /// Returns a ConfigMap for each entry of `configMapGenerator`.
 pub(super) fn config_maps(kustomization: &Kustomization) -> Option<Vec<Object>> {
@@ -97,12 +97,8 @@ fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &BaseFold
         return None;
     }
 
-    // Kustomize takes the bytes as they are, in any encoding, so decoding must not change them.
-    let text = files::read_text(&path, root).ok()?;
-    let bytes = fs::read(path.under(root)).ok()?;
-    if bytes != text.as_bytes() {
-        return None;
-    }
+    // Kustomize takes the bytes as they are. It puts those that are not UTF-8 in `binaryData`.
+    let text = String::from_utf8(files::read_bytes(&path, root).ok()?).ok()?;
 
     pointer::set(&mut config_map.json, &data_pointer, text.into());
     config_map.places.insert(data_pointer, Place::of_file(path));

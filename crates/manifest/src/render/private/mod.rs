@@ -112,8 +112,8 @@ pub(super) fn register_ignored_files<'f>(
     let mut registered = Vec::new();
     for file in ignored_files(folder, paths, root) {
         redactor.learn_private_file(&file);
-        // A file that cannot be read as text gave no value.
-        let Ok(text) = files::read_text_in_any_encoding(&file, root) else { continue };
+        // A file that cannot be read gave no value.
+        let Ok(text) = files::read_searchable(&file, root) else { continue };
 
         let values = file_values(&file, &text);
         for (name, value) in values.iter().filter(|(_, value)| !is_common_value(value)) {

@@ -55,7 +55,7 @@ impl ScriptInputs {
             for file in files_named_by(&text, &folder, root) {
                 // Any text file may be a script. Other files name nothing.
                 if inputs.files.insert(file.clone())
-                    && let Ok(text) = files::read_text_in_any_encoding(&file, root)
+                    && let Ok(text) = files::read_searchable(&file, root)
                 {
                     unread.push((file.with_file_name(""), text));
                 }

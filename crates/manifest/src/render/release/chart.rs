@@ -22,7 +22,10 @@ use crate::{
 };
 use flate2::read::GzDecoder;
 use futures::future::BoxFuture;
-use redis_conformance_base::root::{BaseFolder, Under as _};
+use redis_conformance_base::{
+    root::{BaseFolder, Under as _},
+    text,
+};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -194,7 +197,10 @@ impl Chart {
         let metadata = files
             .get(Path::new("Chart.yaml"))
             .ok_or_else(|| io::Error::other("it has no Chart.yaml"))?;
-        let metadata = yaml::embedded(&String::from_utf8_lossy(metadata)).unwrap_or_default();
+        let metadata = yaml::embedded(&decode("Chart.yaml", metadata)?).unwrap_or_default();
+        if let Some(values) = files.get(Path::new("values.yaml")) {
+            decode("values.yaml", values)?;
+        }
 
         let mut subcharts = Vec::new();
         for (name, subchart_files) in files_by_subchart {
@@ -316,7 +322,7 @@ impl Chart {
     pub(super) fn file(&self, name: &Path) -> Option<(Place, String)> {
         if let Some(content) = self.files.get(name) {
             let place = Place::of_file(files::normalize_path(&self.display_path.join(name)));
-            return Some((place, String::from_utf8_lossy(content).into_owned()));
+            return Some((place, text::searchable(content)));
         }
 
         let in_charts = name.strip_prefix("charts").ok()?;
@@ -349,7 +355,7 @@ impl Chart {
         if let Ok(name) = display_path.strip_prefix(&self.display_path)
             && let Some(content) = self.files.get(name)
         {
-            templates.push((String::new(), String::from_utf8_lossy(content).into_owned()));
+            templates.push((String::new(), text::searchable(content)));
         }
         templates
     }
@@ -450,7 +456,7 @@ impl Chart {
         let mut places: Vec<Place> =
             self.subcharts.iter().flat_map(Self::second_documents).collect();
         if let Some(content) = self.files.get(Path::new("values.yaml"))
-            && has_document_separator(content)
+            && text::searchable(content).contains("\n---")
             && let Some(second) = self.own_defaults().into_iter().nth(1)
         {
             places.push(second.place);
@@ -471,7 +477,7 @@ impl Chart {
     /// Whether a file of the chart or of a subchart contains one of the words.
     pub(super) fn mentions(&self, words: &[&str]) -> bool {
         for content in self.files.values() {
-            let text = String::from_utf8_lossy(content);
+            let text = text::searchable(content);
             if words.iter().any(|word| text.contains(word)) {
                 return true;
             }
@@ -744,22 +750,24 @@ fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Opti
     if !is_values && !name.starts_with("templates") {
         return None;
     }
-    let text = str::from_utf8(content).ok()?;
+    let text = &text::decode(content).ok()?;
 
+    // The search for a separator saves parsing a large file.
     if is_values
-        && has_document_separator(content)
+        && text.contains("\n---")
         && let Ok(documents) = values::documents(text, &Place::default())
         && let Some(merged) = values::merge_into_one_text(&documents)
     {
         return Some(revision.rewrite(&merged).unwrap_or(merged));
     }
-    revision.rewrite(text)
+    // Helm splits values into lines before it decodes them, which fails for UTF-16.
+    let is_converted = is_values && text.as_bytes() != content;
+    revision.rewrite(text).or_else(|| is_converted.then(|| text.clone()))
 }
 
-/// Whether YAML may have several documents. This check saves parsing a large file.
-fn has_document_separator(content: &[u8]) -> bool {
-    const SEPARATOR: &[u8] = b"\n---";
-    content.windows(SEPARATOR.len()).any(|bytes| bytes == SEPARATOR)
+/// Decodes a file of a chart. The error names the file.
+fn decode(name: &str, content: &[u8]) -> io::Result<String> {
+    text::decode(content).map_err(|error| io::Error::other(format!("in {name}, {error}")))
 }
 
 fn has_archive_name(path: &Path) -> bool {

@@ -22,6 +22,7 @@ use crate::{
 use redis_conformance_base::{
     products::mentions_redis,
     redact::names::{SecretKind, names_secret_of_kind},
+    text,
     trust::Trust,
 };
 use serde_json::Value;
@@ -380,7 +381,7 @@ impl ValuesEntry {
             && json_pointer.starts_with("/data")
             && object.at("/sops").is_none();
         let content = if is_encoded {
-            String::from_utf8(json::bytes(value)?).ok()?
+            text::decode(&json::bytes(value)?).ok()?
         } else {
             value.as_str()?.to_owned()
         };

@@ -234,9 +234,9 @@ impl AppliedFolder {
     /// Whether the text of one of the folder's [`Self::files`] satisfies `predicate`.
     pub(crate) fn has_text(&self, predicate: impl Fn(&str) -> bool) -> bool {
         let base_folder = self.trust.root();
-        self.files()
-            .iter()
-            .any(|file| files::read_text(file, base_folder).is_ok_and(|text| predicate(&text)))
+        self.files().iter().any(|file| {
+            files::read_searchable(file, base_folder).is_ok_and(|text| predicate(&text))
+        })
     }
 
     /// Whether building the folder may give a Redis. In doubt, the answer is yes.
@@ -320,5 +320,5 @@ fn is_component(folder: &Path, base_folder: &BaseFolder) -> bool {
 
 /// Whether a file has an `apiVersion`, or cannot be read.
 fn may_be_manifest(file: &Path, base_folder: &BaseFolder) -> bool {
-    files::read_text(file, base_folder).ok().is_none_or(|text| text.contains("apiVersion"))
+    files::read_searchable(file, base_folder).ok().is_none_or(|text| text.contains("apiVersion"))
 }

@@ -65,11 +65,18 @@ pub(crate) fn files_in(folder: &Path, files: &[PathBuf], root: &BaseFolder) -> V
 
 /// Returns the releases of a helmfile, except those with `installed: false`.
 pub(super) fn read(file: &Path, trust: &Trust) -> Vec<ReleaseDeclaration> {
-    let content = files::read_text(file, trust.root()).unwrap_or_default();
     let place = Place::of_file(files::normalize_path(file));
+    let content = match files::read_text(file, trust.root()) {
+        Ok(content) => content,
+        Err(error) => {
+            let content = files::read_searchable(file, trust.root()).unwrap_or_default();
+            return vec![unreadable_helmfile(&content, error.to_string(), place, trust)];
+        }
+    };
     let documents = yaml::documents(&content, &Arc::clone(&place.file));
     if content.contains("{{") || documents.is_empty() {
-        return vec![unreadable_helmfile(&content, place, trust)];
+        let reason = format!("it is a template or no valid YAML; {REMEDY}");
+        return vec![unreadable_helmfile(&content, reason, place, trust)];
     }
 
     let repositories: Vec<&Value> =
@@ -98,11 +105,15 @@ pub(super) fn read(file: &Path, trust: &Trust) -> Vec<ReleaseDeclaration> {
 }
 
 /// Returns one declaration that stands for a whole helmfile whose releases cannot be read.
-fn unreadable_helmfile(content: &str, place: Place, trust: &Trust) -> ReleaseDeclaration {
+fn unreadable_helmfile(
+    content: &str,
+    reason: String,
+    place: Place,
+    trust: &Trust,
+) -> ReleaseDeclaration {
     // The declaration is named after the file, and its content is the file's text as one string.
     let name = place.to_string();
     let whole_file = Object::made(content.into(), place);
-    let reason = format!("it is a template or no valid YAML; {REMEDY}");
 
     let mut declaration = ReleaseDeclaration::new(
         "helmfile",

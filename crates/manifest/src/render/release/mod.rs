@@ -218,7 +218,7 @@ fn has_word_values(file_stem: &str) -> bool {
 
 /// `None` if the file cannot be read or is not YAML.
 fn read_yaml(file: &Path, root: &BaseFolder) -> Option<Value> {
-    let text = files::read_text(file, root).ok()?;
+    let text = files::read_searchable(file, root).ok()?;
     yaml::embedded(&text)
 }
 

@@ -108,7 +108,7 @@ pub(super) fn check_revision(revision: &str) -> Result<(), String> {
 fn read_objects(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
     let mut objects = Vec::new();
     for file in paths {
-        let Ok(text) = files::read_text(file, trust.root()) else { continue };
+        let Ok(text) = files::read_searchable(file, trust.root()) else { continue };
         // `Generator:` is the end of `configMapGenerator:` and `secretGenerator:`.
         let is_worth_parsing =
             REFERABLE_KINDS.iter().any(|kind| text.contains(kind)) || text.contains("Generator:");
@@ -208,7 +208,7 @@ fn read_beside(kustomization: &Object, name: &str, trust: &Trust) -> Option<(Str
     if !trust.is_inside_repository(&file) {
         return None;
     }
-    let text = files::read_text(&file, trust.root()).ok()?;
+    let text = files::read_searchable(&file, trust.root()).ok()?;
     Some((text, Place::of_file(file)))
 }
 

@@ -4,9 +4,9 @@
 //! effect. The report states that as an assumption.
 
 use super::super::ToolCall;
-use redis_conformance_base::{assumption::Assumption, root::Under as _};
+use redis_conformance_base::{assumption::Assumption, root::Under as _, text};
 use redis_conformance_manifest::{Object, is_manifest_name};
-use std::{collections::BTreeSet, env, fs};
+use std::{collections::BTreeSet, env};
 
 /// The variables that Bash or this program sets in every block.
 const ALWAYS_SET: [&str; 9] = [
@@ -58,7 +58,7 @@ fn read_compose_files(call: &ToolCall, services: &[Object]) -> String {
     let contents: Vec<String> = files
         .into_iter()
         .filter(|file| is_manifest_name(file) && trust.admits_path(file))
-        .filter_map(|file| fs::read_to_string(file.under(trust.root())).ok())
+        .map(|file| text::read_searchable(&file.under(trust.root())))
         .collect();
     contents.join("\n")
 }

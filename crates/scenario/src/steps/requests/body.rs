@@ -3,6 +3,8 @@
 
 use super::answer::{AnswerSource, AnswerStatus, RequestAnswer};
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
+use mime::Mime;
+use redis_conformance_base::text;
 use redis_conformance_traffic::HttpAnswer;
 use std::io::{self, Read};
 
@@ -28,7 +30,7 @@ pub(super) fn to_answer(source: &AnswerSource, response: HttpAnswer) -> RequestA
         }
     };
 
-    let text = String::from_utf8_lossy(&body);
+    let text = text::in_charset(&body, &charset(&without_body).unwrap_or_default());
     let mut answer = RequestAnswer {
         headers: without_body.headers,
         ..source.text_answer(without_body.status, &text)
@@ -37,6 +39,12 @@ pub(super) fn to_answer(source: &AnswerSource, response: HttpAnswer) -> RequestA
         answer.incomplete_reason = Some("the body is no text; check its status or a header".into());
     }
     answer
+}
+
+/// Returns the charset that the header `Content-Type` names.
+fn charset(answer: &RequestAnswer) -> Option<String> {
+    let media_type: Mime = answer.header("content-type").first()?.parse().ok()?;
+    Some(media_type.get_param(mime::CHARSET)?.to_string())
 }
 
 /// Undoes one coding of the header `Content-Encoding`.

@@ -24,7 +24,8 @@ use crate::steps::{
     words::{Addressee, Reading, StepCheck},
     world::runtime::ServerInstance,
 };
-use redis_conformance_manifest::{Object, Place, decode, only_document};
+use redis_conformance_base::text;
+use redis_conformance_manifest::{Object, Place, only_document};
 use redis_conformance_target::{ContainerRef, Target, TargetError};
 use redis_conformance_traffic as traffic;
 use serde_json::{Value, json};
@@ -192,9 +193,8 @@ async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult
             )));
         }
     };
-    let text = decode(bytes).map_err(|line| {
-        Failure::broken(format!("{name}:{line} is no text; save the file as UTF-8"))
-    })?;
+    let text =
+        text::decode(&bytes).map_err(|error| Failure::broken(format!("in {name}, {error}")))?;
 
     // Secrets in the file must be redacted in all output.
     world.evidence().redactor().learn_from_output(text.as_bytes());

@@ -12,7 +12,7 @@ use crate::{
         stage::{ScenarioStage, changes, stand_ins::SetStandIns, variants},
     },
 };
-use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_base::{root::BaseFolder, text, trust::Trust};
 use redis_conformance_manifest::{
     CompletedSet, ManifestSet, Place, Releases, RemarkKind, Surroundings,
     applications::ApplicationAnalysis, complete_set, compose, folders_near, home,
@@ -341,9 +341,7 @@ impl ScenarioStage {
             return Err(Failure::skipped(self.trust().refuse_path(&path)));
         }
 
-        let text = tokio::fs::read_to_string(&path)
-            .await
-            .map_err(|error| unreadable_file(name, &path, &error))?;
+        let text = text::read(&path).map_err(|error| unreadable_file(name, &path, &error))?;
         // Passwords in the file must be hidden in later reports.
         self.evidence().redactor().learn_from_output(text.as_bytes());
 
@@ -379,7 +377,7 @@ impl ScenarioStage {
             && let Change::File { name, .. } = mutant.change
         {
             let file = destination.join(name);
-            let text = fs::read_to_string(&file).map_err(copy_failure)?;
+            let text = text::read(&file).map_err(copy_failure)?;
             // The file may be in a large folder, whose copy is a link to the user's own.
             if !scratch.prepare_write(&file).map_err(copy_failure)? {
                 return Err(copy_failure(io::ErrorKind::FileTooLarge.into()));
@@ -411,10 +409,5 @@ fn unreadable_file(name: &str, path: &Path, error: &io::Error) -> Failure {
         return Failure::absent(format!("the manifests have no file {name}"));
     }
 
-    let message =
-        format!("the document names {name}, and {} cannot be read: {error}", path.display());
-    // `titled` ignores a text that is too long or has a path in it, so the first is a fallback.
-    Failure::violated(message)
-        .titled("a file that the document names cannot be read")
-        .titled(&format!("the document names {name}, which cannot be read"))
+    Failure::broken(format!("{} cannot be read: {error}", path.display()))
 }

@@ -10,11 +10,12 @@ use super::{
         json::{key_of, list, text},
         store::ClusterStore,
     },
-    content::{DEFAULT_FILE_MODE, mode_or},
+    content::{DEFAULT_FILE_MODE, file_for_each_key, mode_or},
 };
 use redis_conformance_manifest::compose::BOUND_PATH_ANNOTATION;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::{
+    collections::BTreeMap,
     fs::{self, Permissions},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
@@ -22,6 +23,9 @@ use std::{
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
+
+/// The content of each file of a bind mount, by its name.
+type BoundFiles = BTreeMap<String, Vec<u8>>;
 
 /// Held while a copy is filled, so that no container starts on an incomplete copy.
 static FILL_LOCK: Mutex<()> = Mutex::new(());
@@ -69,7 +73,8 @@ fn redirect_to_copy(
     else {
         return Ok(());
     };
-    let Some(files) = config_map["data"].as_object() else { return Ok(()) };
+    let files = file_for_each_key(&config_map, /* is_secret */ false, DEFAULT_FILE_MODE);
+    let files: BoundFiles = files.into_iter().map(|file| (file.path, file.bytes)).collect();
 
     // A bind mount of one file has a `subPath`.
     let single_file = volume_mount["subPath"].as_str();
@@ -82,12 +87,12 @@ fn redirect_to_copy(
     // The content is part of the ID, so an edit gives a new copy. A single file gets a folder of
     // its own that is never mounted, so no container can replace the file with a symlink.
     let mut hasher = DefaultHasher::new();
-    (namespace, host_path, single_file, config_map["data"].to_string()).hash(&mut hasher);
-    let folder = ensure_copy(cluster_name, hasher.finish(), files, &volume["configMap"])?;
+    (namespace, host_path, single_file, &files).hash(&mut hasher);
+    let folder = ensure_copy(cluster_name, hasher.finish(), &files, &volume["configMap"])?;
 
     mount.read_only = volume_mount["readOnly"] == true;
     if !mount.read_only {
-        assign_owner(&folder, files, owner)?;
+        assign_owner(&folder, &files, owner)?;
     }
     mount.source = match single_file {
         Some(name) => folder.join(name),
@@ -101,7 +106,7 @@ fn redirect_to_copy(
 fn ensure_copy(
     cluster_name: &str,
     id: u64,
-    files: &Map<String, Value>,
+    files: &BoundFiles,
     source: &Value,
 ) -> io::Result<PathBuf> {
     let _filling = FILL_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
@@ -115,7 +120,7 @@ fn ensure_copy(
     fs::set_permissions(&folder, Permissions::from_mode(0o755))?;
     for (name, content) in files {
         let file = folder.join(name);
-        fs::write(&file, content.as_str().unwrap_or_default())?;
+        fs::write(&file, content)?;
         fs::set_permissions(&file, Permissions::from_mode(file_mode(source, name) & 0o777))?;
     }
     Ok(folder)
@@ -130,11 +135,7 @@ fn file_mode(source: &Value, key: &str) -> u32 {
 
 /// Gives a copy to the first non-root user that mounts it writable, on the assumption that this
 /// user owns the path on the host. Symlinks are not followed.
-fn assign_owner(
-    folder: &Path,
-    files: &Map<String, Value>,
-    (uid, gid): (u32, u32),
-) -> io::Result<()> {
+fn assign_owner(folder: &Path, files: &BoundFiles, (uid, gid): (u32, u32)) -> io::Result<()> {
     if uid == 0 || fs::metadata(folder)?.uid() != 0 {
         return Ok(());
     }

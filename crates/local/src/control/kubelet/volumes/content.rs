@@ -150,7 +150,7 @@ fn secret_name(source: &Value) -> &str {
     name.and_then(Value::as_str).unwrap_or_default()
 }
 
-fn file_for_each_key(object: &Value, is_secret: bool, mode: u32) -> Vec<VolumeFile> {
+pub(super) fn file_for_each_key(object: &Value, is_secret: bool, mode: u32) -> Vec<VolumeFile> {
     let mut files = Vec::new();
     for field in ["data", "binaryData"] {
         let Some(entries) = object[field].as_object() else { continue };

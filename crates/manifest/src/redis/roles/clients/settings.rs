@@ -9,7 +9,7 @@ use crate::{
     },
     words,
 };
-use redis_conformance_base::products;
+use redis_conformance_base::{products, text};
 use redis_conformance_shell::file_name;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -365,13 +365,14 @@ fn file_entries(name: &str, content: &str) -> Vec<ConfigEntry> {
 /// Returns each `key: value` and `key=value` of a text. This one loose reader serves YAML, JSON,
 /// TOML, INI, properties and env files.
 pub(crate) fn entries(text: &str) -> Vec<ConfigEntry> {
+    let text = text::searchable(text.as_bytes());
     let mut entries = Vec::new();
     // The section and the keys that enclose the current line, each with its depth. Only a section
     // has depth 0.
     let mut parents: Vec<(usize, &str)> = Vec::new();
 
     for (line, line_number) in text.lines().zip(1..) {
-        let unindented = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
+        let unindented = line.trim_start_matches([' ', '\t', '-']);
         // The depth is the indentation plus one, so that every key is deeper than its section.
         let depth = line.len() - unindented.len() + 1;
         let uncommented = unindented.split(" #").next().unwrap_or_default();

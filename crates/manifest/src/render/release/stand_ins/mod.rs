@@ -210,7 +210,7 @@ fn refused_among(object: &Object, pointers: &BTreeSet<String>) -> BTreeSet<Strin
 }
 
 fn decode_base64(text: &str) -> Option<String> {
-    String::from_utf8(STANDARD.decode(text).ok()?).ok()
+    String::from_utf8(json::bytes(&text.into())?).ok()
 }
 
 /// Whether the value at a JSON pointer has the name of a password.
