@@ -98,7 +98,7 @@ check_tables() {
     printf '%-14s %4d of %s\n' "$lane" "$(wc -l <<<"$selected")" "$program"
     covered+=$selected$'\n'
   done < <(rows ci/lanes.tsv)
-  for program in lib tests/*.rs tests/*/main.rs; do
+  for program in lib tests/*.rs tests/*/main.rs crates/*/tests/*/main.rs; do
     program=$(basename "${program%/main.rs}" .rs)
     all+=$(listed "$program")$'\n'
     covered+=$(comm -23 <(listed "$program" "${on_other_targets[@]}" | sort) <(listed "$program" --ignored | sort))$'\n'

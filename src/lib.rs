@@ -51,9 +51,6 @@
 //! * [`cli::main`] runs the whole program, as part of a program of your own.
 //! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a
 //!   file, a folder or a kustomization, each field with its file, line and column.
-//!
-//! All other items are internal. These pages do not show them, but their paths keep resolving;
-//! `docs/contributing/modules.md` has a map.
 
 #![warn(missing_docs, reason = "users read only the docs of this crate")]
 
@@ -63,15 +60,21 @@ pub use cli::{
         Answer, Deployment, DeploymentBuilder, DeploymentWorld, Error, Scenario, StepFn, Steps,
     },
 };
-#[doc(inline)]
-pub use compat::manifest;
 pub use redis;
 
 pub mod cli;
-mod compat;
 
-#[doc(hidden)]
-pub use compat::*;
+/// Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line
+/// and column.
+///
+/// Start with `ManifestSet::load`, which reads a file, a folder or a kustomization, or returns a
+/// `ManifestError`. It needs a Tokio runtime. Each `Object` of the set holds its JSON and has an
+/// `ObjectKey`. `Object::at` returns a field by its JSON pointer, and `Object::place_of` the
+/// `Place` where it is written.
+pub mod manifest {
+    #[doc(inline)]
+    pub use redis_conformance_manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place};
+}
 
 #[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
 compile_error!(

@@ -79,7 +79,7 @@ async fn inspection_commands(
     };
 
     let mut commands = Vec::new();
-    match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
+    match Front::open(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
         Ok(server) => {
             commands.extend(kubectl_commands(&server.kubectl(), redis.as_ref()));
             kubectl_servers.push(server);

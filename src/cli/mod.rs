@@ -40,7 +40,6 @@ pub(crate) mod own_code;
 mod pages;
 mod panics;
 mod progress;
-mod released_flags;
 mod report_file;
 mod schema;
 mod selection_args;

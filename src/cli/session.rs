@@ -339,7 +339,7 @@ impl RunSession {
     }
 
     /// Gives a redacted remark the kind of the refusal or the replaced image that it reports. These
-    /// reach it as plain text, through errors and released types.
+    /// reach it as plain text, through errors.
     fn with_known_kind(&self, remark: Remark) -> Remark {
         let text = &remark.text;
         let redact = |text: &str| self.redactor().text(text);

@@ -245,7 +245,7 @@ mod tests {
 
     fn case(guarantee: usize, number: usize, tag: &str) -> Case {
         let case = Case::sample(&format!("{guarantee}.{number}"), &[tag]);
-        let subject = Subject::new(System {
+        let subject = Subject::sample(System {
             manifests: "nothing-to-render.yaml".into(),
             ..case.subject.system.clone()
         });

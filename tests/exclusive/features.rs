@@ -129,7 +129,7 @@ fn a_planted_password_is_in_no_evidence_log_or_report() {
                 file.display()
             );
         }
-        taken_out += text.matches(redis_conformance::redact::REDACTED).count();
+        taken_out += text.matches(redis_conformance_base::redact::REDACTED).count();
     }
     assert!(taken_out > 0, "nobody has written of the password at all, so that nothing is proved");
 }
@@ -229,7 +229,7 @@ fn no_mutant_survives_or_lacks_a_title() {
     // That everything holds unchanged is what `tests/guarantees.rs` says.
     let (code, report) = run(&["mutate", "--baseline", "skip"]);
     let mutants = report["mutants"].as_array().expect("mutants");
-    assert_eq!(mutants.len(), redis_conformance::mutants::all().count());
+    assert_eq!(mutants.len(), redis_conformance_systems::BUILT_INS.mutants().count());
     let others: Vec<_> = mutants.iter().filter(|mutant| mutant["fate"] != "killed").collect();
     assert!(others.is_empty(), "{others:#?}");
 

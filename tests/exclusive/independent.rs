@@ -136,8 +136,9 @@ fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
         .split_once("redis-conformance.yaml:\n")
         .expect("lines for the config file");
     fs::write(copy.path().join("pasted.yaml"), lines).expect("written");
-    let pasted = redis_conformance::config::Config::read(&copy.path().join("pasted.yaml"))
-        .expect("a valid config file");
+    let pasted =
+        redis_conformance_plan::config_file::Config::read(&copy.path().join("pasted.yaml"))
+            .expect("a valid config file");
     assert_eq!(
         pasted.mcp.values().map(|server| server.environment.is_empty()).collect::<Vec<_>>(),
         [false, false]

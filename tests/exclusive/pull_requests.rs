@@ -2,10 +2,9 @@
 //! pass.
 
 use crate::{alone, executable};
-use redis_conformance::{
-    manifest::ManifestSet,
-    mutants::{self, Change, Mutant},
-};
+use redis_conformance_manifest::ManifestSet;
+use redis_conformance_plan::mutants::{Change, Mutant};
+use redis_conformance_systems::BUILT_INS;
 use rstest::rstest;
 use serde_json::Value;
 use std::{
@@ -143,7 +142,8 @@ fn first_mutants(prefix: &str, kustomizations: &[(PathBuf, ManifestSet)]) -> Vec
     };
 
     let mut guarantees = BTreeSet::new();
-    let all = mutants::all().filter(|mutant| is_chosen(mutant.guarantee)).filter(changes_a_file);
+    let all =
+        BUILT_INS.mutants().filter(|mutant| is_chosen(mutant.guarantee)).filter(changes_a_file);
     all.filter(|mutant| guarantees.insert(mutant.guarantee)).collect()
 }
 

@@ -2,10 +2,9 @@
 //! is named by `verify aikernel` too.
 
 use crate::{alone, documents::run};
-use redis_conformance::{
-    manifest::{ManifestSet, Roles},
-    mutants::{self, Change, Mutant},
-};
+use redis_conformance_manifest::{ManifestSet, Roles};
+use redis_conformance_plan::mutants::{Change, Mutant};
+use redis_conformance_systems::BUILT_INS;
 use serde_json::Value;
 use std::{collections::BTreeSet, env, fs, num::NonZeroUsize, path::Path};
 
@@ -20,7 +19,7 @@ const SAMPLE: &str = "names-of-ready-pods-alone,quorum-of-all,names-that-are-not
 /// The mutants that `MUTANTS` chooses: `a,b` by name, or `2/4` for the second quarter of all.
 fn selected() -> Vec<&'static Mutant> {
     let all: Vec<&Mutant> =
-        mutants::all().filter(|mutant| mutant.guarantee.starts_with("HA-")).collect();
+        BUILT_INS.mutants().filter(|mutant| mutant.guarantee.starts_with("HA-")).collect();
     let names = env::var("MUTANTS").unwrap_or_else(|_| SAMPLE.into());
     if let Some((part, parts)) = names.split_once('/') {
         let number =

@@ -1,7 +1,7 @@
 //! A cluster for the tests, and the programs that look at it from outside of the product.
 
 use crate::{executable, existing::audited};
-use redis_conformance::wait::{Look, TimedOut, Until};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

@@ -5,7 +5,7 @@ use crate::{
     existing::{images_are_there, kubeconfig},
     refusals::set,
 };
-use redis_conformance::targets::image::CLIENT_IMAGE;
+use redis_conformance_images::CLIENT_IMAGE;
 use redis_conformance_testing::registry::{LOGIN, Registry};
 use serde_json::{Value, json};
 use std::{

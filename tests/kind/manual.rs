@@ -4,7 +4,7 @@ use crate::{
     cluster::Cluster, examples::try_page, existing::images_are_there, operator::write_repository,
     refusals::set,
 };
-use redis_conformance::targets::image::CLIENT_IMAGE;
+use redis_conformance_images::CLIENT_IMAGE;
 use std::{convert::identity, path::Path, process::Command};
 
 fn assert_page(page: &str, folder: &Path, like: Option<&Command>) {

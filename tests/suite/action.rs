@@ -248,7 +248,7 @@ fn documented_text(heading: &str) -> &'static str {
 }
 
 fn documented_job(heading: &str) -> serde_json::Value {
-    redis_conformance::manifest::embedded(documented_text(heading)).expect("YAML")
+    redis_conformance_manifest::embedded(documented_text(heading)).expect("YAML")
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn on_github_the_default_branch_builds_the_program_and_saves_it_before_gate_can_
 #[case::printed(documented_text("## GitHub"))]
 #[case::ours(&fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/.github/workflows/gate.yml")).expect("read"))]
 fn on_github_new_verdicts_are_saved_under_a_new_key(#[case] text: &str) {
-    let workflow = redis_conformance::manifest::embedded(text).expect("YAML");
+    let workflow = redis_conformance_manifest::embedded(text).expect("YAML");
     let [.., restore, gate, learned, save] =
         &workflow["jobs"]["redis"]["steps"].as_array().expect("steps")[..]
     else {

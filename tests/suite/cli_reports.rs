@@ -1,14 +1,14 @@
 //! Every report format over every recorded run, compared with what is checked in.
 
 use crate::executable;
-use redis_conformance::report::{FORMATS, Format, HTML, Run, Style};
+use redis_conformance_report::{FORMATS, Format, HTML, RunReport, Style};
 use redis_conformance_testing::same_as_file;
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path, process::Command};
 
-fn runs() -> Vec<(String, Run)> {
+fn runs() -> Vec<(String, RunReport)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/runs");
-    let mut runs: Vec<(String, Run)> = fs::read_dir(folder)
+    let mut runs: Vec<(String, RunReport)> = fs::read_dir(folder)
         .expect("the folder is there")
         .map(|entry| {
             let path = entry.expect("an entry").path();
@@ -22,7 +22,7 @@ fn runs() -> Vec<(String, Run)> {
     runs
 }
 
-fn recorded(name: &str) -> Run {
+fn recorded(name: &str) -> RunReport {
     runs().into_iter().find(|(known, _)| known == name).expect("recorded").1
 }
 

@@ -2,7 +2,7 @@
 //! cannot be run.
 
 use crate::executable;
-use redis_conformance::manifest::{ManifestSet, Object};
+use redis_conformance_manifest::{ManifestSet, Object};
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs, path::Path, process::Output};

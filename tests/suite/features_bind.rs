@@ -1,12 +1,15 @@
 //! Features, phrases, catalogue and mutants fit together; all of it without a target.
 
-use cucumber::gherkin::{Step, StepType};
-use redis_conformance::{
-    case::{DISRUPTIVE, SHARED},
-    mutants,
-    spec::{Document, Guarantee},
-    steps::{Phrase, World, phrases},
+use cucumber::{
+    gherkin::{Step, StepType},
+    step::Location,
 };
+use redis_conformance_plan::spec::{Document, Guarantee};
+use redis_conformance_scenario::{
+    case::{DISRUPTIVE, SHARED},
+    steps::{BoundStep, DocumentedStep, documented_steps},
+};
+use redis_conformance_systems::BUILT_INS;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -57,20 +60,24 @@ fn catalogue() -> Vec<[String; 3]> {
     rows
 }
 
+/// Returns where the one function behind a step is written.
+fn location_of(step: &Step) -> Option<Location> {
+    Some(BoundStep::for_step(step).ok()??.location())
+}
+
 /// Whether the function behind a phrase is the one that stands there.
-fn is_at(phrase: &Phrase, path: &str, line: u32) -> bool {
+fn is_at(phrase: &DocumentedStep, path: &str, line: u32) -> bool {
     phrase.place.file.as_path() == Path::new(path) && phrase.place.line == u64::from(line)
 }
 
 #[test]
 fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
-    let collection = World::collection();
     let mut seen = 0;
     for document in documents() {
         for scenario in document.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios) {
             for step in &scenario.steps {
                 seen += 1;
-                match collection.find(step) {
+                match BoundStep::for_step(step) {
                     Ok(Some(_)) => {}
                     Ok(None) => panic!(
                         "{}: nothing stands behind {:?} {:?}",
@@ -88,7 +95,6 @@ fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
 
 #[test]
 fn every_function_stands_behind_a_phrase_of_some_feature() {
-    let collection = World::collection();
     let mut used = BTreeSet::new();
     let of_users = [
         "tests/suite/survival",
@@ -109,12 +115,12 @@ fn every_function_stands_behind_a_phrase_of_some_feature() {
             .flat_map(|guarantee| &guarantee.scenarios)
             .flat_map(|scenario| &scenario.steps)
         {
-            if let Ok(Some((_, _, Some(location), _))) = collection.find(step) {
+            if let Some(location) = location_of(step) {
                 used.insert((location.path, location.line));
             }
         }
     }
-    let unused: Vec<String> = phrases()
+    let unused: Vec<String> = documented_steps(BUILT_INS)
         .into_iter()
         .filter(|phrase| phrase.topic != "Aliases")
         .filter(|phrase| !used.iter().any(|(path, line)| is_at(phrase, path, *line)))
@@ -125,8 +131,9 @@ fn every_function_stands_behind_a_phrase_of_some_feature() {
 
 #[test]
 fn every_alias_names_a_step_of_the_same_keyword() {
-    let (collection, mut seen) = (World::collection(), 0);
-    for alias in phrases().into_iter().filter(|phrase| phrase.topic == "Aliases") {
+    let mut seen = 0;
+    for alias in documented_steps(BUILT_INS).into_iter().filter(|phrase| phrase.topic == "Aliases")
+    {
         let ty = [StepType::Given, StepType::When, StepType::Then]
             .into_iter()
             .find(|ty| format!("{ty:?}") == alias.keyword);
@@ -137,7 +144,7 @@ fn every_alias_names_a_step_of_the_same_keyword() {
             .value(meant.into())
             .build();
         assert!(
-            matches!(collection.find(&step), Ok(Some((_, _, Some(location), _))) if !location.path.contains("/aliases.")),
+            matches!(location_of(&step), Some(location) if !location.path.contains("/aliases.")),
             "{meant}"
         );
         seen += 1;
@@ -147,7 +154,7 @@ fn every_alias_names_a_step_of_the_same_keyword() {
 
 #[test]
 fn every_built_in_definition_expands_to_steps_with_a_function() {
-    let mut aliases = phrases();
+    let mut aliases = documented_steps(BUILT_INS);
     aliases.retain(|phrase| phrase.place.file.ends_with("aliases.feature"));
     let steps: String =
         aliases.iter().map(|alias| format!("{} {}\n", alias.keyword, alias.expression)).collect();
@@ -158,14 +165,10 @@ fn every_built_in_definition_expands_to_steps_with_a_function() {
         format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}Then Redis is ready within 1 s\n"),
     )
     .expect("written");
-    let (document, collection) =
-        (Document::read(file.path()).expect("a feature"), World::collection());
+    let document = Document::read(file.path()).expect("a feature");
     for step in &document.guarantees[0].scenarios[0].steps {
-        let found = collection.find(step);
-        assert!(
-            matches!(found, Ok(Some((_, _, Some(location), _))) if location.path.ends_with(".rs")),
-            "{step}"
-        );
+        let found = location_of(step);
+        assert!(matches!(found, Some(location) if location.path.ends_with(".rs")), "{step}");
     }
     assert!(aliases.len() > 20, "only {} definitions were found", aliases.len());
 }
@@ -196,11 +199,11 @@ fn has_step(file: &Path, steps: &[Step], words: &str) -> bool {
 #[test]
 fn every_promised_guarantee_has_a_mutant_and_every_mutant_a_scenario_that_can_kill_it() {
     let promised = guarantees();
-    let mutated: BTreeSet<&str> = mutants::all().map(|mutant| mutant.guarantee).collect();
+    let mutated: BTreeSet<&str> = BUILT_INS.mutants().map(|mutant| mutant.guarantee).collect();
     let without: Vec<&String> =
         promised.keys().filter(|id| !mutated.contains(id.as_str())).collect();
     assert!(without.is_empty(), "no mutant proves that these can fail: {without:?}");
-    for mutant in mutants::all() {
+    for mutant in BUILT_INS.mutants() {
         let guarantee = promised.get(mutant.guarantee).unwrap_or_else(|| {
             panic!("{} breaks {}, which nobody promises", mutant.name, mutant.guarantee)
         });
@@ -275,9 +278,9 @@ const HARMLESS: &[&str] = &[
 
 #[test]
 fn who_shares_a_deployment_starts_from_the_same_manifests_and_leaves_what_others_have() {
-    let (collection, phrases) = (World::collection(), phrases());
+    let phrases = documented_steps(BUILT_INS);
     let is_harmless = |step: &Step| {
-        let Ok(Some((_, _, Some(location), _))) = collection.find(step) else {
+        let Some(location) = location_of(step) else {
             panic!("nothing stands behind {:?}", step.value)
         };
         phrases.iter().any(|phrase| {

@@ -2,7 +2,7 @@
 //! not to be had.
 
 use crate::{executable, hub::Hub, official};
-use redis_conformance::wait::{Look, TimedOut, Until};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use redis_conformance_testing::registry::{LOGIN, Registry};
 use rstest::rstest;
 use serde_json::json;

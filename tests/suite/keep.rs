@@ -2,7 +2,7 @@
 //! then nothing of it is left.
 
 use crate::executable;
-use redis_conformance::wait::{Look, TimedOut, Until};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use std::{
     fs,
     io::{BufRead, BufReader, Write},

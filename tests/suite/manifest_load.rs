@@ -1,6 +1,6 @@
 //! Loading manifest sets from files, folders and kustomizations, good and bad.
 
-use redis_conformance::manifest::{ManifestError, ManifestSet, Object};
+use redis_conformance_manifest::{ManifestError, ManifestSet, Object};
 use std::{fs, path::Path};
 use tempfile::TempDir;
 

@@ -7,7 +7,7 @@ use proptest::{
     sample::{Index, select},
     test_runner::RngSeed,
 };
-use redis_conformance::manifest::{ManifestSet, Roles};
+use redis_conformance_manifest::{ManifestSet, Roles};
 use std::{cell::Cell, path::Path};
 
 const SEEDS: &[&str] = &[

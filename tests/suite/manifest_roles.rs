@@ -1,8 +1,8 @@
 //! Who is who in a set, found from what objects say.
 
-use redis_conformance::manifest::{
+use redis_conformance_manifest::{
     ManifestSet, Roles,
-    roles::{Redis, Volume},
+    redis::roles::{Redis, Volume},
 };
 use rstest::rstest;
 

@@ -236,7 +236,7 @@ fn the_front_pages_for_contributors_are_short() {
     }
 }
 
-/// Messages of released versions print these paths.
+/// Messages of pinned versions print these paths.
 #[test]
 fn the_roles_for_clusters_stay_where_they_are() {
     for path in ["docs/cluster-role.yaml", "docs/namespace-role.yaml"] {
@@ -328,9 +328,9 @@ fn the_pages_on_json_have_every_field_of_the_json_report() {
     }
     // The snapshots have no `survival`, and none is of `gate`.
     for released in [
-        include_str!("../released/report.tsv"),
-        include_str!("../released/survival.tsv"),
-        include_str!("../released/gate.tsv"),
+        include_str!("../stable/report.tsv"),
+        include_str!("../stable/survival.tsv"),
+        include_str!("../stable/gate.tsv"),
     ] {
         let paths = released
             .lines()

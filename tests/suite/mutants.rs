@@ -1,10 +1,9 @@
 //! Each mutant is what the catalogue calls one: a single change of the reference manifests, which
 //! an API server still takes.
 
-use redis_conformance::{
-    manifest::{Difference, ManifestSet},
-    mutants::{self, Change, Mutant},
-};
+use redis_conformance_manifest::{Difference, ManifestSet};
+use redis_conformance_plan::mutants::{Change, Mutant};
+use redis_conformance_systems::BUILT_INS;
 use std::{collections::BTreeMap, path::Path};
 
 /// Changes that the catalogue itself names for two guarantees.
@@ -70,7 +69,7 @@ fn tried(
 fn refusals(set: &ManifestSet) -> Vec<String> {
     set.objects
         .iter()
-        .flat_map(redis_conformance::manifest::Object::refusals)
+        .flat_map(redis_conformance_manifest::Object::refusals)
         .map(|refusal| refusal.reason)
         .collect()
 }
@@ -83,7 +82,7 @@ fn told(differences: &[Difference]) -> String {
 async fn a_mutant_is_one_change_that_is_still_accepted_and_of_one_guarantee() {
     let loaded = loaded().await;
     let mut known: BTreeMap<String, &Mutant> = BTreeMap::new();
-    for mutant in mutants::all() {
+    for mutant in BUILT_INS.mutants() {
         let Change::Objects(change) = mutant.change else { continue };
         let (before, after) = tried(&loaded, mutant, change);
         let differences = before.differences(&after);

@@ -1,6 +1,6 @@
 //! An image that is laid out like the official Redis image, made of the programs of this machine.
 
-use redis_conformance::target::image::{Image, archive};
+use redis_conformance_images::{Image, archive};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::{fs::File, io::Read as _};

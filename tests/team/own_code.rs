@@ -7,10 +7,8 @@ use nix::{
     unistd::Pid,
 };
 use redis::{AsyncConnectionConfig, AsyncTypedCommands as _, aio::MultiplexedConnection};
-use redis_conformance::{
-    Deployment, Scenario, Steps,
-    wait::{Look, TimedOut, Until},
-};
+use redis_conformance::{Deployment, Scenario, Steps};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use std::{
     collections::BTreeSet,
     env, fs,

@@ -4,10 +4,8 @@
 use super::scene::{container, exec, ping, pong, redis, service};
 use anyhow::Result;
 use nix::sys::signal::Signal;
-use redis_conformance::{
-    target::local::runtime::{Network, Sandbox, facts},
-    wait::{Look, TimedOut, Until},
-};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_local::runtime::{Network, Sandbox, facts};
 use std::{
     future::Future,
     net::{Ipv4Addr, SocketAddr},

@@ -7,21 +7,18 @@ use kube::{
     api::{Patch, PatchParams},
     config::{KubeConfigOptions, Kubeconfig},
 };
-use redis_conformance::{
-    manifest::{Object, ObjectKey, Place},
-    target::{
-        Target,
-        image::Programs,
-        kube::{
-            Journal,
-            source::{self, Made, Maker},
-        },
-    },
-    wait::{Look, Until},
+use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_images::Programs;
+use redis_conformance_kube::{
+    Journal, Network, source,
+    source::{ClusterTool, ManagedCluster},
 };
-use redis_conformance_kube::Network;
+use redis_conformance_manifest::{Object, ObjectKey, Place};
+use redis_conformance_plan::built_in::BuiltIns;
+use redis_conformance_target::Target;
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -43,12 +40,16 @@ pub(crate) fn from_event_to_step(cluster: &Cluster) {
 async fn measure(cluster: &Cluster) -> anyhow::Result<(Vec<Duration>, Vec<Duration>)> {
     let (this, run) = (std::process::id(), format!("measure-{:x}", std::process::id()));
     let journal = Arc::new(Journal::begin(&run)?);
-    let made =
-        Made::named(Maker::Kind, cluster.name.clone(), true, cluster.folder.path().to_path_buf())?;
+    let made = ManagedCluster::named(
+        ClusterTool::Kind,
+        cluster.name.clone(),
+        true,
+        cluster.folder.path().to_path_buf(),
+    )?;
     let reached = source::reach(
         Arc::new(made),
         &run,
-        Programs::find(),
+        Programs::new(BuiltIns::default(), &BTreeMap::new()),
         Network::Closed,
         Arc::clone(&journal),
     )

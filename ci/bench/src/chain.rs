@@ -2,7 +2,7 @@
 //! them one after the other.
 
 use crate::report::Scenario;
-use redis_conformance::manifest::{ManifestSet, Roles};
+use redis_conformance_manifest::{ManifestSet, Roles};
 use serde_json::Value;
 use std::{fs, time::Duration};
 

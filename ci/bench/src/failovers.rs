@@ -5,7 +5,7 @@ use crate::{
     row,
 };
 use anyhow::Result;
-use redis_conformance::verdict::history::{EventKind, History};
+use redis_conformance_verdicts::history::{EventKind, History};
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 /// Down-after of `k8s/aikernel` and two seconds for the vote: nineteen of twenty should take no

@@ -2,7 +2,8 @@
 //! second.
 
 use crate::report::{Scenario, seconds};
-use redis_conformance::{manifest::json, time};
+use redis_conformance_base::time;
+use redis_conformance_manifest::object::json;
 use serde_json::Value;
 use std::{
     fs,

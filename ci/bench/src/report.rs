@@ -1,7 +1,7 @@
 //! The JSON report of `verify`, as far as the tables need it.
 
 use anyhow::{Context as _, Result};
-use redis_conformance::verdict::history::History;
+use redis_conformance_verdicts::history::History;
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::{

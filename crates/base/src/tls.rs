@@ -20,7 +20,10 @@ pub fn ensure_default_provider() {
 
 fn chosen() -> CryptoProvider {
     #[cfg(feature = "ring")]
-    #[expect(deprecated, reason = "`ring` is a released feature; `aws-lc-rs` is the alternative")]
+    #[expect(
+        deprecated,
+        reason = "`ring` is a documented feature; `aws-lc-rs` is the alternative"
+    )]
     return crypto::ring::default_provider();
     #[cfg(all(feature = "aws-lc-rs", not(feature = "ring")))]
     return crypto::aws_lc_rs::default_provider();

@@ -203,7 +203,3 @@ impl Signals {
         received.unwrap_or("TERM")
     }
 }
-
-// The name under which this type was released.
-#[doc(hidden)]
-pub use ContainerCommand as Errand;

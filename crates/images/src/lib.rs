@@ -22,7 +22,6 @@ mod postgres;
 mod redis;
 mod reference;
 mod registry;
-mod released;
 mod settings;
 pub mod shell;
 pub mod skeleton;

@@ -142,9 +142,6 @@ pub struct ClusterInfo {
     pub client_image: String,
 }
 
-/// The name under which [`ClusterInfo`] was released, kept for compatibility.
-pub use self::ClusterInfo as Given;
-
 /// A cluster that a run is connected to. All scenarios of the run share it.
 pub struct Cluster {
     pub(super) info: ClusterInfo,

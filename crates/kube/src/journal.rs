@@ -75,9 +75,6 @@ pub enum RepairAction {
     },
 }
 
-/// The name under which [`RepairAction`] was first released. It stays for compatibility.
-pub use self::RepairAction as Healing;
-
 /// One line of a journal. The variant names are part of the file format.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

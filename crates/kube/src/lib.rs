@@ -5,8 +5,6 @@
 //! implements the `Target` trait. `guest` lists what may be applied to a cluster that others use,
 //! and `network` keeps its pods from other servers. `journal` records how to undo each change, so
 //! that `repair` can clean up after a killed run.
-//!
-//! `Given`, `Healing`, `Mended` and `mend_all` are earlier names that stay for compatibility.
 
 mod access;
 mod applying;
@@ -46,9 +44,7 @@ mod watches;
 mod workers;
 
 pub use access::Access;
-pub use cluster::{Cluster, ClusterInfo, Given};
+pub use cluster::{Cluster, ClusterInfo};
 pub use fence::Network;
-pub use journal::{Healing, Journal, RepairAction};
+pub use journal::{Journal, RepairAction};
 pub use repair::{Repaired, repair_all};
-#[doc(hidden)]
-pub use repair::{Repaired as Mended, repair_all as mend_all};

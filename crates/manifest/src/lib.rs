@@ -17,7 +17,6 @@ pub mod applications;
 pub mod inventory;
 pub mod object;
 pub mod redis;
-mod released;
 pub mod render;
 #[cfg(test)]
 mod tests;
@@ -27,32 +26,41 @@ pub use object::{
     defaults,
     edit::{Edit, with_field_addresses},
     error::ManifestError,
-    expand::expand_within_budget,
+    expand::{expand, expand_within_budget},
     fact::FactSource,
     files::{
         is_kustomization_file, is_manifest_name, kustomization_in, normalize_path, parallel_map,
-        relative,
+        relative, standard_input,
     },
     git::{GitRevision, tracked_files},
     guard,
-    image::ImageFamily,
+    image::{ImageFamily, ImageRef, Version},
     index::{ObjectIndex, service_selects},
+    json, kinds,
     meaning::significant_content,
     network_policy,
+    objects::is_built_in,
     platform::{Platform, Vocabulary},
+    pointer, quantity,
+    quantity::Quantity,
+    refusal::Refusal,
     remark::{Remark, RemarkKind},
-    resources, setters,
-    yaml::{check_no_break_spaces, only_document},
+    resources, schema, selector, setters,
+    workload::{Container, Workload},
+    yaml::{check_no_break_spaces, embedded, only_document},
 };
 pub use redis::{
+    difference::Difference,
     loose_ends::{LooseEnd, LooseEndFinder},
     operator,
     redis_content::{RedisContent, has_redis_below},
-    relevant::describe_unrelated_objects,
+    relevant::{Relevant, describe_unrelated_objects},
+    roles,
+    roles::Roles,
     stand_in::{
-        CompletedSet, certificates::TlsFile, complete_set, configuration::take_known_values,
-        provisioners::provisions_disks, references::WorkloadReference,
-        secret_generators::SecretGenerator, values::words,
+        Completed, CompletedSet, DISK, LOCAL_PATH, Surroundings, certificates::TlsFile, complete,
+        complete_set, configuration::take_known_values, provisioners::provisions_disks,
+        references::WorkloadReference, secret_generators::SecretGenerator, values::words,
     },
     tags::FileCompatibility,
     untested::{Untested, describe_partly_unknown, is_operator_resource, unanalyzable_servers},
@@ -62,7 +70,8 @@ pub use render::{
     compose,
     ignore::ignored_files,
     inputs,
-    kustomization::{folders_near, kustomize_root_under},
+    kustomization::{folders_near, home, kustomize_root_under},
+    kustomize::{kubectl, renderer},
     options::LoadOptions,
     plan::plain_files,
     private::scripts::{paths_of_command, register_script_inputs},
@@ -81,41 +90,8 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-#[doc(hidden)]
-pub use {
-    self::inventory::find,
-    self::inventory::{Found, FoundSet},
-    object::expand::expand,
-    object::files::standard_input,
-    object::image::ImageRef,
-    object::image::Version,
-    object::objects::is_built_in,
-    object::quantity::Quantity,
-    object::refusal::Refusal,
-    object::workload::Container,
-    object::workload::Workload,
-    object::yaml::embedded,
-    redis::difference::Difference,
-    redis::relevant::Relevant,
-    redis::roles::Roles,
-    redis::stand_in::Completed,
-    redis::stand_in::DISK,
-    redis::stand_in::LOCAL_PATH,
-    redis::stand_in::Surroundings,
-    redis::stand_in::complete,
-    render::kustomization::home,
-    render::kustomize::kubectl,
-    render::kustomize::renderer,
-    render::options::take_values,
-};
-#[doc(hidden)]
-pub use {
-    object::json, object::kinds, object::pointer, object::quantity, object::schema,
-    object::selector, redis::roles,
-};
 
 /// The path by which a set is read from standard input.
-#[doc(hidden)]
 pub const STANDARD_INPUT: &str = "/dev/stdin";
 
 /// A location in a source file.

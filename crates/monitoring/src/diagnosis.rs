@@ -346,6 +346,7 @@ mod tests {
     use super::*;
     use crate::{Labels, SimulatedFailure};
     use redis_conformance_manifest::ManifestSet;
+    use redis_conformance_plan::built_in::BuiltIns;
     use rstest::rstest;
     use serde_json::json;
 
@@ -372,7 +373,8 @@ mod tests {
         #[case] trouble: SimulatedFailure,
         #[case] expected: &[&str],
     ) {
-        let course = AlertSimulation::into_trouble(
+        let course = AlertSimulation::failing(
+            BuiltIns::default(),
             &[Labels::from([("job".to_owned(), "m".to_owned())])],
             trouble,
         );

@@ -11,7 +11,6 @@ mod monitor;
 mod promql;
 mod promtool;
 mod query;
-mod released;
 mod rules;
 mod simulation;
 mod stated;
@@ -23,8 +22,8 @@ pub use diagnosis::{
 };
 pub use monitor::{has_monitor_without_exporter, monitored, monitors_other_targets, target};
 pub use promql::Selector;
-pub use promtool::{AlertExpectation, AlertMismatch, Expected, Otherwise, Promtool, PromtoolError};
+pub use promtool::{AlertExpectation, AlertMismatch, Promtool, PromtoolError};
 pub use query::{Labels, Sample};
 pub use rules::{Rule, has_rules};
-pub use simulation::{AlertSimulation, Course, Measure, SeriesValue, SimulatedFailure, Trouble};
+pub use simulation::{AlertSimulation, Measure, SeriesValue, SimulatedFailure};
 pub use stated::AlertInputs;

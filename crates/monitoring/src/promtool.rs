@@ -23,9 +23,6 @@ pub enum AlertExpectation {
     Alarm(Duration),
 }
 
-/// The name under which [`AlertExpectation`] was released.
-pub use self::AlertExpectation as Expected;
-
 /// The reason why the alerts did not behave as expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlertMismatch {
@@ -34,9 +31,6 @@ pub enum AlertMismatch {
     /// The result that promtool got instead: `{alertname="RedisDown"} 1E+00`, or `nil`.
     Seen(String),
 }
-
-/// The name under which [`AlertMismatch`] was released.
-pub use self::AlertMismatch as Otherwise;
 
 /// Promtool gave no result.
 #[derive(Debug, thiserror::Error)]
@@ -189,6 +183,7 @@ mod tests {
     use super::*;
     use crate::{Labels, SimulatedFailure};
     use redis_conformance_manifest::ManifestSet;
+    use redis_conformance_plan::built_in::BuiltIns;
 
     async fn tested(alert: &str, expected: AlertExpectation) -> Result<(), AlertMismatch> {
         let object = json!({
@@ -202,7 +197,11 @@ mod tests {
         let rules =
             Rule::all(&ManifestSet::parse(&object.to_string(), "a.json").expect("manifests"))
                 .expect("rules");
-        let course = AlertSimulation::into_trouble(&[Labels::new()], SimulatedFailure::Silent);
+        let course = AlertSimulation::failing(
+            BuiltIns::default(),
+            &[Labels::new()],
+            SimulatedFailure::Silent,
+        );
         Promtool::find()
             .expect("promtool")
             .test(&rules, &course, expected)

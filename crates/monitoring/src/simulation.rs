@@ -44,9 +44,6 @@ pub enum SimulatedFailure {
     Unlinked,
 }
 
-/// The name under which [`SimulatedFailure`] was released.
-pub use self::SimulatedFailure as Trouble;
-
 impl Measure {
     /// Every measure, with the words that steps use for it.
     pub const ALL: [(&str, Self); 7] = [
@@ -151,9 +148,6 @@ pub struct AlertSimulation {
     /// The time from which alerts count. An alert that has stopped firing by then is ignored.
     pub(super) alerts_count_from: Duration,
 }
-
-/// The name under which [`AlertSimulation`] was released.
-pub use self::AlertSimulation as Course;
 
 impl AlertSimulation {
     /// The time from one scrape to the next.
@@ -513,7 +507,8 @@ mod tests {
 
     #[test]
     fn a_counter_goes_on_from_where_it_was() {
-        let course = AlertSimulation::to(&pods(), Measure::Evictions, 100.0);
+        let course =
+            AlertSimulation::changing(BuiltIns::default(), &pods(), Measure::Evictions, 100.0);
         assert_eq!(
             values(&course, "redis_evicted_keys_total{pod=\"redis-0\"}").as_deref(),
             Some("0+0x39 1500+1500x240")
@@ -526,7 +521,8 @@ mod tests {
 
     #[test]
     fn a_redis_that_does_not_answer_shows_nothing_but_that() {
-        let course = AlertSimulation::into_trouble(&pods(), SimulatedFailure::Silent);
+        let course =
+            AlertSimulation::failing(BuiltIns::default(), &pods(), SimulatedFailure::Silent);
         assert_eq!(values(&course, "redis_up{pod=\"redis-1\"}").as_deref(), Some("1+0x39 0+0x240"));
         assert_eq!(
             values(&course, "redis_connected_clients{pod=\"redis-1\"}").as_deref(),
@@ -550,6 +546,11 @@ mod tests {
 
     #[test]
     fn a_measure_that_stays_changes_nothing() {
-        assert_eq!(AlertSimulation::at(&pods(), Measure::Hits, 70.0).changed().count(), 0);
+        assert_eq!(
+            AlertSimulation::constant(BuiltIns::default(), &pods(), Measure::Hits, 70.0)
+                .changed()
+                .count(),
+            0
+        );
     }
 }

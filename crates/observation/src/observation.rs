@@ -672,7 +672,7 @@ mod tests {
     #[test]
     fn a_released_file_without_a_version_opens_and_keeps_every_field() {
         let released: Value =
-            serde_json::from_str(include_str!("../../../tests/released/observation.json"))
+            serde_json::from_str(include_str!("../../../tests/stable/observation.json"))
                 .expect("JSON");
         let observation: EventObservation =
             serde_json::from_value(released.clone()).expect("an observation");

@@ -121,15 +121,7 @@ impl BuiltIn {
 #[derive(Clone, Copy, Default)]
 pub struct BuiltIns(pub &'static [BuiltIn]);
 
-inventory::collect!(BuiltIns);
-
 impl BuiltIns {
-    /// The systems that the root crate has registered. Only for released methods, which cannot take
-    /// them as an argument. The unit tests of a lower crate get none.
-    pub fn of_program() -> Self {
-        inventory::iter::<Self>.into_iter().next().copied().unwrap_or_default()
-    }
-
     pub fn systems(self) -> impl Iterator<Item = &'static BuiltIn> {
         self.0.iter()
     }

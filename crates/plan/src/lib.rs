@@ -18,5 +18,4 @@ pub mod built_in;
 pub mod config_file;
 pub mod example_server;
 pub mod mutants;
-mod released;
 pub mod spec;

@@ -4,26 +4,8 @@
 //! event", such as a deleted pod.
 
 use redis_conformance_base::wait::Waiting;
-use redis_conformance_manifest::Place;
 use redis_conformance_registry as image_store;
 use redis_conformance_verdicts::ScenarioResult;
-
-/// A scenario that was selected for a run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Selected {
-    /// The system as the user named it.
-    pub system: String,
-    /// The feature's name.
-    pub feature: String,
-    /// The guarantee's id, such as `MCP-P5`.
-    pub guarantee: String,
-    /// The guarantee in one sentence.
-    pub promise: String,
-    /// The scenario's name.
-    pub scenario: String,
-    /// Feature file and line.
-    pub place: Place,
-}
 
 /// The reason for a round of scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

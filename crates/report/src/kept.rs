@@ -22,9 +22,6 @@ pub struct KeptScenarios {
     pub process: Option<i32>,
 }
 
-/// The name of [`KeptScenarios`] in earlier releases.
-pub use self::KeptScenarios as Staying;
-
 /// A scenario that is left running.
 #[derive(Clone, Debug)]
 pub struct InspectableScenario {
@@ -34,9 +31,6 @@ pub struct InspectableScenario {
     pub ways: Vec<InspectionCommand>,
 }
 
-/// The name of [`InspectableScenario`] in earlier releases.
-pub use self::InspectableScenario as Stay;
-
 /// A command for inspecting a scenario that is left running.
 #[derive(Clone, Debug)]
 pub struct InspectionCommand {
@@ -45,9 +39,6 @@ pub struct InspectionCommand {
     /// The command line, or why there is none and how to get it.
     pub command: Result<String, String>,
 }
-
-/// The name of [`InspectionCommand`] in earlier releases.
-pub use self::InspectionCommand as Way;
 
 /// Renders the scenarios that are left running, how to inspect them and how to end them.
 #[must_use]

@@ -39,7 +39,6 @@ mod problems;
 mod progress;
 mod pulls;
 mod recording;
-mod released;
 mod remarks;
 mod rule_edits;
 mod saved;
@@ -52,14 +51,12 @@ mod violation;
 
 pub use change::Compared;
 pub use demo::Narrator;
-pub use event::{Event, Purpose, Selected};
+pub use event::{Event, Purpose};
 pub use fixed::{FIXED_FORMATS, FixReport, NotFixed, VerifiedFix};
 pub use html::SystemOrigin;
-pub use kept::{
-    InspectableScenario, InspectionCommand, KeptScenarios, Stay, Staying, Way, staying_text,
-};
+pub use kept::{InspectableScenario, InspectionCommand, KeptScenarios, staying_text};
 pub use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, skipped_overlays_remark};
-pub use mutants::{mutation_json, mutation_run_json, mutation_run_text, mutation_text};
+pub use mutants::{mutation_run_json, mutation_run_text};
 pub use predicted::{PREDICTED_FORMATS, Predicted, predictions};
 pub use progress::{Progress, START_CHECK, Screen, show};
 pub use pulls::size;
@@ -109,9 +106,6 @@ pub struct RunReport {
     /// The results.
     pub verdict: Verdict,
 }
-
-/// The name under which [`RunReport`] was released.
-pub use self::RunReport as Run;
 
 impl RunReport {
     /// Returns the disruptive events, such as a lost node, that did not run because they run only

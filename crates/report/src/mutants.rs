@@ -13,7 +13,7 @@ use super::{
     style::{Paint, plural, seconds, strip_control_chars},
 };
 use redis_conformance_verdicts::{
-    Exit, Fate, Mutation,
+    Exit, Fate,
     finding::Finding,
     mistakes::{MistakeFate, MutationRun},
 };
@@ -25,13 +25,7 @@ const MIN_DETAIL_WIDTH: usize = 24;
 
 /// Renders a table with a row for each mutant: its guarantee, and the step and message that killed
 /// it, or the reason why it survived.
-#[must_use]
-pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> String {
-    mutation_run_text(&mutation.into(), took, style)
-}
-
-/// Like [`mutation_text`], and also shows the general mistakes and the finding for each killed
-/// mutant.
+/// Also shows the general mistakes, and the finding for each killed mutant.
 pub fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style) -> String {
     let mut out = table_of_mutants(run, style);
     out.push_str(&mistakes::text(&run.mistakes, style));
@@ -139,13 +133,6 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
 }
 
 /// Renders the mutants as JSON, with the target on which they ran.
-#[must_use]
-pub fn mutation_json(mutation: &Mutation, target: &str, took: Duration, version: &str) -> String {
-    mutation_run_json(&mutation.into(), target, took, version)
-}
-
-/// Like [`mutation_json`], and also has the general mistakes and the finding for each killed
-/// mutant.
 pub fn mutation_run_json(run: &MutationRun, target: &str, took: Duration, version: &str) -> String {
     let MutationRun { mutation, findings, mistakes: general_mistakes } = run;
     let mut report = json!({

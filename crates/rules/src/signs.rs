@@ -116,7 +116,7 @@ pub(super) fn all(observation: &EventObservation) -> Vec<Sign<'_>> {
 fn restart_signs(observation: &EventObservation) -> Vec<Sign<'_>> {
     let mut latest_by_container = BTreeMap::new();
     for member in members_of_all_views(observation) {
-        for restarted in restarted_containers(member) {
+        for restarted in member.restarted.iter().cloned() {
             // Views come oldest first, so a later count replaces an earlier one.
             latest_by_container.insert((&member.uid, restarted.container.clone()), restarted);
         }
@@ -132,23 +132,6 @@ fn restart_signs(observation: &EventObservation) -> Vec<Sign<'_>> {
         signs.push(Sign { kind, observation, member, container: Some(container) });
     }
     signs
-}
-
-/// Returns the containers of the member's pod that have restarted.
-fn restarted_containers(member: &Member) -> Vec<Restarted> {
-    // An observation that an earlier version of this program recorded has only the restarts of the
-    // server.
-    if member.restarted.is_empty()
-        && member.restarts > 0
-        && let Some(last_exit) = &member.last_exit
-    {
-        return vec![Restarted {
-            container: member.container.clone(),
-            count: member.restarts,
-            last_exit: last_exit.clone(),
-        }];
-    }
-    member.restarted.clone()
 }
 
 impl<'o> Sign<'o> {

@@ -19,20 +19,11 @@ pub struct Front {
 
 impl Front {
     /// Creates the `kubectl` in a new directory under `parent_dir`. The directory's name starts
-    /// with `name`.
+    /// with `name`. Its `apply -k` loads manifests with `options`.
     ///
     /// # Errors
     /// [`RunbookError::NoRoom`] if the directory or the socket in it cannot be created.
     pub async fn open(
-        target: Arc<dyn Target>,
-        parent_dir: &Path,
-        name: &str,
-    ) -> Result<Self, RunbookError> {
-        Self::open_with(target, parent_dir, name, LoadOptions::for_library()).await
-    }
-
-    /// Like [`Self::open`], with the options that `kubectl apply -k` uses to load manifests.
-    pub async fn open_with(
         target: Arc<dyn Target>,
         parent_dir: &Path,
         name: &str,

@@ -20,7 +20,6 @@ use nix::{
     unistd::Pid,
 };
 use redis_conformance_base::wait::at_most;
-use redis_conformance_manifest::LoadOptions;
 use redis_conformance_target::Target;
 use std::{
     collections::BTreeMap,
@@ -179,15 +178,7 @@ impl Runbook {
     ///
     /// # Errors
     /// [`RunbookError::NoRoom`] if the path of the current executable cannot be found.
-    pub fn new(parent_dir: impl Into<PathBuf>) -> Result<Self, RunbookError> {
-        Self::with_scope(
-            parent_dir.into(),
-            ToolScope::without_manifests(LoadOptions::for_library()),
-        )
-    }
-
-    /// Like [`Self::new`], for the blocks of a scenario.
-    pub fn with_scope(parent_dir: PathBuf, scope: ToolScope) -> Result<Self, RunbookError> {
+    pub fn new(parent_dir: PathBuf, scope: ToolScope) -> Result<Self, RunbookError> {
         let program = std::env::current_exe()
             .map_err(|cause| RunbookError::NoRoom { room: parent_dir.clone(), cause })?;
         Ok(Self { parent_dir, program, scope })

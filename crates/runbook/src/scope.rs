@@ -34,7 +34,7 @@ pub struct ToolScope {
 
 impl ToolScope {
     /// Returns the scope for use outside a scenario, in which `docker` knows no services.
-    pub(super) fn without_manifests(options: LoadOptions) -> Self {
+    pub fn without_manifests(options: LoadOptions) -> Self {
         Self {
             options,
             manifests: Arc::default(),

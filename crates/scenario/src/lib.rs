@@ -23,11 +23,10 @@ pub mod case;
 pub mod named_files;
 pub mod problem;
 pub mod protocol;
-pub mod released;
 pub mod run;
 pub mod selection;
 pub mod steps;
 pub mod unmeasured;
 
-use cucumber_rs::{Parameter, World, gherkin, given, step, then, when};
+use cucumber_rs::{Parameter, gherkin, given, step, then, when};
 use steps::codegen;

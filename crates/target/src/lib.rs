@@ -42,9 +42,6 @@ pub use capacity::{Disk, Volume};
 pub use inactive::{DOCKER_STORE, InactiveObject, InactiveObjects, InactiveReason, POLLED_LIMIT};
 pub use links::{Link, Loss};
 pub use manner::Manner;
-// The name under which this function was released.
-#[doc(hidden)]
-pub use obstacle::permanent_obstacle as hopeless;
 pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
 pub use owner::pod_belongs_to;
 use redis_conformance_base::{

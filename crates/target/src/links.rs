@@ -44,12 +44,6 @@ impl Link {
         }
         links
     }
-
-    /// Whether the pod is the sender or the receiver.
-    #[must_use]
-    pub fn is_of(&self, pod: &ObjectKey) -> bool {
-        self.from == *pod || self.to == *pod
-    }
 }
 
 impl fmt::Display for Link {

@@ -8,7 +8,7 @@
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
-        UNTRUSTED_CERTIFICATE_PREFIX, connect_failed,
+        connect_failed,
         wire::{
             Answer, Bytes, CommandOutcome, CommandRequest, Fill, HttpCall, KeySelection, Limits,
             Load, Op, Pipeline, RecordBody, RedisAddress, Reply, Tally, Value,
@@ -67,13 +67,6 @@ impl Reply {
         if let Answer::Value(value) = &self.answer { value.text() } else { None }
     }
 
-    /// Whether the server's certificate has an untrusted issuer or the wrong name. Waiting does not
-    /// fix that.
-    #[must_use]
-    pub fn is_distrusted(&self) -> bool {
-        matches!(&self.answer, Answer::Refused(reason) if reason.contains(UNTRUSTED_CERTIFICATE_PREFIX))
-    }
-
     /// Whether the server is in protected mode, and so refuses clients from other hosts. If the
     /// client finds the server through Sentinels, the refusal may also come from one of those.
     #[must_use]
@@ -86,13 +79,6 @@ impl Reply {
     #[must_use]
     pub fn connect_failed(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if connect_failed(reason))
-    }
-
-    /// The former name of [`Self::connect_failed`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn met_nobody(&self) -> bool {
-        self.connect_failed()
     }
 
     /// Returns the value of an integer reply.

@@ -74,13 +74,6 @@ impl Write {
         matches!(&self.fate, Fate::Refused { reason } if connect_failed(reason))
     }
 
-    /// The earlier name of [`Self::connect_failed`], which released code may still call.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn met_nobody(&self) -> bool {
-        self.connect_failed()
-    }
-
     /// Returns why the write was refused or had no answer, or `None` if it was acknowledged.
     pub(super) fn failure_reason(&self) -> Option<&str> {
         match &self.fate {

@@ -30,8 +30,8 @@ pub use agent::{
     NOBODYS, is_unresolved, was_not_sent,
     wire::{
         Answer, Bytes, CommandOutcome, CommandRequest, Content, EntryId, Fate, Limits, Load,
-        NotEntryId, Place, Reply, ReplyTree, ServerState, SessionMode, Standing, Tally, Tls,
-        TlsVerification, Value, Verify, WriteKind,
+        NotEntryId, Place, Reply, ReplyTree, ServerState, SessionMode, Tally, Tls, TlsVerification,
+        Value, WriteKind,
     },
 };
 pub use client::{Client, Holding, HttpAnswer, HttpRequest};
@@ -39,9 +39,9 @@ pub use comparison::{Comparison, Difference, Loss};
 pub use endpoint::{ClientCertificate, ClusterRoute, Endpoint, NotAnEndpoint, Secret, Sentinels};
 pub use error::TrafficError;
 pub use ledger::{Ledger, Planned, Write, json_lines};
-pub use mcp::{Called, Listed, McpEndpoint, Tool, ToolCallResult, ToolListResult};
+pub use mcp::{McpEndpoint, Tool, ToolCallResult, ToolListResult};
 pub use observation::{Observable, Observation, Observing, Published, Span, TwoWritable};
 pub use outage::Outage;
 pub use slot::slot_of;
-pub use workload::{Kind, Workload, WorkloadKind};
+pub use workload::{Workload, WorkloadKind};
 pub use writing::{Progress, Writing};

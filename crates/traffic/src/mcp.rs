@@ -50,9 +50,6 @@ pub enum ToolCallResult {
     Failed(String),
 }
 
-/// The former name of [`ToolCallResult`], kept for code that uses an earlier release.
-pub use self::ToolCallResult as Called;
-
 impl fmt::Display for ToolCallResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -97,9 +94,6 @@ pub enum ToolListResult {
     /// No answer came, or a server error.
     Unreached(String),
 }
-
-/// The former name of [`ToolListResult`], kept for code that uses an earlier release.
-pub use self::ToolListResult as Listed;
 
 impl Client {
     /// Opens a session with the server at `http://host:port/path`, calls one of its tools and ends

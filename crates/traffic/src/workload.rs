@@ -21,9 +21,6 @@ pub enum WorkloadKind {
     Mixed,
 }
 
-/// The name under which [`WorkloadKind`] was released, kept for existing code.
-pub use self::WorkloadKind as Kind;
-
 impl WorkloadKind {
     pub(super) fn has_strings(self) -> bool {
         matches!(self, Self::Strings | Self::Mixed)

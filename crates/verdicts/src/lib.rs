@@ -30,7 +30,6 @@ mod note;
 pub mod outlook;
 mod qualifier;
 pub mod redaction;
-pub mod released;
 pub mod represented;
 pub mod rule_ids;
 mod shard;

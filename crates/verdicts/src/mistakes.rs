@@ -170,12 +170,6 @@ pub struct MutationRun {
     pub mistakes: Mistakes,
 }
 
-impl From<&Mutation> for MutationRun {
-    fn from(mutation: &Mutation) -> Self {
-        Self { mutation: mutation.clone(), ..Self::default() }
-    }
-}
-
 impl MutationRun {
     pub fn add_mutant(&mut self, result: MutantResult, finding: Option<Finding>) {
         if let Some(finding) = finding {
@@ -403,7 +397,7 @@ mod tests {
         let mut mutation = Mutation { interrupted: true, ..Mutation::default() };
         mutation.baseline.interrupted = true;
         mutation.baseline.scenarios.push(ScenarioResult::sample("A-1", Outcome::Passed));
-        let ending = MutationRun::from(&mutation).exit();
+        let ending = MutationRun { mutation: mutation.clone(), ..MutationRun::default() }.exit();
         assert!(
             ending.exit == Exit::Interrupted && !ending.reason.contains("baseline"),
             "{ending:?}"
@@ -418,7 +412,8 @@ mod tests {
         };
         let run = MutationRun {
             mistakes: mistakes(vec![red()], vec![killed()], MutationScope::Everything),
-            ..MutationRun::from(&mutation)
+            mutation,
+            ..MutationRun::default()
         };
         assert_eq!(run.exit().exit, Exit::Survived);
     }

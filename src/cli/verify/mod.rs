@@ -17,7 +17,6 @@ use super::{
     limits::{self, LimitFlags},
     output::{print, print_error},
     own_code::serve,
-    released_flags::ReleasedFlags,
     report_file::{ReportFile, report_parser},
     selection_args::SelectionArgs,
     shard::{ShardNumber, ShardSplit},
@@ -71,9 +70,6 @@ pub(super) struct VerifyArgs {
     /// The run deploys them, writes data, and applies the tested ones over them.
     #[arg(long, value_name = "OLD", help_heading = headings::MANIFESTS)]
     from: Option<PathBuf>,
-
-    #[command(flatten)]
-    released: ReleasedFlags,
 
     /// What `gate`, `fix`, a test program or a fixture asks for. Standard output then has the
     /// reply.
@@ -193,24 +189,23 @@ impl VerifyArgs {
         if let Some(RunRequest::Tests(filter)) = &self.request {
             Some(filter.clone())
         } else {
-            // Test programs of earlier versions pass the filter in hidden flags.
-            self.released.tests()
+            None
         }
     }
 
     /// Whether `gate` or `fix` has started this run, to test one of the two versions that it
     /// compares.
     fn is_comparison(&self) -> bool {
-        self.released.for_comparison || matches!(self.request, Some(RunRequest::Compare(_)))
+        matches!(self.request, Some(RunRequest::Compare(_)))
     }
 
     /// Returns the options that `gate` or `fix` has passed, or the defaults if this is no
-    /// comparison. Earlier versions pass the options as hidden flags, and not in `--request`.
+    /// comparison.
     fn compare_options(&self) -> CompareOptions {
         if let Some(RunRequest::Compare(comparison)) = &self.request {
             comparison.clone()
         } else {
-            self.released.comparison()
+            CompareOptions::default()
         }
     }
 

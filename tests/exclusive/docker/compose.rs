@@ -236,7 +236,7 @@ fn in_docker_compose_tenants_survive_a_restart_and_down_only_with_the_volume() {
 fn in_docker_compose_hosts_resolve_as_their_clients_say() {
     let _alone = crate::alone();
     let file =
-        redis_conformance::manifest::embedded(include_str!("../../../fixtures/hosts/compose.yaml"))
+        redis_conformance_manifest::embedded(include_str!("../../../fixtures/hosts/compose.yaml"))
             .expect("YAML");
     let names = file["services"].as_object().expect("services").keys().map(String::as_str);
     let (clients, servers): (Vec<_>, Vec<_>) =

@@ -15,7 +15,7 @@ mod mcp;
 mod workers;
 
 use crate::{alone, documents, examples::try_page, executable, report};
-use redis_conformance::wait::{Look, TimedOut, Until};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
 use std::{
     fs,
     os::unix::fs::MetadataExt as _,

@@ -10,7 +10,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams},
 };
-use redis_conformance::wait::{at_most, pause};
+use redis_conformance_base::wait::{at_most, pause};
 use serde_json::json;
 use std::{collections::HashMap, time::Duration};
 

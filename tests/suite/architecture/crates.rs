@@ -140,11 +140,3 @@ fn each_crate_is_optimised_in_a_published_package() {
         assert!(in_dist.contains(&package), "add {package} to [profile.dist.package]");
     }
 }
-
-/// A glob would publish what the crates export only for each other.
-#[test]
-fn the_root_re_exports_by_name() {
-    for path in sources("src/compat") {
-        assert!(!read(&path).contains("::*"), "{} has a glob", path.display());
-    }
-}

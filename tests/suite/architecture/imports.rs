@@ -117,20 +117,6 @@ fn no_module_imports_itself_through_others() {
     assert!(circles.is_empty(), "these modules import each other in a circle: {circles:?}");
 }
 
-/// The released names in `src/compat/` resolve below `crate` too.
-#[test]
-fn no_module_uses_a_released_path() {
-    let graph = imports("src");
-    assert!(graph.contains_key("cli"), "the imports were not read: {graph:?}");
-    for (module, imported) in &graph {
-        let released: Vec<&String> = imported
-            .iter()
-            .filter(|name| *name == "compat" || !graph.contains_key(*name))
-            .collect();
-        assert!(released.is_empty(), "{module} imports {released:?}, which is for other crates");
-    }
-}
-
 /// The type `World` aside, to which every phrase speaks.
 #[test]
 fn the_stage_imports_no_steps() {

@@ -77,11 +77,6 @@ fn summary(source: &str) -> String {
     lines.join(" ")
 }
 
-/// Whether the file only keeps released paths or methods working.
-fn is_released(path: &Path) -> bool {
-    path.starts_with("src/compat") || path.with_extension("").iter().any(|part| part == "released")
-}
-
 #[test]
 fn a_folder_s_module_is_its_mod_rs() {
     for path in product_sources() {
@@ -241,28 +236,24 @@ fn what_is_left_to_do_stands_in_an_issue() {
 }
 
 #[test]
-fn only_commands_and_released_functions_choose_their_own_trust() {
-    const DEFAULTS: [(&str, &[&str]); 7] = [
+fn only_commands_and_the_library_choose_their_own_trust() {
+    const DEFAULTS: [(&str, &[&str]); 4] = [
         ("Trust::inherited(", &["src/cli", "crates/manifest/src/render/options.rs"]),
         (
             "LoadOptions::for_library(",
             &[
                 "crates/manifest/src/render/load/mod.rs",
-                "crates/manifest/src/inventory/mod.rs",
-                "crates/runbook/src/run.rs",
-                "crates/runbook/src/front.rs",
+                // `Subject::sample`, for tests.
+                "crates/scenario/src/case/subject.rs",
             ],
         ),
         ("ManifestSet::load(", &["crates/rules/src/recorded.rs"]),
         // A sample for tests.
-        ("Subject::new(", &["crates/scenario/src/case/sharing.rs"]),
-        ("Subject::supplied(", &[]),
-        ("Runbook::new(", &[]),
-        ("Front::open(", &[]),
+        ("Subject::sample(", &["crates/scenario/src/case/sharing.rs"]),
     ];
     let is_test =
         |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
-    for path in product_sources().into_iter().filter(|path| !is_test(path) && !is_released(path)) {
+    for path in product_sources().into_iter().filter(|path| !is_test(path)) {
         let text = read(&path);
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for (call, callers) in DEFAULTS {

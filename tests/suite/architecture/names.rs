@@ -36,7 +36,7 @@ fn locations<'a>(lines: &'a [(String, String)], text: &str) -> Vec<&'a str> {
 fn the_id_of_a_rule_is_written_once() {
     let mut lines = lines();
     lines.retain(|(_, line)| line.contains('"'));
-    for id in read("tests/released/rules.txt").lines().filter(|id| *id != SETTING) {
+    for id in read("tests/stable/rules.txt").lines().filter(|id| *id != SETTING) {
         let found = locations(&lines, &format!("{id:?}"));
         assert_eq!(
             found.len(),

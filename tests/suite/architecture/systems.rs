@@ -1,9 +1,9 @@
 //! The engine names no built-in system, and no system another.
 
-use super::{is_released, product_sources, read, root};
+use super::{product_sources, read, root};
 use std::{collections::BTreeSet, fs};
 
-/// In these files `mcp` is the protocol or the released key of the config file.
+/// In these files `mcp` is the protocol or the key of the config file.
 const OF_THE_PROTOCOL: [&str; 3] = [
     "crates/plan/src/config_file/mod.rs",
     "crates/traffic/src/mcp.rs",
@@ -55,49 +55,15 @@ fn systems() -> BTreeSet<String> {
 
 #[test]
 fn each_folder_is_in_the_register_and_has_features_and_manifests() {
-    let registered: BTreeSet<String> =
-        redis_conformance::spec::BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
+    let registered: BTreeSet<String> = redis_conformance_systems::BUILT_INS
+        .systems()
+        .map(|system| system.name.to_owned())
+        .collect();
     assert_eq!(systems(), registered);
     assert!(
         registered.is_subset(&folders("features")) && registered.is_subset(&folders("k8s")),
         "{registered:?}"
     );
-}
-
-/// The type of an `impl` line without a trait.
-fn inherent_type(line: &str) -> Option<&str> {
-    let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
-    let rest =
-        if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
-    rest.split(['<', ' ']).next()?.rsplit("::").next()
-}
-
-/// Such a method would see no system in the unit tests of a lower crate.
-#[test]
-fn the_engine_calls_no_released_method_that_knows_the_systems() {
-    let (released, engine): (Vec<_>, Vec<_>) =
-        product_sources().into_iter().partition(|path| is_released(path));
-    let mut calls = vec!["BuiltIns::of_program(".to_owned()];
-    for text in released.iter().map(read).filter(|text| text.contains("BuiltIns::of_program(")) {
-        let mut owner = "";
-        for line in text.lines() {
-            owner = inherent_type(line).unwrap_or(owner);
-            let method = line.strip_prefix("    pub fn ").and_then(|rest| rest.split('(').next());
-            calls.extend(method.map(|method| format!("{owner}::{method}(")));
-        }
-    }
-    assert!(calls.contains(&"System::find(".to_owned()), "the methods were not read: {calls:?}");
-
-    for path in engine.iter().filter(|path| !path.ends_with("tests.rs")) {
-        for (number, line) in code(&read(path)) {
-            let is_sample = path.ends_with("case/sharing.rs") && line.contains("Subject::new(");
-            assert!(
-                is_sample || !calls.iter().any(|call| has_word(line, call)),
-                "{}:{number}: call the method that takes a `BuiltIns`",
-                path.display()
-            );
-        }
-    }
 }
 
 #[test]
@@ -109,7 +75,6 @@ fn a_system_is_named_only_in_its_folder() {
             own.as_str(),
             "crates/systems/src/lib.rs",
             "crates/systems/src/tests",
-            "src/compat",
             RENDERED_EXAMPLES,
         ];
         for path in product_sources() {

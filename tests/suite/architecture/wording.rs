@@ -7,7 +7,7 @@ use regex::Regex;
 /// The texts of several words that the code searches for or compares with, and that are part of a
 /// released step.
 fn searched_wordings(code: &str) -> Vec<String> {
-    let steps = read("tests/released/phrases.txt").replace("{string}", "\"\"");
+    let steps = read("tests/stable/phrases.txt").replace("{string}", "\"\"");
     let search = r#"(?:== |!= |\.(?:contains|starts_with|ends_with|strip_\w+|r?split\w*|r?find)\()"((?:[^"\\]|\\.)*)""#;
     let search = Regex::new(search).expect("an expression");
     let texts = search.captures_iter(code).map(|found| found[1].replace("\\\"", "\""));

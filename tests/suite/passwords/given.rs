@@ -2,7 +2,7 @@
 //! in `set/`.
 
 use super::shell;
-use redis_conformance::report::{CHANGE_FORMATS, FORMATS, Format};
+use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
 use rstest::rstest;
 
 /// Secrets that only their use, their key or their look gives away, and one value that is none.

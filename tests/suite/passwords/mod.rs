@@ -6,10 +6,8 @@ mod given;
 mod origin;
 
 use crate::executable;
-use redis_conformance::{
-    redact::REDACTED,
-    report::{CHANGE_FORMATS, FORMATS, Format},
-};
+use redis_conformance_base::redact::REDACTED;
+use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
 use rstest::rstest;
 use std::{fs, path::Path, process::Command};
 use tempfile::TempDir;

@@ -2,7 +2,7 @@
 //! or length. Each has `planted` in it, or is the PIN.
 
 use super::shell;
-use redis_conformance::report::{CHANGE_FORMATS, FORMATS, Format};
+use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
 use rstest::rstest;
 use std::fs;
 use tempfile::TempDir;

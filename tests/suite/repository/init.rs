@@ -11,7 +11,7 @@ const CACHE: &str = "# Redis Distributed Cache\n";
 fn systems(repository: &Repository) -> Value {
     let text = std::fs::read_to_string(repository.root().join("redis-conformance.yaml"))
         .expect("a config file");
-    redis_conformance::manifest::embedded(&text).expect("YAML")["systems"].clone()
+    redis_conformance_manifest::embedded(&text).expect("YAML")["systems"].clone()
 }
 
 #[test]
@@ -318,7 +318,7 @@ fn the_job_for_gitlab_fits_the_pipeline(
     let answer = repository.run("init");
     let (notes, added) = answer.stdout.split_once("Add this to .gitlab-ci.yml:").expect("a job");
 
-    let added = redis_conformance::manifest::embedded(added).expect("YAML");
+    let added = redis_conformance_manifest::embedded(added).expect("YAML");
     assert_eq!(added["redis"]["stage"], stage);
     assert_eq!(added["workflow"]["rules"].is_array(), brings_workflow);
     assert_eq!(notes.contains("Your `workflow` must admit"), !brings_workflow);

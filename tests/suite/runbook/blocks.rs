@@ -1,10 +1,8 @@
 //! Whole blocks: how they end, and that nothing of them stays.
 
 use super::{Lab, fake::Fake};
-use redis_conformance::{
-    runbook::{Document, Ended, Trouble},
-    wait::{Look, TimedOut, Until},
-};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_runbook::{Document, Ended, Trouble};
 use std::{fs, path::Path, process::Stdio, sync::Arc, time::Duration};
 
 const SECONDS: Duration = Duration::from_secs(20);

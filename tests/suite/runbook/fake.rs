@@ -2,13 +2,11 @@
 //! here.
 
 use async_trait::async_trait;
-use redis_conformance::{
-    manifest::{Object, ObjectKey},
-    target::{
-        Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target,
-        TargetError, Unsupported,
-    },
-    wait,
+use redis_conformance_base::wait;
+use redis_conformance_manifest::{Object, ObjectKey};
+use redis_conformance_target::{
+    Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
+    Unsupported,
 };
 use serde_json::{Value, json};
 use std::{

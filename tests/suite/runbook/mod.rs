@@ -7,7 +7,8 @@ mod verbs;
 
 use crate::executable;
 use fake::Fake;
-use redis_conformance::runbook::{Block, Document, Runbook, RunbookOutput};
+use redis_conformance_manifest::LoadOptions;
+use redis_conformance_runbook::{Block, Document, Runbook, RunbookOutput, ToolScope};
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use tempfile::TempDir;
 
@@ -33,8 +34,12 @@ impl Lab {
     }
 
     async fn block(&self, block: &Block, limit: Duration) -> RunbookOutput {
-        let runbook =
-            Runbook::new(self.path().join("room")).expect("a room").with_program(executable::PATH);
+        let runbook = Runbook::new(
+            self.path().join("room"),
+            ToolScope::without_manifests(LoadOptions::for_library()),
+        )
+        .expect("a room")
+        .with_program(executable::PATH);
         let env = BTreeMap::from([(String::from("LAB"), self.path().display().to_string())]);
         runbook.run(block, self.fake.clone(), self.path(), &env, limit).await.expect("it runs")
     }
@@ -53,7 +58,7 @@ impl Lab {
     }
 
     /// Runs a script that fails; its exit code and standard error.
-    async fn fails(&self, script: &str) -> (redis_conformance::runbook::Ended, String) {
+    async fn fails(&self, script: &str) -> (redis_conformance_runbook::Ended, String) {
         let output = self.within(Duration::from_secs(20), script).await;
         assert!(!output.succeeded(), "{script} succeeded: {}", output.stdout);
         (output.ended, output.stderr)

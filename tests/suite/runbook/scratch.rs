@@ -41,7 +41,7 @@ async fn run(lab: &Lab, launcher: PathBuf, script: &str) -> (RunbookOutput, Arc<
         variables: BTreeMap::new(),
         scratch: Some(Arc::clone(&scratch)),
     };
-    let runbook = Runbook::with_scope(scratch.temp_dir(), scope).expect("a runner");
+    let runbook = Runbook::new(scratch.temp_dir(), scope).expect("a runner");
     let text = format!("# Test\n\n```bash\n{script}\n```\n");
     let block = Document::parse(&text, Path::new("test.md")).blocks.remove(0);
     let variables = BTreeMap::from([("LAB".to_owned(), lab.path().display().to_string())]);

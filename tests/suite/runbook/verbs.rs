@@ -1,7 +1,7 @@
 //! Each verb as a runbook calls it.
 
 use super::Lab;
-use redis_conformance::runbook::{Ended, Trouble};
+use redis_conformance_runbook::{Ended, Trouble};
 use serde_json::json;
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 

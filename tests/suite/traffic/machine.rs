@@ -6,11 +6,9 @@ use nix::{
     sys::signal::{self, Signal},
     unistd::Pid,
 };
-use redis_conformance::{
-    target::Attached,
-    traffic::{Client, Endpoint, Tls, Verify},
-    wait::{Look, TimedOut, Until},
-};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_target::Attached;
+use redis_conformance_traffic::{Client, Endpoint, Tls, TlsVerification};
 use std::{
     process::Stdio,
     sync::atomic::{AtomicU16, Ordering},
@@ -135,7 +133,7 @@ impl Redis {
             .spawn()
             .expect("redis-server is installed");
         let (client, endpoint) =
-            (agent().await, Endpoint { verify: Verify::Ca, ..self.endpoint() });
+            (agent().await, Endpoint { verify: TlsVerification::Ca, ..self.endpoint() });
         let child = std::cell::RefCell::new(child);
         let answers = Until::within(Duration::from_secs(20))
             .met::<_, TimedOut, _>("Redis to answer", || async {

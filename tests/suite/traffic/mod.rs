@@ -7,9 +7,9 @@ mod tls;
 
 use machine::{Redis, agent};
 use nix::sys::signal::Signal;
-use redis_conformance::traffic::{
-    Answer, Endpoint, Fate, HttpRequest, Kind, Ledger, Limits, Load, Outage, Place, TrafficError,
-    Value, Workload, WriteKind,
+use redis_conformance_traffic::{
+    Answer, Endpoint, Fate, HttpRequest, Ledger, Limits, Load, Outage, Place, TrafficError, Value,
+    Workload, WorkloadKind, WriteKind,
 };
 use rstest::rstest;
 use std::{collections::BTreeSet, time::Duration};
@@ -30,7 +30,7 @@ fn tenants() -> Workload {
     Workload { places, ..Workload::default() }
 }
 
-fn of_kind(kind: Kind) -> Workload {
+fn of_kind(kind: WorkloadKind) -> Workload {
     Workload { places: vec![Place::new(0, "ours:{}")], kind, ..Workload::default() }
 }
 
@@ -44,11 +44,11 @@ fn reasons(ledger: &Ledger) -> BTreeSet<String> {
 }
 
 #[rstest]
-#[case::strings(Kind::Strings)]
-#[case::streams(Kind::Streams)]
-#[case::mixed(Kind::Mixed)]
+#[case::strings(WorkloadKind::Strings)]
+#[case::streams(WorkloadKind::Streams)]
+#[case::mixed(WorkloadKind::Mixed)]
 #[tokio::test]
-async fn what_nobody_disturbs_is_kept(#[case] kind: Kind) {
+async fn what_nobody_disturbs_is_kept(#[case] kind: WorkloadKind) {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
     let workload = Workload { kind, ..tenants() };
     let ledger = client
@@ -73,11 +73,11 @@ async fn what_nobody_disturbs_is_kept(#[case] kind: Kind) {
     );
     let of_streams =
         ledger.writes.iter().filter(|write| matches!(&write.kind, WriteKind::Acknowledge { entries, .. } if !entries.is_empty()));
-    assert_eq!(of_streams.count() > 0, kind != Kind::Strings);
+    assert_eq!(of_streams.count() > 0, kind != WorkloadKind::Strings);
 }
 
 /// What is written while such a Redis is killed and started again, all of which it must have kept.
-async fn written_over_sigkill(mut redis: Redis, kind: Kind) -> Ledger {
+async fn written_over_sigkill(mut redis: Redis, kind: WorkloadKind) -> Ledger {
     let client = agent().await;
     let writing = client.write(&redis.endpoint(), of_kind(kind)).await.expect("starts");
     writing.acknowledged(300, SOON).await.expect("writes");
@@ -97,12 +97,12 @@ async fn written_over_sigkill(mut redis: Redis, kind: Kind) -> Ledger {
 }
 
 #[rstest]
-#[case::strings(Kind::Strings)]
-#[case::streams(Kind::Streams)]
-#[case::mixed(Kind::Mixed)]
+#[case::strings(WorkloadKind::Strings)]
+#[case::streams(WorkloadKind::Streams)]
+#[case::mixed(WorkloadKind::Mixed)]
 #[tokio::test]
 async fn a_redis_that_appends_each_write_keeps_it_over_sigkill_in_the_midst_of_writing(
-    #[case] kind: Kind,
+    #[case] kind: WorkloadKind,
 ) {
     let ledger = written_over_sigkill(Redis::start(&AOF).await, kind).await;
     let outage = ledger.outage().expect("a dead Redis is missed");
@@ -121,11 +121,11 @@ async fn a_redis_that_appends_each_write_keeps_it_over_sigkill_in_the_midst_of_w
 }
 
 #[rstest]
-#[case::strings(Kind::Strings)]
-#[case::streams(Kind::Streams)]
-#[case::mixed(Kind::Mixed)]
+#[case::strings(WorkloadKind::Strings)]
+#[case::streams(WorkloadKind::Streams)]
+#[case::mixed(WorkloadKind::Mixed)]
 #[tokio::test]
-async fn a_redis_without_persistence_loses_everything(#[case] kind: Kind) {
+async fn a_redis_without_persistence_loses_everything(#[case] kind: WorkloadKind) {
     let (mut redis, client) = (Redis::start(&[]).await, agent().await);
     let ledger = client
         .write(&redis.endpoint(), of_kind(kind).count(300))
@@ -148,7 +148,7 @@ async fn a_redis_without_persistence_loses_everything(#[case] kind: Kind) {
 #[tokio::test]
 async fn a_snapshot_loses_what_came_after_it_and_the_recovery_point_says_how_much() {
     let (mut redis, client) = (Redis::start(&[]).await, agent().await);
-    let workload = of_kind(Kind::Strings).keys(10);
+    let workload = of_kind(WorkloadKind::Strings).keys(10);
     let mut ledger = client
         .write(&redis.endpoint(), workload.clone().count(100))
         .await
@@ -180,8 +180,10 @@ async fn a_snapshot_loses_what_came_after_it_and_the_recovery_point_says_how_muc
 #[tokio::test]
 async fn a_frozen_redis_leaves_writes_of_unknown_fate_and_takes_no_new_connection_for_a_refusal() {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
-    let workload =
-        Workload { limits: Limits { connect_ms: 300, answer_ms: 300 }, ..of_kind(Kind::Strings) };
+    let workload = Workload {
+        limits: Limits { connect_ms: 300, answer_ms: 300 },
+        ..of_kind(WorkloadKind::Strings)
+    };
     let writing = client.write(&redis.endpoint(), workload).await.expect("starts");
     writing.acknowledged(50, SOON).await.expect("writes");
     redis.signal(Signal::SIGSTOP);
@@ -212,7 +214,7 @@ async fn a_redis_that_was_never_written_to_has_kept_nothing() {
     let (written, other, client) =
         (Redis::start(&[]).await, Redis::start(&[]).await, agent().await);
     let ledger = client
-        .write(&written.endpoint(), of_kind(Kind::Mixed).count(100))
+        .write(&written.endpoint(), of_kind(WorkloadKind::Mixed).count(100))
         .await
         .expect("starts")
         .finished()
@@ -294,7 +296,7 @@ async fn a_full_redis_refuses_in_its_own_words_and_keeps_what_it_took() {
         .expect("asks");
     assert_eq!(there.hit_count(), tally.acknowledged);
     // One that would fit might come while a buffer has just been freed; these cannot all.
-    let large = Workload { value_bytes: 64 * 1024, ..of_kind(Kind::Strings) };
+    let large = Workload { value_bytes: 64 * 1024, ..of_kind(WorkloadKind::Strings) };
     let ledger = client
         .write(&redis.endpoint(), large.count(100))
         .await
@@ -315,7 +317,7 @@ async fn a_replica_refuses_writes_in_its_own_words() {
     let port = master.port.to_string();
     let replica = Redis::start(&["--replicaof", "127.0.0.1", &port]).await;
     let ledger = client
-        .write(&replica.endpoint(), of_kind(Kind::Strings).count(8))
+        .write(&replica.endpoint(), of_kind(WorkloadKind::Strings).count(8))
         .await
         .expect("starts")
         .finished()
@@ -358,7 +360,7 @@ async fn somebody_who_is_not_redis_leaves_the_fate_unknown(
     let reply = client.command(&endpoint, &["SET", "k", "v"]).await.expect("asks");
     assert!(matches!(&reply.answer, Answer::Unknown(text) if text.contains(reason)), "{reply}");
     let ledger = client
-        .write(&endpoint, of_kind(Kind::Strings).count(8))
+        .write(&endpoint, of_kind(WorkloadKind::Strings).count(8))
         .await
         .expect("starts")
         .finished()
@@ -378,20 +380,20 @@ async fn somebody_who_is_not_redis_leaves_the_fate_unknown(
 async fn where_nobody_is_the_write_is_refused(
     #[case] host: &str,
     #[case] reason: &str,
-    #[case] met_nobody: bool,
+    #[case] connect_failed: bool,
 ) {
     let client = agent().await;
     let reply = client.command(&Endpoint::new(host, 1), &["PING"]).await.expect("asks");
     assert!(matches!(&reply.answer, Answer::Refused(text) if text.contains(reason)), "{reply}");
     // A refusal is somebody's answer; a name that is not found may be the doing of a busy machine.
-    assert_eq!(reply.met_nobody(), met_nobody, "{reply}");
+    assert_eq!(reply.connect_failed(), connect_failed, "{reply}");
     let ledger = client
-        .write(&Endpoint::new(host, 1), of_kind(Kind::Strings).count(1))
+        .write(&Endpoint::new(host, 1), of_kind(WorkloadKind::Strings).count(1))
         .await
         .expect("starts")
         .finished()
         .await;
-    assert_eq!(ledger.expect("ends").writes[0].met_nobody(), met_nobody);
+    assert_eq!(ledger.expect("ends").writes[0].connect_failed(), connect_failed);
 }
 
 #[tokio::test]
@@ -399,7 +401,7 @@ async fn what_somebody_else_did_to_strings_is_told() {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
     let at = redis.endpoint();
     let ledger = client
-        .write(&at, of_kind(Kind::Strings).count(20))
+        .write(&at, of_kind(WorkloadKind::Strings).count(20))
         .await
         .expect("starts")
         .finished()
@@ -428,7 +430,7 @@ async fn what_somebody_else_did_to_strings_is_told() {
 #[tokio::test]
 async fn an_empty_string_is_a_value() {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
-    let workload = Workload { template: String::new(), ..of_kind(Kind::Strings) };
+    let workload = Workload { template: String::new(), ..of_kind(WorkloadKind::Strings) };
     let ledger = client
         .write(&redis.endpoint(), workload.count(4))
         .await
@@ -456,7 +458,7 @@ async fn an_empty_string_is_a_value() {
 async fn what_somebody_else_did_to_a_stream_is_told(#[case] command: &[&str], #[case] told: &str) {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
     let at = redis.endpoint();
-    let workload = Workload { writers: 1, ..of_kind(Kind::Streams) };
+    let workload = Workload { writers: 1, ..of_kind(WorkloadKind::Streams) };
     let ledger = client
         .write(&at, workload.count(50))
         .await
@@ -528,7 +530,7 @@ async fn a_stream_that_goes_while_it_is_read_is_lost(
 ) {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
     let ledger = client
-        .write(&redis.endpoint(), of_kind(Kind::Streams).count(300))
+        .write(&redis.endpoint(), of_kind(WorkloadKind::Streams).count(300))
         .await
         .expect("starts")
         .finished()
@@ -543,8 +545,11 @@ async fn a_stream_that_goes_while_it_is_read_is_lost(
 
 #[tokio::test]
 async fn a_group_that_goes_while_it_is_read_is_reported() {
-    let (redis, client, workload) =
-        (Redis::start(&[]).await, agent().await, Workload { writers: 1, ..of_kind(Kind::Streams) });
+    let (redis, client, workload) = (
+        Redis::start(&[]).await,
+        agent().await,
+        Workload { writers: 1, ..of_kind(WorkloadKind::Streams) },
+    );
     let ledger = client
         .write(&redis.endpoint(), workload.count(50))
         .await
@@ -572,7 +577,8 @@ async fn a_group_that_goes_while_it_is_read_is_reported() {
 async fn an_agent_that_dies_leaves_an_incomplete_ledger_and_no_phantom() {
     let (redis, writer, client) = (Redis::start(&[]).await, agent().await, agent().await);
     let mut writer = writer;
-    let writing = writer.write(&redis.endpoint(), of_kind(Kind::Mixed)).await.expect("starts");
+    let writing =
+        writer.write(&redis.endpoint(), of_kind(WorkloadKind::Mixed)).await.expect("starts");
     writing.acknowledged(300, SOON).await.expect("writes");
     writer.end().await;
     let ledger = writing.stop().await.expect("gives what it has");
@@ -592,7 +598,7 @@ async fn an_agent_that_dies_leaves_an_incomplete_ledger_and_no_phantom() {
 #[tokio::test]
 async fn long_values_are_compared_too() {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
-    let workload = Workload { value_bytes: 64 * 1024, ..of_kind(Kind::Strings) };
+    let workload = Workload { value_bytes: 64 * 1024, ..of_kind(WorkloadKind::Strings) };
     let ledger = client
         .write(&redis.endpoint(), workload.count(40))
         .await

@@ -4,10 +4,8 @@ use super::{
     SOON,
     machine::{Redis, agent},
 };
-use redis_conformance::{
-    traffic::{Client, Endpoint, Limits, Place, Workload, slot_of},
-    wait::{Look, TimedOut, Until},
-};
+use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_traffic::{Client, Endpoint, Limits, Place, Workload, slot_of};
 use tokio::net::TcpListener;
 
 async fn run(client: &Client, endpoint: &Endpoint, command: &str) -> String {

@@ -6,14 +6,14 @@ use super::{
     machine::{Certificate, Redis, agent},
     reasons, written_over_sigkill,
 };
-use redis_conformance::traffic::{
-    Answer, ClientCertificate, Endpoint, Fate, Kind, Limits, Tls, Verify,
+use redis_conformance_traffic::{
+    Answer, ClientCertificate, Endpoint, Fate, Limits, Tls, TlsVerification, WorkloadKind,
 };
 use rstest::rstest;
 
 #[tokio::test]
 async fn the_fates_of_writes_over_tls_are_exact_over_sigkill_too() {
-    let ledger = written_over_sigkill(Redis::start_with_tls(&AOF).await, Kind::Mixed).await;
+    let ledger = written_over_sigkill(Redis::start_with_tls(&AOF).await, WorkloadKind::Mixed).await;
     let cut =
         |fate: &Fate| matches!(fate, Fate::Unknown { reason } if !reason.ends_with("(handshake)"));
     assert!(
@@ -38,7 +38,7 @@ async fn certificates_by_openssl_work_on_both_sides(
         Some(ClientCertificate { chain: own.pem.clone().into(), key: own.key.clone().into() });
     let (redis, client) =
         (Redis::start_by(&["--tls-protocols", version], Some(own)).await, agent().await);
-    let endpoint = Endpoint { verify: Verify::Ca, client_certificate, ..redis.endpoint() };
+    let endpoint = Endpoint { verify: TlsVerification::Ca, client_certificate, ..redis.endpoint() };
     client.command(&endpoint, &["CONFIG", "SET", "tls-auth-clients", "yes"]).await.expect("asks");
     let reply = client.command(&endpoint, &["PING"]).await.expect("asks");
     assert!(reply.is_pong(), "{reply}");

@@ -4,10 +4,9 @@
 use super::{ROOT, Report, read};
 use crate::executable;
 use cucumber::gherkin::{Feature, GherkinEnv};
-use redis_conformance::{
-    spec::Document,
-    steps::{World, phrases},
-};
+use redis_conformance_plan::spec::Document;
+use redis_conformance_scenario::steps::{BoundStep, documented_steps};
+use redis_conformance_systems::BUILT_INS;
 use rstest::rstest;
 use serde_json::Value;
 use std::{fs, path::Path};
@@ -106,13 +105,13 @@ fn the_table_has_each_general_step() {
     let listed: Value = serde_json::from_slice(&listed.stdout).expect("JSON");
     let document =
         Document::read(&Path::new(ROOT).join(FOLDER).join("general.feature")).expect("a feature");
-    let (functions, all) = (World::collection(), phrases());
+    let all = documented_steps(BUILT_INS);
     let steps = document
         .guarantees
         .iter()
         .flat_map(|guarantee| &guarantee.scenarios)
         .flat_map(|scenario| &scenario.steps);
-    let locations = steps.filter_map(|step| functions.find(step).ok()??.2);
+    let locations = steps.filter_map(|step| Some(BoundStep::for_step(step).ok()??.location()));
     let used: Vec<&str> = locations
         .filter_map(|at| {
             all.iter().find(|phrase| {

@@ -13,7 +13,6 @@ mod passwords;
 pub mod placeholder;
 mod private;
 mod quoted;
-mod released;
 mod steps;
 mod syntax;
 mod value;
@@ -26,7 +25,6 @@ use passwords::PasswordSearch;
 use private::PrivateValues;
 pub use private::{PrivateValue, is_common_value, is_option};
 use regex::bytes::{Regex, RegexBuilder};
-pub use released::Redactable;
 use serde_json::{Map, Value};
 use std::{
     borrow::Cow,

@@ -50,9 +50,6 @@ pub enum ClusterTool {
     K3d,
 }
 
-/// The name under which [`ClusterTool`] was first released. It stays for compatibility.
-pub use self::ClusterTool as Maker;
-
 impl ClusterTool {
     /// Fails if this machine can neither create such a cluster, nor has one with that name.
     pub async fn check(self, name: &str) -> anyhow::Result<()> {
@@ -96,9 +93,6 @@ pub(super) struct LoadedImages {
     /// The digest of the layer with this program, once all nodes have it.
     pub(super) program_layer: Option<String>,
 }
-
-/// The name under which [`ManagedCluster`] was first released. It stays for compatibility.
-pub use self::ManagedCluster as Made;
 
 impl ManagedCluster {
     /// Prepares the use of the cluster with this name, without creating it yet.

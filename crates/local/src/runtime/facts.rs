@@ -12,18 +12,6 @@ use std::{
     sync::OnceLock,
 };
 
-/// A kind of cgroup hierarchy. The program no longer uses this type, but it is part of the released
-/// API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CgroupVersion {
-    /// The memory controller has its own hierarchy.
-    V1,
-    /// One hierarchy for all controllers.
-    V2,
-    /// No usable hierarchy.
-    None,
-}
-
 /// The optional features of this machine. An `Err` says why a feature is missing and how to get it.
 #[derive(Clone, Debug)]
 pub struct Facts {

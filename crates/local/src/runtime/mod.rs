@@ -32,7 +32,7 @@ pub(super) mod syncs;
 mod virtual_env;
 
 pub use exec::ExecError;
-pub use facts::{CgroupVersion, Facts, facts};
+pub use facts::{Facts, facts};
 pub use network::Network;
 pub use policies::{Allowed, Block, Direction, Isolation, Peers, Ports};
 pub use processes::{FreezeError, ProcessInfo};

@@ -577,48 +577,6 @@ pub fn in_repository(
     Ok(candidates)
 }
 
-/// A set that `ManifestSet::load` can read.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FoundSet {
-    /// A file, a folder, a kustomization or a chart.
-    pub path: PathBuf,
-    /// The folder or file that holds everything that the set is made from.
-    pub home: PathBuf,
-}
-
-/// The name under which earlier versions published [`FoundSet`].
-pub use self::FoundSet as Found;
-
-/// Lists the sets below `search_folder` that may deploy a Redis, sorted by path.
-///
-/// These are the kustomizations except for bases, the charts and their environments, the Docker
-/// Compose files, and the folders with a Redis or a release in a file of their own. Kustomizations,
-/// charts and releases may turn out to have no Redis.
-///
-/// # Errors
-/// A folder cannot be read.
-pub fn find(search_folder: &Path) -> Result<Vec<FoundSet>, ManifestError> {
-    let candidates = in_repository(search_folder, &LoadOptions::for_library())?;
-
-    let mut sets = Vec::new();
-    for candidate in candidates {
-        let path = PathBuf::from(candidate.name());
-        let home_folder = if candidate.kind == CandidateKind::Manifests {
-            search_folder.to_owned()
-        } else {
-            super::home(&path)
-        };
-        // Only a kustomization in the searched folder itself is named by its file. Return the
-        // folder for it, as for all other kustomizations.
-        let path =
-            if files::is_kustomization_file(&path) { search_folder.to_owned() } else { path };
-        sets.push(FoundSet { path, home: home_folder });
-    }
-
-    sets.sort();
-    Ok(sets)
-}
-
 /// Whether a path is exactly one deployment, so that nothing below it is searched. That holds for a
 /// file, and for a kustomization or a chart that is not the top of the repository.
 fn is_one_deployment(path: &Path, root: &BaseFolder) -> bool {

@@ -3,14 +3,7 @@
 
 use super::release::ChartOptions;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
-use std::{
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
-};
-
-/// The files from [`take_values`]. Only the public library functions use them, because their
-/// signatures have no parameter for values files.
-static LIBRARY_VALUES_FILES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+use std::{path::Path, sync::Arc};
 
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
@@ -37,12 +30,6 @@ impl LoadOptions {
     /// Returns the defaults for the public library functions, which take no options. The rest of
     /// this crate passes its own options instead.
     pub fn for_library() -> Self {
-        let values = LIBRARY_VALUES_FILES.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Self::new(ChartOptions { values, ..ChartOptions::default() }, Trust::inherited())
+        Self::new(ChartOptions::default(), Trust::inherited())
     }
-}
-
-/// Sets the Helm values files for all charts that the library's functions render from now on.
-pub fn take_values(files: &[PathBuf]) {
-    *LIBRARY_VALUES_FILES.lock().unwrap_or_else(PoisonError::into_inner) = files.to_vec();
 }

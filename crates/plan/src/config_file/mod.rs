@@ -9,8 +9,7 @@
 //! `schema.rs` makes the JSON Schema from these types, so users read the doc comments of their
 //! fields.
 //!
-//! This layer knows no built-in system: the command line adds them with `Config::with_built_ins`. A
-//! new key belongs here, and not in the released `Config` of `compat`.
+//! This layer knows no built-in system: the command line adds them with `Config::with_built_ins`.
 
 mod exemptions;
 pub mod login;

@@ -200,7 +200,10 @@ spec:
         );
         std::fs::write(&manifests, text).expect("written");
         let case = Case::sample("a", &[]).with_steps(steps);
-        Case { subject: Subject::new(System { manifests, ..case.subject.system.clone() }), ..case }
+        Case {
+            subject: Subject::sample(System { manifests, ..case.subject.system.clone() }),
+            ..case
+        }
     }
 
     #[rstest]

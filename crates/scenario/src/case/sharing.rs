@@ -102,9 +102,6 @@ pub struct Environments {
     disruptive_cases: AtomicUsize,
 }
 
-/// The name under which [`Environments`] was released.
-pub use self::Environments as Places;
-
 impl Environments {
     /// Plans the environments for these cases. Call [`Self::give_back`] once for each case, even if
     /// it has not taken an environment.
@@ -370,7 +367,7 @@ impl Case {
         };
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();
         Self {
-            subject: Subject::new(system),
+            subject: Subject::sample(system),
             feature: "A document".into(),
             guarantee: "A-1".into(),
             promise: "A promise".into(),
@@ -516,7 +513,7 @@ spec:
                 manifests: manifests.clone(),
                 ..case.subject.system.clone()
             };
-            Case { subject: Subject::new(system), ..case }
+            Case { subject: Subject::sample(system), ..case }
         };
         let cases = [
             case("a", 1, &[]),

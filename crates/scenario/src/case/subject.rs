@@ -143,6 +143,12 @@ pub struct Subject {
 }
 
 impl Subject {
+    /// A subject for tests, with the default config.
+    pub fn sample(system: System) -> Arc<Self> {
+        let options = LoadOptions::for_library();
+        Arc::new(Self::unrendered(system, Vec::new(), None, Config::default(), options))
+    }
+
     /// Creates a subject without rendering anything. `supplied_paths` are the paths of `--with`.
     pub(crate) fn configured(
         system: System,

@@ -387,7 +387,7 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     blocking::mark_blocked(slice::from_ref(case), slice::from_mut(result));
 
     result.evidence = Some(world.evidence().folder().to_path_buf());
-    result.notes = world.notes_with_kinds();
+    result.notes = world.notes();
     result.notes.extend(departure_notes(case));
     result.findings.extend(recommendations::warnings(world));
     result.fixtures = world.fixtures();

@@ -32,9 +32,6 @@ pub struct ScenarioKeeper {
     interrupted: Option<RefCell<Vec<World>>>,
 }
 
-/// The name under which [`ScenarioKeeper`] was released.
-pub use self::ScenarioKeeper as Keeping;
-
 /// Identifies a scenario across its repetitions.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ScenarioKey {
@@ -49,9 +46,6 @@ pub struct KeptScenario {
     pub result: ScenarioResult,
     world: World,
 }
-
-/// The name under which [`KeptScenario`] was released.
-pub use self::KeptScenario as Kept;
 
 impl ScenarioKeeper {
     /// Keeps at most `capacity` scenarios. The default is 0, which keeps none.
@@ -162,7 +156,7 @@ mod tests {
             manifests: "k8s".into(),
         };
         Case {
-            subject: Subject::new(system),
+            subject: Subject::sample(system),
             feature: "A document".into(),
             guarantee: guarantee.into(),
             promise: "A promise".into(),

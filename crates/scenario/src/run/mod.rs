@@ -31,14 +31,14 @@ mod violations;
 
 use crate::case::order_for_cluster;
 pub use crate::case::{
-    Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant,
+    Case, DISRUPTIVE, Environments, Provider, Rendered, SHARED, Subject, Variant,
 };
 use attempt::CaseAttempt;
 pub use binding::shadowing_definition_errors;
 pub use dry_run::dry_run;
 pub use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-pub use keeping::{Keeping, Kept, KeptScenario, ScenarioKeeper};
+pub use keeping::{KeptScenario, ScenarioKeeper};
 pub use load::JOBS_PER_CORE;
 use load::Throttle;
 pub use mistakes::MistakeExperiment;

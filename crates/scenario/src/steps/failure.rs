@@ -17,9 +17,6 @@ use std::fmt;
 /// The result of a step, and of the helpers that steps call.
 pub type StepResult<T = ()> = Result<T, Failure>;
 
-/// The name under which [`StepResult`] was released earlier.
-pub use self::StepResult as Step;
-
 /// The reason that a step did not pass, with its locations in the manifests if they are known.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -633,16 +630,6 @@ impl From<serde_json::Error> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn formatting_a_failure_stores_nothing() {
-        crate::released::collection::within_scenario(async {
-            let text = Failure::unsupported(Capability::PowerLoss, "no such disk").to_string();
-            assert!(text.contains("power-loss"), "{text}");
-            assert!(!Failure::is_pending());
-        })
-        .await;
-    }
 
     #[test]
     fn every_offender_is_named_with_its_line_and_its_change() {

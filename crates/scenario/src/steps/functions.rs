@@ -129,6 +129,12 @@ impl BoundStep {
         Err(AmbiguousMatchError { possible_matches })
     }
 
+    /// Returns where the function is written.
+    #[must_use]
+    pub fn location(&self) -> Location {
+        self.function.location
+    }
+
     /// Calls the function.
     ///
     /// A panic is a bug, which the panic hook reports. It is caught here, so that the scenario is

@@ -39,12 +39,12 @@ pub mod words;
 mod world;
 
 pub(crate) use advice::{Advice, with_fix};
-pub use failure::{Circumstance, Failure, Step, StepResult};
+pub use failure::{Circumstance, Failure, StepResult};
 pub use functions::BoundStep;
 pub(crate) use functions::StepFunction;
 use own::{RustStep, call_rust_step, rust_steps};
 pub(crate) use phrase::inspect;
-pub use phrase::{DocumentedStep, Phrase, documented_steps, nearest_step, needs_applications};
+pub use phrase::{DocumentedStep, documented_steps, nearest_step, needs_applications};
 use requests::last_answers;
 pub(crate) use resolve::resolve;
 use world::caveat;

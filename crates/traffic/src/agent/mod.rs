@@ -42,7 +42,6 @@ use std::{
     process::ExitCode,
     time::{Instant, SystemTime},
 };
-pub(super) use stream::UNTRUSTED_CERTIFICATE_PREFIX;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,

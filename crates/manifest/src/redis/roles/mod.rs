@@ -204,15 +204,6 @@ pub struct Roles {
     pub others: Vec<ContainerId>,
 }
 
-/// A container whose role the manifests leave open. The program no longer uses this type.
-#[derive(Clone, Debug)]
-pub struct Undecided {
-    /// The container.
-    pub id: ContainerId,
-    /// Why the role is not known, and the location that decides it.
-    pub unknown: Unknown,
-}
-
 /// A container with everything that decides its role: its variables, its files and its start.
 struct InspectedContainer<'s> {
     container: Container<'s>,

@@ -75,7 +75,7 @@ pub(in crate::steps) async fn prepare_local_command(
     world.premises.has_run_local_command = true;
 
     let scope = ToolScope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() };
-    let runbook = Runbook::with_scope(std::env::temp_dir(), scope)
+    let runbook = Runbook::new(std::env::temp_dir(), scope)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let block = Block {
         // The block comes from no Markdown file, so it gets a made-up location. It begins at line 2

@@ -48,9 +48,6 @@ pub struct DocumentedStep {
     pub place: Place,
 }
 
-/// The name under which [`DocumentedStep`] was released.
-pub use self::DocumentedStep as Phrase;
-
 impl DocumentedStep {
     /// Whether it is one of the steps that the manual teaches.
     pub fn is_general(&self) -> bool {

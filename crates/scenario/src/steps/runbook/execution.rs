@@ -72,7 +72,7 @@ pub(in crate::steps) async fn run_block(
     let block = &with_target_hosts(block, target.as_ref());
     let scope =
         ToolScope { scratch: Some(Arc::clone(&scratch)), ..world.stage.scope_of_runbooks() };
-    let runbook = Runbook::with_scope(scratch.temp_dir(), scope)
+    let runbook = Runbook::new(scratch.temp_dir(), scope)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let execution = async {
         let result = runbook.run(block, target, directory, &environment, BLOCK_TIMEOUT).await;

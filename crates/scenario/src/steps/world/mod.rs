@@ -134,12 +134,7 @@ impl World {
     }
 
     /// Returns the notes that the report shows beside the outcome.
-    #[must_use]
-    pub fn notes(&self) -> Vec<String> {
-        self.notes_with_kinds().into_iter().map(String::from).collect()
-    }
-
-    pub(crate) fn notes_with_kinds(&self) -> Vec<redis_conformance_verdicts::Note> {
+    pub(crate) fn notes(&self) -> Vec<redis_conformance_verdicts::Note> {
         self.stage.notes.clone()
     }
 

@@ -123,7 +123,7 @@ fn as_tls_error(error: &io::Error) -> Option<&rustls::Error> {
 }
 
 /// The start of the error message for a server whose certificate is not trusted.
-pub(crate) const UNTRUSTED_CERTIFICATE_PREFIX: &str = "its certificate is not";
+const UNTRUSTED_CERTIFICATE_PREFIX: &str = "its certificate is not";
 
 /// Explains why the TLS handshake with the server `name` failed.
 fn describe_handshake_error(error: &io::Error, name: &str) -> String {

@@ -202,9 +202,6 @@ pub enum TlsVerification {
     Nothing,
 }
 
-/// The former name of [`TlsVerification`], kept for code that uses an earlier release.
-pub use self::TlsVerification as Verify;
-
 /// The CA certificates and the server name that a TLS client trusts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tls {
@@ -475,9 +472,6 @@ pub enum ServerState {
     /// The server does not answer.
     Silent,
 }
-
-/// The former name of [`ServerState`], kept for code that uses an earlier release.
-pub use self::ServerState as Standing;
 
 /// A period in which a server certainly stayed in one state. It begins when the first reply with
 /// this state arrived, and ends when the last poll with this state was sent. The times are on the
