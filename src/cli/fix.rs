@@ -9,7 +9,8 @@ use super::{
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
-use redis_conformance_compare::fix::FixRequest;
+use redis_conformance_compare::{fix, fix::FixRequest};
+use redis_conformance_local::node::Scratch;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{FIXED_FORMATS, Style, WholeReport};
 use redis_conformance_scenario::selection::EventChoice;
@@ -73,8 +74,8 @@ impl FixArgs {
             with_unsafe: self.with_unsafe,
             progress: print_error,
         };
-        let fixed =
-            runtime.block_on(Box::pin(redis_conformance_compare::fix::run(&request, &cancel)))?;
+        let scratch = Scratch::create().context("there is no temporary folder")?;
+        let fixed = runtime.block_on(Box::pin(fix::run(&request, scratch.path(), &cancel)))?;
 
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             let style = Style::of(&io::stdout(), arguments.color);

@@ -15,6 +15,7 @@ use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::argument;
 use redis_conformance_compare::{gate, gate::GateRequest};
+use redis_conformance_local::node::Scratch;
 use redis_conformance_report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line};
 use redis_conformance_scenario::selection::{EventChoice, Selection};
 use redis_conformance_systems::BUILT_INS;
@@ -160,7 +161,8 @@ impl Gate {
             progress: print_error,
             check_config: limits::check,
         };
-        gate::compare(request, &runtime, &cancel, compared)
+        let scratch = Scratch::create().context("there is no temporary folder")?;
+        gate::compare(request, scratch.path(), &runtime, &cancel, compared)
     }
 
     fn selection(&self) -> Selection {

@@ -112,6 +112,7 @@ impl RunSession {
             provider,
             jobs: selection_args.jobs(),
             store,
+            result_json: |result| serde_json::json!(result),
             keeping: keeper,
             events,
             cancel: cancel.clone(),

@@ -4,20 +4,19 @@
 use super::{output::print_error, selection_args::SelectionArgs};
 use redis_conformance_report::{
     WholeReport,
-    evidence::{Clock, EvidenceContents},
+    evidence::{Clock, EvidenceContents, EvidenceError},
     nearby,
 };
-use std::path::Path;
+use std::{fs, path::Path};
 
 /// Saves the report in the evidence folder of its run.
 pub(super) fn save(report: &WholeReport, folder: &Path) {
-    match report.save(folder) {
-        Ok(paths) => {
-            for path in &paths {
-                print_error(&format!("report: {}", nearby(path)));
-            }
+    for (name, content) in report.files() {
+        let path = folder.join(name);
+        if let Err(cause) = fs::write(&path, content) {
+            return warn(&EvidenceError::Lost { path, cause }.into());
         }
-        Err(error) => warn(&anyhow::Error::from(error)),
+        print_error(&format!("report: {}", nearby(&path)));
     }
 }
 

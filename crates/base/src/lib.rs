@@ -1,5 +1,5 @@
-//! Utilities for every stage: waiting, time, secrets, trust, globs, product names and the checks of
-//! the host. It reads no manifest.
+//! Utilities for every stage: waiting, time, secrets, trust, globs, names of products and images, and
+//! the checks of the host. It reads no manifest.
 //!
 //! Every other crate may use it, and it uses none. Its files are mostly independent, so start
 //! with the one for your topic.
@@ -17,12 +17,14 @@
 pub mod argument;
 pub mod assumption;
 pub mod build;
+pub mod capability;
 pub mod glob;
 #[cfg_attr(
     not(target_os = "linux"),
     allow(dead_code, reason = "only targets on Linux need all of it")
 )]
 pub mod host;
+pub mod image;
 pub mod open_files;
 pub mod output;
 pub mod process;

@@ -9,6 +9,13 @@ const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
 pub const SCHEMES: [&str; 2] = ["redis", "valkey"];
 /// Words that contain a name by chance. Every schema of a pod has the field `azureDisk`.
 const LOOKALIKES: [&str; 3] = ["azuredisk", "predict", "redistribut"];
+/// Words that may stand beside `redis` in the name of a server. The empty word is included because
+/// a name is split at every character that is not a letter, so `redis-1` gives `redis` and two
+/// empty words.
+const SERVER_ROLES: [&str; 13] = [
+    "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
+    "store", "queue", "cluster",
+];
 
 /// Whether a lower-case word is the name of Redis or of a fork.
 pub fn is_redis(word: &str) -> bool {
@@ -23,6 +30,16 @@ pub fn is_other_server(word: &str) -> bool {
 /// Whether a lower-case word is the name of any server that a client of Redis can use.
 pub fn is_any_server(word: &str) -> bool {
     is_redis(word) || is_other_server(word)
+}
+
+/// Whether a name suggests a Redis server, as `redis` and `valkey-primary-1` do, but not
+/// `redis-backup`.
+pub fn is_server_name(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let words = name.split(|character: char| !character.is_ascii_alphabetic());
+    let (product_words, other_words): (Vec<&str>, Vec<&str>) =
+        words.partition(|word| is_redis(word));
+    !product_words.is_empty() && other_words.iter().all(|word| SERVER_ROLES.contains(word))
 }
 
 pub fn starts_with_any_server(word: &str) -> bool {

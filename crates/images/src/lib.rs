@@ -40,7 +40,7 @@ use redis_conformance_plan::{built_in::BuiltIns, example_server::ExampleServer};
 use redis_conformance_registry::{Docker, Pull, Registries};
 use redis_conformance_target::{Capability, Unsupported};
 use registry::{ImagePuller, PullResult};
-pub use registry::{Listener, Unpacked, cache, pull_policy, remove_leftovers};
+pub use registry::{Listener, Unpacked, cache, client_settings, pull_policy, remove_leftovers};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -303,11 +303,6 @@ impl Programs {
         reference::is_official_redis(&ImageRef::parse(image))
     }
 
-    /// Whether the image is the official PostgreSQL image.
-    pub fn is_postgres(image: &str) -> bool {
-        postgres::is_postgres(&ImageRef::parse(image))
-    }
-
     /// Returns a remark that says what runs instead of an image, and records it for the report.
     ///
     /// There is a remark if the tag asks for another Redis version, if the image is only a shell or
@@ -373,7 +368,7 @@ impl Programs {
             });
         }
 
-        if pull_failed && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference)) {
+        if pull_failed && (exporter::is_exporter(&reference) || reference.is_postgres()) {
             let is_installed = self.stand_in(image).is_ok();
             return is_installed.then(|| {
                 format!("{image}: a program of this machine runs in its place{reason_suffix}")
@@ -438,7 +433,7 @@ impl Programs {
             || reference::is_valkey(&reference)
             || exporter::is_exporter(&reference)
             || haproxy::is_haproxy(&reference)
-            || postgres::is_postgres(&reference)
+            || reference.is_postgres()
             || shell::is_shell(&reference)
     }
 
@@ -546,7 +541,7 @@ impl Programs {
         if haproxy::is_haproxy(reference) {
             return haproxy::build_stand_in(image, haproxy::find_program());
         }
-        if postgres::is_postgres(reference) {
+        if reference.is_postgres() {
             return postgres::build_stand_in(image);
         }
         if shell::is_shell(reference) {

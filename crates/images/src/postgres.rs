@@ -2,8 +2,7 @@
 //!
 //! Scenarios start it for applications that need a database.
 
-use super::{Image, PATH, base_image, image_unavailable, reference::repository};
-use redis_conformance_manifest::ImageRef;
+use super::{Image, PATH, base_image, image_unavailable};
 use redis_conformance_target::Unsupported;
 use std::{
     collections::BTreeMap,
@@ -28,11 +27,6 @@ const DATA_DIRECTORY: &str = "/var/lib/postgresql/data";
 /// The uid and gid of `postgres` in the two variants of the image.
 const ALPINE_USER: u32 = 70;
 const DEBIAN_USER: u32 = 999;
-
-/// Whether this is the official image, from any registry.
-pub(super) fn is_postgres(image: &ImageRef) -> bool {
-    repository(image) == "postgres"
-}
 
 /// Builds the stand-in from the newest installed version.
 ///
@@ -116,17 +110,4 @@ fn runtime_files(installation: &Path) -> Vec<PathBuf> {
         files.push(Path::new("/usr/share/postgresql").join(version));
     }
     files
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[rstest::rstest]
-    #[case("postgres:15-alpine", true)]
-    #[case("docker.io/library/postgres", true)]
-    #[case("bitnami/postgresql:15", false)]
-    fn it_is_known_by_its_repository(#[case] image: &str, #[case] expected: bool) {
-        assert_eq!(is_postgres(&ImageRef::parse(image)), expected);
-    }
 }

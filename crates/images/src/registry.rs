@@ -10,6 +10,7 @@ use redis_conformance_registry::{
     Account, AccountError, Config, Docker, DockerLookup, ImageError, Progress, Pull, Registries,
     Stage, Store, account,
 };
+use redis_conformance_plan::config_file::RegistryConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{
@@ -516,6 +517,12 @@ pub fn remove_leftovers() -> io::Result<()> {
         Ok(cache) if cache.exists() => Store::open(&cache)?.remove_leftovers(),
         _ => Ok(()),
     }
+}
+
+/// Converts the settings of the config file into those of the registry client.
+pub fn client_settings(config: &RegistryConfig) -> Registries {
+    let RegistryConfig { offline, mirrors, authorities, .. } = config.clone();
+    Registries { offline, mirrors, authorities, ..Registries::default() }
 }
 
 /// Returns the folder that keeps images between runs: `$XDG_CACHE_HOME/redis-conformance/images`.

@@ -34,7 +34,6 @@ pub use object::{
     },
     git::{GitRevision, tracked_files},
     guard,
-    image::{ImageFamily, ImageRef, Version},
     index::{ObjectIndex, service_selects},
     json, kinds,
     meaning::significant_content,
@@ -62,7 +61,6 @@ pub use redis::{
         complete_set, configuration::take_known_values, provisioners::provisions_disks,
         references::WorkloadReference, secret_generators::SecretGenerator, values::words,
     },
-    tags::FileCompatibility,
     untested::{Untested, describe_partly_unknown, is_operator_resource, unanalyzable_servers},
 };
 pub use render::{

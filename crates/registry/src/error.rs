@@ -2,6 +2,7 @@
 //! and what to do. No message contains a password or a token.
 
 use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::mirror::MirrorError;
 use std::{
     fmt, io,
     path::{Path, PathBuf},
@@ -20,25 +21,9 @@ pub enum ImageError {
         reason: &'static str,
     },
 
-    /// A mirror's address cannot be used.
-    #[error(
-        "the mirror of {registry} has no usable address; write it as \
-         `https://HOST[:PORT][/FOLDER]`, without a login"
-    )]
-    Mirror {
-        /// The registry that the mirror replaces.
-        registry: String,
-    },
-
-    /// A key under `mirrors` is not the name of a registry.
-    #[error(
-        "`{registry}` is not the name of a registry; write it under `mirrors` as in the names of \
-         images, such as `docker.io`"
-    )]
-    Mirrored {
-        /// The key, as it was given.
-        registry: String,
-    },
+    /// A mirror cannot be used.
+    #[error(transparent)]
+    Mirror(#[from] MirrorError),
 
     /// A file of CA certificates cannot be used.
     #[error("the certificates in {} cannot be used: {reason}", file.display())]

@@ -42,6 +42,5 @@ pub use docker::{Docker, DockerLookup, STANDS_FOR};
 pub use error::ImageError;
 pub use export::DownloadedImage;
 pub use proxy::for_url as proxy_for_url;
-pub use pull::{Progress, Stage};
 pub use registries::Registries;
 pub use store::{Image, Pull, Store};

@@ -16,30 +16,11 @@ use super::{
     registries::Registries,
     registry::{FetchedManifest, Registry},
 };
+use redis_conformance_base::image::pull::{Progress, Stage};
 use std::fs;
 
 /// The maximum number of nested indexes on the way to a manifest.
 const MAX_INDEX_DEPTH: usize = 4;
-
-/// The progress of downloading or unpacking an image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
-    /// The current stage.
-    pub stage: Stage,
-    /// The number of bytes that this stage has processed.
-    pub done: u64,
-    /// The total number of bytes, as the registry sends them; 0 if that is unknown.
-    pub total: u64,
-}
-
-/// A stage in getting an image ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// The image is being downloaded from the registry.
-    Download,
-    /// The image's files are being written.
-    Unpack,
-}
 
 /// The digests that a reference resolves to.
 #[derive(Clone, Debug, PartialEq, Eq)]

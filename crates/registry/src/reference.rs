@@ -3,7 +3,8 @@
 
 use super::{ImageError, digest::Digest};
 use redis_conformance_manifest::ImageRef;
-use std::{fmt, net::Ipv6Addr};
+use redis_conformance_base::image::is_registry;
+use std::fmt;
 
 const MAX_REPOSITORY_LENGTH: usize = 255;
 const MAX_TAG_LENGTH: usize = 128;
@@ -75,33 +76,6 @@ impl fmt::Display for CheckedImageRef {
         }
         Ok(())
     }
-}
-
-/// Whether the text is a host with an optional port.
-fn is_registry(text: &str) -> bool {
-    match text.rsplit_once(':') {
-        // In `[::1]`, the last colon belongs to the address.
-        Some((host, port)) if !port.ends_with(']') => is_host(host) && is_port(port),
-        _ => is_host(text),
-    }
-}
-
-/// Whether the text is a host name, an IPv4 address, or an IPv6 address in brackets.
-fn is_host(text: &str) -> bool {
-    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    match in_brackets {
-        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
-        None => text.split('.').all(is_dns_label),
-    }
-}
-
-fn is_dns_label(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-}
-
-fn is_port(text: &str) -> bool {
-    // `parse` alone would accept a leading `+`.
-    text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u16>().is_ok()
 }
 
 /// Whether the text is valid between the slashes of a repository: words of lower-case letters and

@@ -2,6 +2,7 @@
 //! address from which an image is pulled under these settings. Nothing here sends a request.
 
 use super::{ImageError, reference::CheckedImageRef};
+use redis_conformance_base::image::mirror::Mirror;
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, time::Duration};
 
 /// How registries are reached. The default behaves like Docker without mirrors.
@@ -48,22 +49,6 @@ pub(super) struct RepositoryEndpoint {
 }
 
 impl Registries {
-    /// Validates the names and addresses of the mirrors, without contacting them.
-    ///
-    /// # Errors
-    /// The first name or address that is invalid.
-    pub fn check(&self) -> Result<(), ImageError> {
-        for registry in self.mirrors.keys() {
-            // A name is that of a registry if an image reference can begin with it.
-            let reference = match CheckedImageRef::parse(&format!("{registry}/any/image")) {
-                Ok(reference) if reference.registry == *registry => reference,
-                _ => return Err(ImageError::Mirrored { registry: registry.clone() }),
-            };
-            self.endpoint(&reference)?;
-        }
-        Ok(())
-    }
-
     /// Returns the location from which `reference` is pulled.
     pub(super) fn endpoint(
         &self,
@@ -72,9 +57,12 @@ impl Registries {
         let Some(mirror) = self.mirrors.get(&reference.registry) else {
             return Ok(registry_endpoint(reference));
         };
-        // The error does not show the address, which may contain a password.
-        mirror_endpoint(mirror, &reference.repository)
-            .ok_or_else(|| ImageError::Mirror { registry: reference.registry.clone() })
+        let Mirror { origin, host, folder } = Mirror::parse(&reference.registry, mirror)?;
+        let repository = match folder {
+            Some(folder) => format!("{folder}/{}", reference.repository),
+            None => reference.repository.clone(),
+        };
+        Ok(RepositoryEndpoint { origin, repository, host })
     }
 }
 
@@ -88,33 +76,6 @@ fn registry_endpoint(reference: &CheckedImageRef) -> RepositoryEndpoint {
         repository: repository.clone(),
         host: registry.clone(),
     }
-}
-
-/// Returns the location of a repository in a mirror. `None` if the mirror's address does not have
-/// the form `http[s]://HOST[:PORT][/FOLDER]`.
-fn mirror_endpoint(mirror: &str, repository: &str) -> Option<RepositoryEndpoint> {
-    let (scheme, rest) = mirror.split_once("://")?;
-    let (host, folder) = rest.split_once('/').unwrap_or((rest, ""));
-    let folder = folder.trim_matches('/');
-
-    let is_valid_scheme = matches!(scheme, "http" | "https");
-    let is_valid_host = !host.is_empty() && has_only_safe_characters(host);
-    if !is_valid_scheme || !is_valid_host || !has_only_safe_characters(folder) {
-        return None;
-    }
-
-    let repository =
-        if folder.is_empty() { repository.to_owned() } else { format!("{folder}/{repository}") };
-    Some(RepositoryEndpoint {
-        origin: format!("{scheme}://{host}"),
-        repository,
-        host: host.to_owned(),
-    })
-}
-
-/// Whether the text has only characters of a host, a port or a path, and so no login or query.
-fn has_only_safe_characters(text: &str) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_/:[]".contains(&byte))
 }
 
 /// Whether a host, with or without a port, is this machine.
@@ -164,24 +125,6 @@ mod tests {
             endpoint(mirror, reference).unwrap(),
             (origin.to_owned(), repository.to_owned())
         );
-    }
-
-    #[rstest]
-    #[case("docker.io", None)]
-    #[case("registry.example:5000", None)]
-    #[case("https://docker.io", Some("`https://docker.io` is not the name of a registry"))]
-    #[case("docker.io/library", Some("`docker.io/library` is not the name of a registry"))]
-    #[case("docker", Some("`docker` is not the name of a registry"))]
-    fn a_mirror_that_no_image_would_come_from_is_refused(
-        #[case] registry: &str,
-        #[case] expected: Option<&str>,
-    ) {
-        let mirrors = [(registry.to_owned(), "https://mirror.example".to_owned())].into();
-        let message = Registries { mirrors, ..Registries::default() }
-            .check()
-            .err()
-            .map(|error| error.to_string());
-        assert_eq!(message.as_deref().and_then(|message| message.split(';').next()), expected);
     }
 
     #[test]

@@ -7,8 +7,8 @@
 //! Other commands have their own renderers, such as `change/` for `gate`, `fixed.rs` for `fix` and
 //! `predicted.rs` for `check`. `Style` colours and wraps text for terminals.
 //!
-//! While a run goes on, `progress.rs` shows each `Event` from the runner, and `evidence/` stores
-//! the files of each scenario without their secrets. What passes or fails belongs in `verdicts`.
+//! While a run goes on, `progress.rs` shows each `Event` from the runner. What passes or fails
+//! belongs in `verdicts`.
 
 mod applications;
 mod capacity;
@@ -19,8 +19,6 @@ mod coverage;
 mod demo;
 mod diagnostic;
 mod effects;
-mod event;
-pub mod evidence;
 mod exemptions;
 mod findings;
 mod fixed;
@@ -51,14 +49,13 @@ mod violation;
 
 pub use change::Compared;
 pub use demo::Narrator;
-pub use event::{Event, Purpose};
 pub use fixed::{FIXED_FORMATS, FixReport, NotFixed, VerifiedFix};
 pub use html::SystemOrigin;
 pub use kept::{InspectableScenario, InspectionCommand, KeptScenarios, staying_text};
 pub use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, skipped_overlays_remark};
 pub use mutants::{mutation_run_json, mutation_run_text};
 pub use predicted::{PREDICTED_FORMATS, Predicted, predictions};
-pub use progress::{Progress, START_CHECK, Screen, show};
+pub use progress::{Progress, Screen, show};
 pub use pulls::size;
 pub use recording::Recording;
 use redis_conformance_verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};

@@ -18,15 +18,13 @@ use super::{
 };
 use redis_conformance_base::wait::Waiting;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, Standing, survival};
+use redis_conformance_verdicts::progress::START_CHECK;
 use std::{
     collections::BTreeMap,
     io::Write,
     time::{Duration, Instant},
 };
 use tokio::sync::mpsc::UnboundedReceiver;
-
-/// Stands for the guarantee of a scenario in which `mutate` only sees how Redis starts.
-pub const START_CHECK: &str = "start";
 
 /// The maximum number of rows for running scenarios.
 const MAX_RUNNING_ROWS: usize = 8;

@@ -1,10 +1,9 @@
-//! Saves the report with all details, as text and as HTML, in the evidence folder (where a run
+//! Renders the report with all details, as text and as HTML, for the evidence folder (where a run
 //! leaves its logs). The user then needs no second run with `-v` to see a detail.
 
 use super::{
     Extras, RunReport, Style,
     change::{self, Compared},
-    evidence::EvidenceError,
     fixed::{self, FixReport},
     html,
     problem_list::FULL_REPORT_FILE,
@@ -13,10 +12,6 @@ use super::{
 };
 use redis_conformance_base::output::Syntax;
 use redis_conformance_verdicts::Exit;
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
 
 const HTML_REPORT_FILE: &str = "report.html";
 
@@ -71,16 +66,10 @@ impl WholeReport {
         Some(Self { text, page })
     }
 
-    /// Writes the text and the page, and returns their paths.
-    pub fn save(&self, folder: &Path) -> Result<Vec<PathBuf>, EvidenceError> {
-        let mut paths = Vec::new();
-        for (name, report) in [(FULL_REPORT_FILE, &self.text), (HTML_REPORT_FILE, &self.page)] {
-            let path = folder.join(name);
-            fs::write(&path, Syntax::Text.escape(report))
-                .map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
-            paths.push(path);
-        }
-        Ok(paths)
+    /// Returns the name and the content of each file.
+    pub fn files(&self) -> [(&'static str, String); 2] {
+        [(FULL_REPORT_FILE, &self.text), (HTML_REPORT_FILE, &self.page)]
+            .map(|(name, report)| (name, Syntax::Text.escape(report)))
     }
 }
 

@@ -6,7 +6,6 @@
 
 use crate::{causes::meant_setting, context::SymptomContext};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_images::Programs;
 use redis_conformance_manifest::{FactSource, FileCompatibility, ImageRef, Place};
 use redis_conformance_observation::{
     observation::EventObservation,
@@ -117,7 +116,7 @@ impl<'a> ImageStandIn<'a> {
     /// Blames every crash of PostgreSQL on the stand-in. The stand-in has another version and fewer
     /// extensions, so none of its crashes says anything about the image.
     fn find_postgres_gap(self, log: &[String]) -> Option<StandInGap> {
-        if !Programs::is_postgres(self.image) {
+        if !ImageRef::parse(self.image).is_postgres() {
             return None;
         }
         Some(self.gap("something that it needs to start", &log.join(" / ")))

@@ -10,7 +10,6 @@
 
 mod accepted;
 mod addresses;
-mod capability;
 #[cfg_attr(
     not(target_os = "linux"),
     allow(dead_code, reason = "only targets on Linux need all of it")
@@ -37,7 +36,6 @@ pub mod status;
 pub use accepted::{RefusedObject, apply_accepted, strategy_patch};
 pub use addresses::{ForeignServer, OwnAddresses};
 use async_trait::async_trait;
-pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
 pub use inactive::{DOCKER_STORE, InactiveObject, InactiveObjects, InactiveReason, POLLED_LIMIT};
 pub use links::{Link, Loss};
@@ -46,6 +44,7 @@ pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
 pub use owner::pod_belongs_to;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, ProposedVerdict},
+    capability::Capability,
     wait::TimedOut,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place};
@@ -70,6 +69,16 @@ pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
 /// The label that network policies can use to select client pods.
 pub const CLIENT_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "redis-conformance");
+
+/// The error for a capability that the target lacks.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("this target lacks {capability}: {reason}")]
+pub struct Unsupported {
+    /// The missing capability.
+    pub capability: Capability,
+    /// Why the capability is missing, and how to get it.
+    pub reason: String,
+}
 
 /// Why a target failed.
 #[derive(Debug, thiserror::Error)]

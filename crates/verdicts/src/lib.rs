@@ -28,6 +28,7 @@ pub mod mistakes;
 mod mutation;
 mod note;
 pub mod outlook;
+pub mod progress;
 mod qualifier;
 pub mod redaction;
 pub mod represented;

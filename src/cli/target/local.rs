@@ -37,7 +37,7 @@ pub(in crate::cli) fn with_registries(
     config: &Config,
     events: UnboundedSender<Event>,
 ) -> Result<Programs, CommandError> {
-    let registries = config.registries.registries();
+    let registries = image::client_settings(&config.registries);
     let cache_limit = config.registries.cache_limit.as_u64();
     let programs = image::cache().and_then(|cache| {
         Programs::new(config.built_ins, &config.images).with_registries(
@@ -59,7 +59,7 @@ pub(in crate::cli) fn supplier(
     events: UnboundedSender<Event>,
 ) -> image::supply::ImageSupplier {
     image::supply::ImageSupplier::new(
-        config.registries.registries(),
+        image::client_settings(&config.registries),
         config.registries.cache_limit.as_u64(),
         listener(events),
     )

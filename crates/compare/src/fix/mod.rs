@@ -16,7 +16,6 @@ mod trial;
 
 use anyhow::Context as _;
 use outside::OutsideDeployments;
-use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::{
     LoadOptions,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
@@ -38,9 +37,11 @@ use std::{
 use tokio_util::sync::CancellationToken;
 use tree::FileTree;
 
-/// Searches for fixes, and writes them if the user asked for that.
+/// Searches for fixes, and writes them if the user asked for that. They are tried on copies in the
+/// temporary folder `scratch`.
 pub async fn run(
     request: &FixRequest<'_>,
+    scratch: &Path,
     cancel: &CancellationToken,
 ) -> Result<FixReport, CommandError> {
     let current_folder = env::current_dir().context("the current folder cannot be read")?;
@@ -71,9 +72,8 @@ pub async fn run(
     let sources = deployments.iter().flat_map(|deployment| deployment.sources(&load_options));
     let original = FileTree::read(&current_folder, sources.chain(extra_files))?;
 
-    let scratch = Scratch::create().context("there is no temporary folder")?;
     let copies_folder =
-        scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+        scratch.canonicalize().context("the temporary folder cannot be read")?;
     let config_path = config_path(request).map(|file| current_folder.join(file));
 
     // Each deployment is tested by its path, with disruptions such as a deleted pod. A system is

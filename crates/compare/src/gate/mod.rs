@@ -66,7 +66,6 @@ use anyhow::Context as _;
 use diff::Diff;
 use judge::ChangeJudge;
 use plan::GatePlan;
-use redis_conformance_local::node::Scratch;
 use redis_conformance_manifest::{ChartOptions, LoadOptions, normalize_path};
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_report::Compared;
@@ -100,9 +99,11 @@ struct GitChange {
     unused_configs: configs::UnusedConfigs,
 }
 
-/// Compares the base with the change, and writes the result into `report`.
+/// Compares the base with the change, and writes the result into `report`. Both versions are
+/// copied into the temporary folder `scratch`.
 pub fn compare(
     mut request: GateRequest<'_>,
+    scratch: &Path,
     runtime: &Runtime,
     cancel: &CancellationToken,
     report: &mut Compared,
@@ -134,9 +135,8 @@ pub fn compare(
         return Ok(());
     }
 
-    let scratch = Scratch::create().context("there is no temporary folder")?;
     let scratch_folder =
-        scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+        scratch.canonicalize().context("the temporary folder cannot be read")?;
     let mut versions =
         write_versions(&request, &repository, &commits, &scratch_folder, &report.folder)
             .map_err(anyhow::Error::from)?;

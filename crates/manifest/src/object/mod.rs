@@ -11,7 +11,6 @@ pub(super) mod fields;
 pub(super) mod files;
 pub(super) mod git;
 pub mod guard;
-pub(super) mod image;
 pub(super) mod index;
 pub mod json;
 pub mod kinds;

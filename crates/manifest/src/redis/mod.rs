@@ -13,5 +13,4 @@ pub(super) mod relevant;
 pub mod roles;
 mod sets;
 pub(super) mod stand_in;
-pub(super) mod tags;
 pub(super) mod untested;

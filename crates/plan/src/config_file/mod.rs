@@ -32,7 +32,7 @@ use redis_conformance_manifest::{
     check_no_break_spaces,
     roles::Redis,
 };
-use redis_conformance_registry::{ImageError, Registries};
+use redis_conformance_base::image::mirror::{Mirror, MirrorError};
 pub use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -208,15 +208,6 @@ impl Default for RegistryConfig {
     }
 }
 
-impl RegistryConfig {
-    /// Converts these settings into those of the registry client.
-    #[must_use]
-    pub fn registries(&self) -> Registries {
-        let Self { offline, mirrors, authorities, .. } = self.clone();
-        Registries { offline, mirrors, authorities, ..Registries::default() }
-    }
-}
-
 /// The files of a user-defined system.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -264,7 +255,7 @@ pub enum ConfigError {
         /// The config file.
         file: PathBuf,
         /// The invalid entry, and how to fix it.
-        cause: ImageError,
+        cause: MirrorError,
     },
     /// The file names a path that does not exist.
     #[error("{}: {key} names {}, which does not exist", file.display(), path.display())]
@@ -422,10 +413,10 @@ impl Config {
             let key = "registries.authorities".into();
             *authority = existing_path(folder, authority, config_file, key, base)?;
         }
-        let client_settings = config.registries.registries();
-        client_settings
-            .check()
-            .map_err(|cause| ConfigError::Registries { file: config_file.to_path_buf(), cause })?;
+        for (registry, address) in &config.registries.mirrors {
+            Mirror::parse(registry, address)
+                .map_err(|cause| ConfigError::Registries { file: config_file.into(), cause })?;
+        }
 
         config.systems.resolve(folder, config_file, unwritten_feature, base)?;
         // The paths of `limits` are the keys of the map, so it must be rebuilt.

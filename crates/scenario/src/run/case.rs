@@ -233,7 +233,7 @@ impl Runner {
     /// Redacts the secrets in the result, and writes it to the evidence.
     async fn close_evidence(&self, evidence: &Evidence, result: &mut ScenarioResult) {
         redact(self.store.redactor(), result);
-        let Err(error) = evidence.close(result).await else { return };
+        let Err(error) = evidence.close((self.result_json)(result)).await else { return };
 
         // A pass without evidence does not count, but a violation does.
         if !matches!(result.outcome, Outcome::Failed { .. }) {

@@ -92,6 +92,8 @@ pub struct Runner {
     pub jobs: usize,
     /// Stores the evidence, and holds the clock of the run.
     pub store: Store,
+    /// Returns the public form of a result, which the evidence keeps as `result.json`.
+    pub result_json: fn(&ScenarioResult) -> serde_json::Value,
     /// Decides which deployments stay up after their scenario.
     pub keeping: ScenarioKeeper,
     /// Receives the progress events.
@@ -375,6 +377,7 @@ mod tests {
             provider: Arc::new(Nowhere),
             jobs: 1,
             store,
+            result_json: |_| serde_json::Value::Null,
             keeping: ScenarioKeeper::default(),
             events,
             cancel,

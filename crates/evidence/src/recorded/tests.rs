@@ -1,10 +1,9 @@
 //! What a recorded target writes down of its calls, and what never.
 
 use super::*;
-use crate::evidence::Clock;
+use crate::Clock;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_target::fake::FakeTarget;
-use redis_conformance_verdicts::{Outcome, ScenarioResult};
 
 #[tokio::test]
 async fn calls_are_written_once_and_secrets_of_applied_objects_never() {
@@ -24,9 +23,9 @@ async fn calls_are_written_once_and_secrets_of_applied_objects_never() {
         ContainerRef { namespace: "mcp".into(), pod: "redis".into(), container: "redis".into() };
     target.exec(&container, &["redis-cli", "-a", "hunter22"], b"").await.expect("ran");
     target.kill(&container, Kill::Kill).await.expect_err("the fake kills nothing");
-    crate::evidence::diagnose(&target, &evidence).await;
+    crate::diagnose(&target, &evidence).await;
     let folder =
-        evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+        evidence.close(json!({})).await.expect("written");
     let text = std::fs::read_to_string(folder.join("timeline.jsonl")).expect("read");
     let lines: Vec<Value> =
         text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();

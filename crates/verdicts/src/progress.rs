@@ -3,9 +3,11 @@
 //! A run has one or more rounds of scenarios. A scenario tests either a guarantee or a "survival
 //! event", such as a deleted pod.
 
-use redis_conformance_base::wait::Waiting;
-use redis_conformance_registry as image_store;
-use redis_conformance_verdicts::ScenarioResult;
+use super::ScenarioResult;
+use redis_conformance_base::{image::pull, wait::Waiting};
+
+/// Stands for the guarantee of a scenario in which `mutate` only sees how Redis starts.
+pub const START_CHECK: &str = "start";
 
 /// The reason for a round of scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +93,7 @@ pub enum Event {
         /// The image's name in the manifests.
         image: String,
         /// The progress of the pull, or `None` once it has finished or failed.
-        progress: Option<image_store::Progress>,
+        progress: Option<pull::Progress>,
     },
     /// One sentence for the user about the run as a whole.
     Remark(String),

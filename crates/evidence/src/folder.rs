@@ -13,7 +13,6 @@ use redis_conformance_base::{
     time::rfc3339,
 };
 use redis_conformance_manifest::ManifestSet;
-use redis_conformance_verdicts::ScenarioResult;
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -121,15 +120,13 @@ impl Evidence {
     ///
     /// # Errors
     /// [`EvidenceError::Lost`] when anything could not be written.
-    pub async fn close(&self, result: &ScenarioResult) -> Result<PathBuf, EvidenceError> {
-        let lost_error =
-            |cause: std::io::Error| EvidenceError::Lost { path: self.folder.to_path_buf(), cause };
-        let result = serde_json::to_value(result).map_err(|error| lost_error(error.into()))?;
+    pub async fn close(&self, result: Value) -> Result<PathBuf, EvidenceError> {
         let (done, answer) = oneshot::channel();
         self.send(WriterMessage::Finish { result, done });
-        answer
-            .await
-            .map_err(|_| lost_error(std::io::Error::other("its writer has ended before")))??;
+        answer.await.map_err(|_| EvidenceError::Lost {
+            path: self.folder.to_path_buf(),
+            cause: std::io::Error::other("its writer has ended before"),
+        })??;
         Ok(self.folder.to_path_buf())
     }
 
@@ -144,7 +141,6 @@ impl Evidence {
 #[cfg(test)]
 mod tests {
     use super::{super::writer::MAX_FILE_BYTES, *};
-    use redis_conformance_verdicts::Outcome;
     use std::fs;
 
     fn begin(folder: &Path) -> Evidence {
@@ -160,11 +156,8 @@ mod tests {
         evidence.timeline("fault", json!({"pod": "redis-0", "password": "hunter22"}));
         evidence.file("logs/redis.log", "AUTH hunter22\n");
         evidence.file("logs/redis.log", "second");
-        let mut result = ScenarioResult::sample(
-            "A-1",
-            Outcome::Failed { step: "Then x".into(), message: "hunter22 refused".into() },
-        );
-        let folder = evidence.close(&result).await.expect("written");
+        let result = json!({"message": "hunter22 refused"});
+        let folder = evidence.close(result).await.expect("written");
         assert_eq!(
             fs::read_to_string(folder.join("logs/redis.log")).expect("read"),
             "AUTH [redacted]\n"
@@ -191,11 +184,6 @@ mod tests {
             assert_eq!(file["sha256"], hex::encode(Sha256::digest(&bytes)), "{file}");
             assert!(!String::from_utf8_lossy(&bytes).contains("hunter22"), "{file}");
         }
-        redis_conformance_verdicts::redaction::redact(&evidence.redactor, &mut result);
-        assert_eq!(
-            result.outcome,
-            Outcome::Failed { step: "Then x".into(), message: "[redacted] refused".into() }
-        );
     }
 
     #[tokio::test]
@@ -205,7 +193,7 @@ mod tests {
         evidence.secret("268435456");
         evidence.file("observation.json", r#"{"maxmemory":268435456,"keys":3}"#);
         let folder =
-            evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+            evidence.close(json!({})).await.expect("written");
         let bytes = fs::read(folder.join("observation.json")).expect("read");
         let stored: Value = serde_json::from_slice(&bytes).expect("JSON");
         assert_eq!(stored, json!({"maxmemory": "[redacted]", "keys": 3}));
@@ -217,7 +205,7 @@ mod tests {
         let evidence = begin(root.path());
         evidence.file("big", vec![b'x'; MAX_FILE_BYTES + 5]);
         let folder =
-            evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+            evidence.close(json!({})).await.expect("written");
         let text = fs::read_to_string(folder.join("big")).expect("read");
         assert!(text.contains("[... 5 bytes cut here ...]"), "the cut is told");
         let index: Value =
@@ -232,7 +220,7 @@ mod tests {
         let evidence = begin(root.path());
         evidence.file("../../escaped", "x");
         let folder =
-            evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+            evidence.close(json!({})).await.expect("written");
         assert!(folder.join("escaped").exists());
     }
 
@@ -243,7 +231,7 @@ mod tests {
         fs::write(evidence.folder().join("logs"), "a file in the way").expect("written");
         evidence.file("logs/redis.log", "x");
         let error = evidence
-            .close(&ScenarioResult::sample("A-1", Outcome::Passed))
+            .close(json!({}))
             .await
             .expect_err("lost");
         assert!(error.to_string().contains("logs/redis.log"), "{error}");

@@ -4,7 +4,7 @@
 //! A floating tag such as `7` stands for a range of versions. `docs/contributing/versions.md` has the
 //! sources of the tables.
 
-use crate::{ImageFamily, ImageRef};
+use super::{ImageFamily, ImageRef};
 use std::path::Path;
 
 /// A version without its patch number: `(7, 2)` is 7.2.

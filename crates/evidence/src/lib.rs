@@ -1,5 +1,11 @@
 //! Stores the evidence of a run, in one folder per scenario. Files have a size limit, cuts are
 //! marked, and secrets are removed at the one place where files are written.
+//!
+//! Start at `Store`, the folder of a run. It gives each scenario an `Evidence`, the handle through
+//! which steps record. `Recorded` wraps a target and adds each call to the timeline, and `diagnose`
+//! saves the state of a deployment. Only `writer.rs` writes a scenario's files.
+//!
+//! This crate knows no result and no report format: the caller hands it what to write.
 
 mod clock;
 mod diagnose;
@@ -15,7 +21,6 @@ pub use diagnose::diagnose;
 pub use folder::Evidence;
 pub use ownership::paths_of_user;
 pub use recorded::Recorded;
-pub use redis_conformance_base::redact::{REDACTED, Redactor};
 pub use slug::slug;
 use std::{io, path::PathBuf};
 pub use store::{EvidenceContents, Store, free_mebibytes, replacement_for, reserve_run};

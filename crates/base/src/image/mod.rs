@@ -1,49 +1,12 @@
 //! Parses container image references, and recognizes the images of Redis and Valkey.
 
-use redis_conformance_base::products;
-use std::fmt;
+pub mod mirror;
+pub mod pull;
+mod tags;
 
-/// Words that may stand beside `redis` in the name of a server. The empty word is included because
-/// a name is split at every character that is not a letter, so `redis-1` gives `redis` and two
-/// empty words.
-const SERVER_ROLES: [&str; 13] = [
-    "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
-    "store", "queue", "cluster",
-];
-
-/// Whether a name suggests a Redis server, as `redis` and `valkey-primary-1` do, but not
-/// `redis-backup`.
-pub(crate) fn is_server_name(name: &str) -> bool {
-    let name = name.to_lowercase();
-    let words = name.split(|character: char| !character.is_ascii_alphabetic());
-    let (product_words, other_words): (Vec<&str>, Vec<&str>) =
-        words.partition(|word| products::is_redis(word));
-    !product_words.is_empty() && other_words.iter().all(|word| SERVER_ROLES.contains(word))
-}
-
-/// The version in an image tag. It may be incomplete: `7-alpine` has no minor version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Version {
-    /// The major version.
-    pub major: u32,
-    /// The minor version, if the tag has one.
-    pub minor: Option<u32>,
-    /// The patch version, if the tag has one.
-    pub patch: Option<u32>,
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.major)?;
-        if let Some(minor) = self.minor {
-            write!(f, ".{minor}")?;
-        }
-        if let Some(patch) = self.patch {
-            write!(f, ".{patch}")?;
-        }
-        Ok(())
-    }
-}
+use crate::products;
+use std::{fmt, net::Ipv6Addr};
+pub use tags::FileCompatibility;
 
 /// The parsed `image` field of a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,6 +45,11 @@ impl ImageRef {
     /// These two images set no working directory and no variables.
     pub fn is_busybox_or_alpine(&self) -> bool {
         matches!(self.repository.as_str(), "library/busybox" | "library/alpine")
+    }
+
+    /// Whether this is the official PostgreSQL image, from any registry.
+    pub fn is_postgres(&self) -> bool {
+        matches!(self.repository.as_str(), "postgres" | "library/postgres")
     }
 
     /// Returns the family of the image, even if it comes from a mirror. Returns `None` for an image
@@ -145,12 +113,12 @@ impl ImageRef {
 
     /// Whether the name is that of a server such as Dragonfly, which speaks the protocol of Redis
     /// but is configured differently.
-    pub(crate) fn is_other_server(&self) -> bool {
+    pub fn is_other_server(&self) -> bool {
         products::is_other_server(self.base())
     }
 
-    /// Whether the name is that of a proxy or another of the [`RELAYS`].
-    pub(crate) fn is_relay(&self) -> bool {
+    /// Whether the name is that of a proxy or of another program in `RELAYS`.
+    pub fn is_relay(&self) -> bool {
         RELAYS.iter().any(|name| self.base().contains(name))
     }
 
@@ -218,6 +186,33 @@ impl fmt::Display for ImageRef {
     }
 }
 
+/// Whether the text is a host with an optional port.
+pub fn is_registry(text: &str) -> bool {
+    match text.rsplit_once(':') {
+        // In `[::1]`, the last colon belongs to the address.
+        Some((host, port)) if !port.ends_with(']') => is_host(host) && is_port(port),
+        _ => is_host(text),
+    }
+}
+
+/// Whether the text is a host name, an IPv4 address, or an IPv6 address in brackets.
+fn is_host(text: &str) -> bool {
+    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    match in_brackets {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => text.split('.').all(is_dns_label),
+    }
+}
+
+fn is_dns_label(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
+fn is_port(text: &str) -> bool {
+    // `parse` alone would accept a leading `+`.
+    text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u16>().is_ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -264,6 +259,14 @@ mod tests {
     #[case("redis/redis-stack-server", Some(ImageFamily::Stack))]
     fn only_a_known_image_has_a_family(#[case] image: &str, #[case] family: Option<ImageFamily>) {
         assert_eq!(ImageRef::parse(image).family(), family);
+    }
+
+    #[rstest]
+    #[case("postgres:15-alpine", true)]
+    #[case("docker.io/library/postgres", true)]
+    #[case("bitnami/postgresql:15", false)]
+    fn postgres_is_known_by_its_repository(#[case] image: &str, #[case] expected: bool) {
+        assert_eq!(ImageRef::parse(image).is_postgres(), expected);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The capabilities that a target may have, and the error for one that it lacks.
+//! The capabilities that a target may have.
 //!
 //! A target detects a capability by trying it out. Nothing here depends on a particular target.
 
@@ -62,14 +62,4 @@ impl fmt::Display for Capability {
             Self::Field(field) => f.write_str(field),
         }
     }
-}
-
-/// The error for a capability that the target lacks.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("this target lacks {capability}: {reason}")]
-pub struct Unsupported {
-    /// The missing capability.
-    pub capability: Capability,
-    /// Why the capability is missing, and how to get it.
-    pub reason: String,
 }
