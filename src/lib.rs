@@ -75,9 +75,3 @@ pub mod manifest {
     #[doc(inline)]
     pub use redis_conformance_manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place};
 }
-
-#[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
-compile_error!(
-    "enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its \
-         default provider, or else `ring`"
-);

@@ -4,6 +4,12 @@
 use std::sync::Arc;
 use tokio_rustls::rustls::crypto::{self, CryptoProvider};
 
+#[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
+compile_error!(
+    "enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its \
+     default provider, or else `ring`"
+);
+
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(chosen())
 }
@@ -27,6 +33,4 @@ fn chosen() -> CryptoProvider {
     return crypto::ring::default_provider();
     #[cfg(all(feature = "aws-lc-rs", not(feature = "ring")))]
     return crypto::aws_lc_rs::default_provider();
-    #[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
-    unreachable!("the root crate does not compile without a provider")
 }

@@ -192,8 +192,7 @@ mod tests {
         let evidence = begin(root.path());
         evidence.secret("268435456");
         evidence.file("observation.json", r#"{"maxmemory":268435456,"keys":3}"#);
-        let folder =
-            evidence.close(json!({})).await.expect("written");
+        let folder = evidence.close(json!({})).await.expect("written");
         let bytes = fs::read(folder.join("observation.json")).expect("read");
         let stored: Value = serde_json::from_slice(&bytes).expect("JSON");
         assert_eq!(stored, json!({"maxmemory": "[redacted]", "keys": 3}));
@@ -204,8 +203,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
         evidence.file("big", vec![b'x'; MAX_FILE_BYTES + 5]);
-        let folder =
-            evidence.close(json!({})).await.expect("written");
+        let folder = evidence.close(json!({})).await.expect("written");
         let text = fs::read_to_string(folder.join("big")).expect("read");
         assert!(text.contains("[... 5 bytes cut here ...]"), "the cut is told");
         let index: Value =
@@ -219,8 +217,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
         evidence.file("../../escaped", "x");
-        let folder =
-            evidence.close(json!({})).await.expect("written");
+        let folder = evidence.close(json!({})).await.expect("written");
         assert!(folder.join("escaped").exists());
     }
 
@@ -230,10 +227,7 @@ mod tests {
         let evidence = begin(root.path());
         fs::write(evidence.folder().join("logs"), "a file in the way").expect("written");
         evidence.file("logs/redis.log", "x");
-        let error = evidence
-            .close(json!({}))
-            .await
-            .expect_err("lost");
+        let error = evidence.close(json!({})).await.expect_err("lost");
         assert!(error.to_string().contains("logs/redis.log"), "{error}");
     }
 }

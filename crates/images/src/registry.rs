@@ -5,12 +5,12 @@
 
 use super::{Image, PATH, base_image, built};
 use redis_conformance_manifest::{ImageRef, compose::BuiltImage, json::text};
+use redis_conformance_plan::config_file::RegistryConfig;
 use redis_conformance_registry as image_store;
 use redis_conformance_registry::{
     Account, AccountError, Config, Docker, DockerLookup, ImageError, Progress, Pull, Registries,
     Stage, Store, account,
 };
-use redis_conformance_plan::config_file::RegistryConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{

@@ -17,8 +17,9 @@ use super::{
     survival::progress_line,
 };
 use redis_conformance_base::wait::Waiting;
-use redis_conformance_verdicts::{Outcome, ScenarioResult, Standing, survival};
-use redis_conformance_verdicts::progress::START_CHECK;
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult, Standing, progress::START_CHECK, survival,
+};
 use std::{
     collections::BTreeMap,
     io::Write,

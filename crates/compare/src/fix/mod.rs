@@ -72,8 +72,7 @@ pub async fn run(
     let sources = deployments.iter().flat_map(|deployment| deployment.sources(&load_options));
     let original = FileTree::read(&current_folder, sources.chain(extra_files))?;
 
-    let copies_folder =
-        scratch.canonicalize().context("the temporary folder cannot be read")?;
+    let copies_folder = scratch.canonicalize().context("the temporary folder cannot be read")?;
     let config_path = config_path(request).map(|file| current_folder.join(file));
 
     // Each deployment is tested by its path, with disruptions such as a deleted pod. A system is

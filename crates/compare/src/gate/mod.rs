@@ -135,8 +135,7 @@ pub fn compare(
         return Ok(());
     }
 
-    let scratch_folder =
-        scratch.canonicalize().context("the temporary folder cannot be read")?;
+    let scratch_folder = scratch.canonicalize().context("the temporary folder cannot be read")?;
     let mut versions =
         write_versions(&request, &repository, &commits, &scratch_folder, &report.folder)
             .map_err(anyhow::Error::from)?;

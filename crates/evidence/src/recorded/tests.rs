@@ -24,8 +24,7 @@ async fn calls_are_written_once_and_secrets_of_applied_objects_never() {
     target.exec(&container, &["redis-cli", "-a", "hunter22"], b"").await.expect("ran");
     target.kill(&container, Kill::Kill).await.expect_err("the fake kills nothing");
     crate::diagnose(&target, &evidence).await;
-    let folder =
-        evidence.close(json!({})).await.expect("written");
+    let folder = evidence.close(json!({})).await.expect("written");
     let text = std::fs::read_to_string(folder.join("timeline.jsonl")).expect("read");
     let lines: Vec<Value> =
         text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();

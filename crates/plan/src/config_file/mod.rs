@@ -22,6 +22,7 @@ use crate::built_in::{BuiltIn, BuiltIns};
 use bytesize::ByteSize;
 pub use exemptions::Exemption;
 use redis_conformance_base::{
+    image::mirror::{Mirror, MirrorError},
     root::{BaseFolder, Under as _},
     text,
 };
@@ -32,7 +33,6 @@ use redis_conformance_manifest::{
     check_no_break_spaces,
     roles::Redis,
 };
-use redis_conformance_base::image::mirror::{Mirror, MirrorError};
 pub use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -106,7 +106,7 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
         let text = generated.entry(holder).or_default().entry(entry).or_default();
         match part {
             PemPart::Certificate => text.push_str(&x509::issue_chain(&host_names(&roles))),
-            PemPart::Key => text.push_str(x509::private_key()),
+            PemPart::Key => text.push_str(&x509::private_key()),
         }
     }
     generated
