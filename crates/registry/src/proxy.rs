@@ -1,5 +1,6 @@
 //! Chooses the proxy for a URL by the rules of Go's `net/http`, as Docker does.
 
+use ipnet::IpNet;
 use std::net::IpAddr;
 use ureq::http::Uri;
 
@@ -32,8 +33,8 @@ fn read_variable(environment: &impl Fn(&str) -> Option<String>, name: &str) -> O
 /// Whether an entry of `NO_PROXY` matches a host and port. An entry is `*`, a network in CIDR
 /// notation, or an address or domain with an optional port.
 fn exempts(entry: &str, host: &str, port: u16) -> bool {
-    if let Some((network, prefix_length)) = entry.split_once('/') {
-        return is_in_network(host, network, prefix_length);
+    if let Ok(network) = entry.parse::<IpNet>() {
+        return host.parse::<IpAddr>().is_ok_and(|address| network.contains(&address));
     }
     if entry == "*" || entry == host {
         return true;
@@ -42,19 +43,6 @@ fn exempts(entry: &str, host: &str, port: u16) -> bool {
     let without_port = entry.strip_suffix(&format!(":{port}")).unwrap_or(entry);
     let name = without_port.trim_matches(['[', ']']);
     name == host || is_subdomain(host, name)
-}
-
-fn is_in_network(host: &str, network: &str, prefix_length: &str) -> bool {
-    let common_bits = match (network.parse::<IpAddr>(), host.parse::<IpAddr>()) {
-        (Ok(IpAddr::V4(network)), Ok(IpAddr::V4(host))) => {
-            (network.to_bits() ^ host.to_bits()).leading_zeros()
-        }
-        (Ok(IpAddr::V6(network)), Ok(IpAddr::V6(host))) => {
-            (network.to_bits() ^ host.to_bits()).leading_zeros()
-        }
-        _ => return false,
-    };
-    prefix_length.parse::<u32>().is_ok_and(|length| common_bits >= length)
 }
 
 /// Whether `host` is a name below `domain`, which may begin with `.` or `*.`.
@@ -93,6 +81,9 @@ mod tests {
     #[case("https://corp.example/v2/", "corp.example:5000", false)]
     #[case("https://corp.example/v2/", "*", true)]
     #[case("https://corp.example/v2/", "", false)]
+    #[case("https://[fd00::1]/v2/", "10.0.0.0/8, FD00::/8", true)]
+    #[case("https://[fd00::1]/v2/", "0.0.0.0/0", false)]
+    #[case("https://10.0.0.1/v2/", "10.0.0.1/33", false)]
     #[case("http://corp.example/v2/", "", true)]
     fn no_proxy_exempts_a_domain_with_its_subdomains(
         #[case] url: &str,

@@ -2,11 +2,12 @@
 //! the cluster that this tool imitates on this machine.
 
 use super::{
-    super::runtime::{Allowed, Block, Direction, Isolation, Network, Peers, Ports},
+    super::runtime::{Allowed, Direction, Isolation, Network, Peers, Ports},
     json::{labels, list, text},
     pods,
     store::ClusterStore,
 };
+use ipnet::Ipv4Net;
 use redis_conformance_manifest::network_policy::{DNS_POD, PolicyPod, port_ranges, protocol};
 use serde_json::Value;
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
@@ -139,8 +140,8 @@ fn resolve_peer(
 ) -> Option<Peers> {
     if let Some(cidr) = peer["ipBlock"]["cidr"].as_str() {
         let exceptions =
-            list(peer, "/ipBlock/except").iter().filter_map(|block| Block::parse(block.as_str()?));
-        return Some(Peers::Block(Block::parse(cidr)?, exceptions.collect()));
+            list(peer, "/ipBlock/except").iter().filter_map(|block| ipv4_block(block.as_str()?));
+        return Some(Peers::Block(ipv4_block(cidr)?, exceptions.collect()));
     }
 
     let addresses: BTreeSet<Ipv4Addr> = addressed_pods
@@ -149,6 +150,11 @@ fn resolve_peer(
         .map(|other| other.address)
         .collect();
     if addresses.is_empty() { None } else { Some(Peers::Pods(addresses)) }
+}
+
+/// Parses a CIDR and clears its host bits. Returns `None` for IPv6, which no pod here has.
+fn ipv4_block(cidr: &str) -> Option<Ipv4Net> {
+    Some(cidr.parse::<Ipv4Net>().ok()?.trunc())
 }
 
 /// Allows `peers` at one entry of `ports`. A named port is looked up in the `destination` pod.

@@ -34,7 +34,7 @@ mod virtual_env;
 pub use exec::ExecError;
 pub use facts::{Facts, facts};
 pub use network::Network;
-pub use policies::{Allowed, Block, Direction, Isolation, Peers, Ports};
+pub use policies::{Allowed, Direction, Isolation, Peers, Ports};
 pub use processes::{FreezeError, ProcessInfo};
 pub use running::Running;
 pub use sandbox::Sandbox;

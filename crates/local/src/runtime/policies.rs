@@ -3,13 +3,10 @@
 //! The rules have their own table, so they change independently of the rules for Services and for
 //! simulated network faults.
 
+use ipnet::Ipv4Net;
 pub use redis_conformance_manifest::network_policy::Direction;
 use redis_conformance_target::links::delete_table_script;
-use std::{
-    collections::BTreeSet,
-    fmt::{self, Write as _},
-    net::Ipv4Addr,
-};
+use std::{collections::BTreeSet, fmt::Write as _, net::Ipv4Addr};
 
 /// A pod that policies isolate in one direction, and the connections that they still allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +36,7 @@ pub enum Peers {
     /// Pods, by their addresses.
     Pods(BTreeSet<Ipv4Addr>),
     /// An `ipBlock`: its `cidr` and its `except` ranges.
-    Block(Block, Vec<Block>),
+    Block(Ipv4Net, Vec<Ipv4Net>),
 }
 
 impl Peers {
@@ -50,46 +47,9 @@ impl Peers {
             Self::All => true,
             Self::Pods(addresses) => addresses.contains(&address),
             Self::Block(block, except) => {
-                block.contains(address) && !except.iter().any(|block| block.contains(address))
+                block.contains(&address) && !except.iter().any(|block| block.contains(&address))
             }
         }
-    }
-}
-
-/// An IPv4 range: its first address and its prefix length, as in CIDR notation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Block(Ipv4Addr, u8);
-
-impl Block {
-    /// Parses a range such as `10.0.0.0/8`. Returns `None` if `text` is not an IPv4 range.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = text.split_once('/')?;
-        let prefix: u8 = prefix.parse().ok()?;
-        if prefix > 32 {
-            return None;
-        }
-        Some(Self::containing(address.parse().ok()?, prefix))
-    }
-
-    /// Returns the range with this prefix length that contains `address`.
-    fn containing(address: Ipv4Addr, prefix: u8) -> Self {
-        // The prefix length 0 would shift by all 32 bits, which overflows. Its mask is 0.
-        let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
-        let first_address = Ipv4Addr::from(u32::from(address) & mask);
-        Self(first_address, prefix)
-    }
-
-    fn contains(self, address: Ipv4Addr) -> bool {
-        let Self(_, prefix) = self;
-        Self::containing(address, prefix) == self
-    }
-}
-
-impl fmt::Display for Block {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(first_address, prefix) = self;
-        write!(f, "{first_address}/{prefix}")
     }
 }
 
@@ -207,14 +167,14 @@ fn ports_condition(ports: Option<Ports>) -> String {
 pub(super) fn example() -> Vec<Isolation> {
     let pod = Ipv4Addr::new(10, 244, 0, 2);
     let other_pod = Ipv4Addr::new(10, 244, 0, 3);
-    let private_range = Block(Ipv4Addr::new(10, 0, 0, 0), 8);
+    let private_range = Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 8);
     let dns = Ports { protocol: "udp", range: (53, 53) };
     let redis = Ports { protocol: "tcp", range: (6379, 6380) };
 
     let allowed = BTreeSet::from([
         Allowed { peers: Peers::All, ports: Some(dns) },
         Allowed { peers: Peers::Pods([other_pod].into()), ports: Some(redis) },
-        Allowed { peers: Peers::Block(private_range, vec![Block(other_pod, 32)]), ports: None },
+        Allowed { peers: Peers::Block(private_range, vec![other_pod.into()]), ports: None },
     ]);
     vec![
         Isolation { pod, direction: Direction::Ingress, allowed: allowed.clone() },
@@ -225,7 +185,6 @@ pub(super) fn example() -> Vec<Isolation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rstest::rstest;
 
     const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 1);
 
@@ -247,19 +206,5 @@ mod tests {
             assert!(rules.lines().any(|written| written.trim() == line), "{line}: {rules}");
         }
         assert_eq!(rules.matches("  drop\n }").count(), 2, "{rules}");
-    }
-
-    #[rstest]
-    #[case("10.1.2.3/8", Some("10.0.0.0/8"))]
-    #[case("0.0.0.0/0", Some("0.0.0.0/0"))]
-    #[case("10.1.2.3/32", Some("10.1.2.3/32"))]
-    #[case("10.1.2.3/33", None)]
-    #[case("10.1.2.3", None)]
-    #[case("fd00::/8", None)]
-    fn a_block_is_its_first_address_and_how_many_bits_count(
-        #[case] text: &str,
-        #[case] block: Option<&str>,
-    ) {
-        assert_eq!(Block::parse(text).map(|block| block.to_string()).as_deref(), block);
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! A peer is an entry under `from` in a NetworkPolicy: a selector for pods, or an IP block.
 
+use ipnet::IpNet;
 use redis_conformance_manifest::{json, network_policy::NAMESPACE_NAME, selector};
 use serde_json::{Map, Value, json};
-use std::{net::IpAddr, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
 /// How many combinations of labels [`AdmittedSources::covers_pods`] tries. Then it gives up, and
 /// assumes that some pod is not admitted.
@@ -196,14 +197,10 @@ fn has_address(block: &Value, address: u128) -> bool {
 
 /// Parses a CIDR such as `10.0.0.0/8`. Returns `None` if it is invalid.
 fn address_range(cidr: &Value) -> Option<RangeInclusive<u128>> {
-    let (address, prefix_length) = cidr.as_str()?.split_once('/')?;
-    let bits = match address.parse().ok()? {
-        // In the highest bits, so that a prefix length means the same for both families.
-        IpAddr::V4(address) => u128::from(address.to_bits()) << (u128::BITS - u32::BITS),
-        IpAddr::V6(address) => address.to_bits(),
-    };
-    let host_mask = u128::MAX.checked_shr(prefix_length.parse().ok()?).unwrap_or(0);
-    Some((bits & !host_mask)..=(bits | host_mask))
+    Some(match cidr.as_str()?.parse().ok()? {
+        IpNet::V4(net) => net.network().to_bits().into()..=net.broadcast().to_bits().into(),
+        IpNet::V6(net) => net.network().to_bits()..=net.broadcast().to_bits(),
+    })
 }
 
 #[cfg(test)]
@@ -211,6 +208,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use redis_conformance_manifest::embedded;
+    use std::net::IpAddr;
 
     const WEB: &str = "{podSelector: {matchLabels: {app: web}}}";
     const BOTH: &str =

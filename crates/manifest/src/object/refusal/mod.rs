@@ -463,6 +463,13 @@ spec:
         "{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.0.0.0/8]}}]}",
         Some("must be a strict subset of `cidr`")
     )]
+    #[case::host_bits("{from: [{ipBlock: {cidr: 10.1.2.3/8, except: [10.9.9.9/16]}}]}", None)]
+    #[case::leading_zero("{from: [{ipBlock: {cidr: 10.01.0.0/16}}]}", Some("a valid CIDR value"))]
+    #[case::signed_prefix("{from: [{ipBlock: {cidr: 10.0.0.0/+8}}]}", Some("a valid CIDR value"))]
+    #[case::another_family(
+        "{from: [{ipBlock: {cidr: '::/0', except: [10.0.0.0/8]}}]}",
+        Some("must be a strict subset of `cidr`")
+    )]
     #[case::backwards(
         "{ports: [{port: 2, endPort: 1}]}",
         Some("ports[0].endPort: Invalid value: 1: must be greater than or equal to `port`")

@@ -3,8 +3,8 @@
 //! Each failed check adds a refusal to `report`.
 
 use super::words::RefusalCollector;
+use ipnet::IpNet;
 use serde_json::Value;
-use std::net::IpAddr;
 
 const MALFORMED_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
@@ -99,15 +99,15 @@ fn check_end_port(report: &mut RefusalCollector<'_>, port_at: &str, port: &Value
 fn check_ip_block(report: &mut RefusalCollector<'_>, at: &str) {
     let cidr_at = format!("{at}/cidr");
     let Some(text) = report.needed(&cidr_at, "") else { return };
-    let Some(block) = CidrBlock::parse(text) else {
+    let Ok(block) = text.parse::<IpNet>() else {
         report.invalid(&cidr_at, MALFORMED_CIDR);
         return;
     };
 
     for (exception_at, exception) in report.object.items_at(&format!("{at}/except")) {
-        match exception.as_str().and_then(CidrBlock::parse) {
+        match exception.as_str().and_then(|text| text.parse().ok()) {
             None => report.invalid(&exception_at, MALFORMED_CIDR),
-            Some(exception) if !exception.is_strict_subset_of(&block) => {
+            Some(exception) if !is_strict_subset(exception, block) => {
                 report.invalid(&exception_at, "must be a strict subset of `cidr`");
             }
             Some(_) => {}
@@ -115,35 +115,6 @@ fn check_ip_block(report: &mut RefusalCollector<'_>, at: &str) {
     }
 }
 
-/// A range of addresses, such as `10.9.8.0/24`.
-struct CidrBlock {
-    address: IpAddr,
-    prefix_length: u32,
-}
-
-impl CidrBlock {
-    fn parse(text: &str) -> Option<Self> {
-        let (address, prefix_length) = text.split_once('/')?;
-        let address: IpAddr = address.parse().ok()?;
-        let prefix_length: u32 = prefix_length.parse().ok()?;
-        let max_length = if address.is_ipv4() { 32 } else { 128 };
-        (prefix_length <= max_length).then_some(Self { address, prefix_length })
-    }
-
-    fn is_strict_subset_of(&self, outer: &Self) -> bool {
-        let is_same_family = self.address.is_ipv4() == outer.address.is_ipv4();
-        let is_narrower = self.prefix_length > outer.prefix_length;
-        let shares_prefix =
-            self.leading_bits(outer.prefix_length) == outer.leading_bits(outer.prefix_length);
-        is_same_family && is_narrower && shares_prefix
-    }
-
-    /// Returns the first `count` bits of the address.
-    fn leading_bits(&self, count: u32) -> u128 {
-        let left_aligned = match self.address {
-            IpAddr::V4(address) => u128::from(u32::from(address)) << (u128::BITS - u32::BITS),
-            IpAddr::V6(address) => u128::from(address),
-        };
-        left_aligned.checked_shr(u128::BITS - count).unwrap_or(0)
-    }
+fn is_strict_subset(inner: IpNet, outer: IpNet) -> bool {
+    outer.contains(&inner) && inner.prefix_len() > outer.prefix_len()
 }
