@@ -27,6 +27,7 @@ pub mod host;
 pub mod image;
 pub mod open_files;
 pub mod output;
+pub mod percent;
 pub mod process;
 pub mod products;
 pub mod redact;

@@ -15,6 +15,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use docker_credential::{
     CredentialRetrievalError, DockerCredential, get_credential, get_podman_credential,
 };
+use redis_conformance_base::percent;
 use serde::Deserialize;
 use ureq::{Body, http::Response};
 
@@ -229,20 +230,8 @@ fn read_token(
 /// Encodes names and values for the query of a URL, or for a form.
 fn encode_query(pairs: &[(&str, &str)]) -> String {
     let encoded: Vec<String> =
-        pairs.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
+        pairs.iter().map(|(name, value)| format!("{name}={}", percent::encode(value))).collect();
     encoded.join("&")
-}
-
-fn percent_encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
 }
 
 /// Returns the user's credential for a registry: Docker's, or else Podman's.

@@ -12,7 +12,8 @@ use super::{
     style::strip_control_chars,
     terminal::nearby,
 };
-use redis_conformance_base::build;
+use percent_encoding::{AsciiSet, utf8_percent_encode};
+use redis_conformance_base::{build, percent};
 use redis_conformance_manifest::{Place, normalize_path};
 use redis_conformance_verdicts::{
     Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
@@ -457,15 +458,8 @@ fn fingerprint(annotation: &CiAnnotation) -> String {
 
 /// Returns a path as a percent-encoded URI.
 fn uri(path: &Path) -> String {
-    nearby(path).bytes().map(percent_encode).collect()
-}
-
-fn percent_encode(byte: u8) -> String {
-    if byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_' | b'.' | b'~') {
-        char::from(byte).to_string()
-    } else {
-        format!("%{byte:02X}")
-    }
+    const ESCAPED_IN_PATH: &AsciiSet = &percent::ESCAPED.remove(b'/');
+    utf8_percent_encode(&nearby(path), ESCAPED_IN_PATH).to_string()
 }
 
 #[cfg(test)]

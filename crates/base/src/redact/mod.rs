@@ -18,10 +18,12 @@ mod syntax;
 mod value;
 mod webhooks;
 
+use crate::percent;
 use base64::{Engine as _, engine::general_purpose as alphabets};
 use forms::SecretForms;
 use ordinary::OrdinaryWords;
 use passwords::PasswordSearch;
+use percent_encoding::percent_decode_str;
 use private::PrivateValues;
 pub use private::{PrivateValue, is_common_value, is_option};
 use regex::bytes::{Regex, RegexBuilder};
@@ -268,7 +270,7 @@ impl KnownSecrets {
             // as `$`, and `%40` in a URL means `@`.
             secrets.extend([
                 password.value.replace("$$", "$").into(),
-                percent_decoded(&password.value),
+                percent_decode_str(&password.value).collect(),
                 password.value.into(),
             ]);
             self.ordinary.learn_password_key(password.name);
@@ -362,24 +364,6 @@ fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     vec![text.as_bytes().to_vec()]
 }
 
-/// Decodes each `%XX` of a text. Any other `%` stays as it is.
-pub fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        if let Some((digits, rest)) = part.split_at_checked(2)
-            && let Ok(byte) = u8::from_str_radix(digits, 16)
-        {
-            bytes.push(byte);
-            bytes.extend(rest.bytes());
-        } else {
-            bytes.push(b'%');
-            bytes.extend(part.bytes());
-        }
-    }
-    bytes
-}
-
 /// Compiles a constant regular expression.
 fn constant_regex(text: &str) -> regex::Regex {
     #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
@@ -465,10 +449,9 @@ fn literal_pattern(bytes: &[u8]) -> String {
 fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
     let mut forms = base64_encodings(secret);
 
-    for is_uppercase in [true, false] {
-        let percent = percent_encode(secret, is_uppercase);
-        forms.push(percent.replace("%20", "+").into_bytes());
-        forms.push(percent.into_bytes());
+    for encoded in [percent::encode(secret).to_string(), percent_encode_lowercase(secret)] {
+        forms.push(encoded.replace("%20", "+").into_bytes());
+        forms.push(encoded.into_bytes());
     }
 
     // As Redis quotes a line of its configuration.
@@ -510,18 +493,11 @@ fn base64_encodings(secret: &[u8]) -> Vec<Vec<u8>> {
     forms
 }
 
-fn percent_encode(secret: &[u8], is_uppercase: bool) -> String {
-    let mut text = String::new();
-    for &byte in secret {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            text.push(char::from(byte));
-        } else if is_uppercase {
-            let _ = write!(text, "%{byte:02X}");
-        } else {
-            let _ = write!(text, "%{byte:02x}");
-        }
-    }
-    text
+/// Percent-encodes with lower-case hexadecimal digits.
+fn percent_encode_lowercase(secret: &[u8]) -> String {
+    percent::encode(secret)
+        .map(|part| if part.starts_with('%') { part.to_lowercase() } else { part.to_owned() })
+        .collect()
 }
 
 #[cfg(test)]

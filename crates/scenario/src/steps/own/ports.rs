@@ -15,7 +15,10 @@ use crate::steps::{
         services::{container_ports_behind, services},
     },
 };
-use redis_conformance_base::wait::{pause, watched};
+use redis_conformance_base::{
+    percent,
+    wait::{pause, watched},
+};
 use redis_conformance_manifest::{ManifestSet, Object, Workload};
 use redis_conformance_observation::view::RedisTopology;
 use redis_conformance_report::evidence::Evidence;
@@ -109,25 +112,13 @@ impl MasterPort {
     pub(super) fn url(&self) -> String {
         // The user is always named. Given `redis://:PASSWORD@…`, `redis-cli` would log in with an
         // empty user name.
-        let user = percent_encoded(self.login.username.as_deref().unwrap_or("default"));
+        let user = percent::encode(self.login.username.as_deref().unwrap_or("default"));
         let credentials = match &self.login.password {
-            Some(password) => format!("{user}:{}@", percent_encoded(password.expose())),
+            Some(password) => format!("{user}:{}@", percent::encode(password.expose())),
             None => String::new(),
         };
         format!("redis://{credentials}{}/{}", self.address, self.login.db)
     }
-}
-
-fn percent_encoded(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
 }
 
 /// Opens a loopback port for the Service of this name, or finds the open one, and returns its
@@ -200,7 +191,7 @@ pub(super) async fn open_master_port(world: &mut World) -> StepResult<MasterPort
     // Reports must hide the password, also in the form that it has in a URL.
     if let Some(password) = &master.endpoint.password {
         world.evidence().secret(password.expose());
-        world.evidence().secret(&percent_encoded(password.expose()));
+        world.evidence().secret(&percent::encode(password.expose()).to_string());
     }
 
     let namespace = master.container.namespace;

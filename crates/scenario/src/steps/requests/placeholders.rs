@@ -8,8 +8,9 @@ use crate::steps::{
     words::{CheckComparison, StepCheck},
 };
 use cucumber::gherkin;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use redis_conformance_plan::spec::Property;
-use std::{collections::BTreeMap, fmt::Write as _, iter};
+use std::{collections::BTreeMap, iter};
 
 /// The values that the scenario has kept so far, by name.
 #[derive(Default)]
@@ -186,15 +187,8 @@ impl Position {
 /// Encodes only the bytes that no URL can contain, so that the value may be a whole path with its
 /// query.
 fn percent_encoded(value: &str) -> String {
-    let mut encoded = String::new();
-    for byte in value.bytes() {
-        if byte.is_ascii_graphic() && !b"\"'\\".contains(&byte) {
-            encoded.push(byte.into());
-        } else {
-            let _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\'').add(b'\\');
+    utf8_percent_encode(value, ESCAPED).to_string()
 }
 
 #[cfg(test)]

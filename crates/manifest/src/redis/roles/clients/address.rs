@@ -4,7 +4,8 @@
 //! template fills in later, such as `${HOST}`.
 
 use super::settings::is_placeholder;
-use redis_conformance_base::{products, redact::percent_decoded};
+use percent_encoding::percent_decode_str;
+use redis_conformance_base::products;
 
 /// The parts of an address, as a client is given it.
 #[derive(Clone, Default, PartialEq)]
@@ -217,7 +218,7 @@ fn non_empty(text: &str) -> Option<&str> {
 }
 
 fn decode(percent_encoded: &str) -> String {
-    String::from_utf8_lossy(&percent_decoded(percent_encoded)).into_owned()
+    percent_decode_str(percent_encoded).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]
