@@ -9,13 +9,12 @@ use ipnet::IpNet;
 use redis_conformance_images::GREETER_PORT;
 use redis_conformance_manifest::{
     Object, Place, json,
-    network_policy::{DNS_POD, Direction, port_ranges, protocol},
+    network_policy::{DNS_POD, DNS_PORT, Direction, port_ranges, protocol},
     pointer,
 };
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 
-pub(crate) const DNS_PORT: u16 = 53;
 /// The annotation that keeps a policy's egress rules as they were written.
 const WRITTEN_RULES: &str = "/metadata/annotations/redis-conformance.io~1egress";
 /// The value of [`OWN_LABEL`] on the policies of [`Egress::own_policies`].

@@ -3,7 +3,7 @@
 
 use super::traces::{self, Destination};
 use crate::{
-    fence::{Network, REMEDY, egress::DNS_PORT, hold},
+    fence::{Network, REMEDY, hold},
     scenario::ClusterScenario,
 };
 use futures::future::try_join_all;
@@ -12,7 +12,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic},
     wait::{at_most, pause},
 };
-use redis_conformance_manifest::json;
+use redis_conformance_manifest::{json, network_policy::DNS_PORT};
 use redis_conformance_target::{ContainerRef, ForeignServer, TargetError, status::ContainerStatus};
 use serde_json::Value;
 use std::{

@@ -13,7 +13,7 @@ use super::{
     namespace::{Namespaces, set_sysctls},
     policies, resolver, services,
 };
-use redis_conformance_manifest::compose::HOST_GATEWAY;
+use redis_conformance_manifest::{compose::HOST_GATEWAY, network_policy::DNS_PORT};
 use redis_conformance_target::{TargetError, links, links::LossByAddressPair};
 use std::{
     collections::BTreeSet,
@@ -29,7 +29,6 @@ use tokio::{
     task::JoinSet,
 };
 
-const DNS_PORT: u16 = 53;
 /// How many removed pods are collected before their namespaces are closed. Each holds three
 /// descriptors.
 const MAX_REMOVED_PODS: usize = 32;

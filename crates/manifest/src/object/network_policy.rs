@@ -27,7 +27,7 @@ use crate::{Object, ObjectIndex, Place, Workload};
 use serde_json::{Map, Value, json};
 use std::{ops::RangeInclusive, sync::LazyLock};
 
-const DNS_PORT: u16 = 53;
+pub const DNS_PORT: u16 = 53;
 
 /// The cluster's DNS pod, with the labels and ports that it has on kind, k3s and elsewhere.
 pub static DNS_POD: LazyLock<Value> = LazyLock::new(|| {
