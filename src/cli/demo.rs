@@ -19,12 +19,15 @@ use redis_conformance_base::{
 use redis_conformance_images::{WITHOUT_REGISTRY_VARIABLE, is_without_registries};
 use redis_conformance_plan::config_file::Systems;
 use redis_conformance_report::{
-    Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, RunReport, Style, Tour, capitalize,
-    nearby, shell_words, show,
+    Extras, FORMATS, HTML, Narrator, Recording, RunReport, Style, Tour, capitalize, nearby,
+    shell_words, show,
 };
 use redis_conformance_scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements};
 use redis_conformance_systems::BUILT_INS;
-use redis_conformance_verdicts::{Exit, ScenarioResult};
+use redis_conformance_verdicts::{
+    Exit, ScenarioResult,
+    progress::{Event, Purpose},
+};
 use std::{
     collections::BTreeSet,
     env,

@@ -16,9 +16,9 @@ use redis_conformance_base::{time::written, trust::Trust};
 use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_registry::{Pull, Removal, Store};
-use redis_conformance_report::{Event, size};
+use redis_conformance_report::size;
 use redis_conformance_scenario::selection::Selection;
-use redis_conformance_verdicts::Exit;
+use redis_conformance_verdicts::{Exit, progress::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,

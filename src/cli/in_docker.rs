@@ -13,19 +13,20 @@ use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_docker as docker;
 use redis_conformance_docker::{ContainerCommand, NodeImage};
+use redis_conformance_evidence::paths_of_user;
 use redis_conformance_images::{Programs, is_without_registries, supply::ImageDelivery};
 use redis_conformance_manifest as manifest;
 use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_plan::{config_file, config_file::Config};
 use redis_conformance_registry::Pull;
-use redis_conformance_report::{ColorWhen, Event, Style, evidence::paths_of_user};
+use redis_conformance_report::{ColorWhen, Style};
 use redis_conformance_scenario::{
     named_files::named_files,
     protocol::RunRequest,
     selection::{Selection, home},
     steps::own::rust_steps,
 };
-use redis_conformance_verdicts::Exit;
+use redis_conformance_verdicts::{Exit, progress::Event};
 use std::{
     env, fs, io,
     path::{Path, PathBuf},

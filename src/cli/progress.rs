@@ -2,8 +2,9 @@
 
 use anyhow::Context as _;
 use redis_conformance_base::output::Stream;
-use redis_conformance_report::{ColorWhen, Event, Progress, Screen, Style, show};
+use redis_conformance_report::{ColorWhen, Progress, Screen, Style, show};
 use redis_conformance_scenario::protocol::RunMessage;
+use redis_conformance_verdicts::progress::Event;
 use std::{
     io,
     sync::LazyLock,

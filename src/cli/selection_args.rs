@@ -4,14 +4,12 @@
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use clap::Args;
 use redis_conformance_base::{root::BaseFolder, trust::Trust};
+use redis_conformance_evidence::{Clock, EvidenceContents, Store, replacement_for, reserve_run};
 use redis_conformance_images::cache;
 use redis_conformance_manifest::{STANDARD_INPUT, inventory::OnBuildError};
 use redis_conformance_plan::{
     built_in::{BuiltIn, GenericMutants},
     config_file::Config,
-};
-use redis_conformance_report::evidence::{
-    Clock, EvidenceContents, Store, replacement_for, reserve_run,
 };
 use redis_conformance_scenario::{
     case::OldManifests,

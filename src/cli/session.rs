@@ -12,13 +12,10 @@ use super::{
 };
 use anyhow::Context as _;
 use redis_conformance_base::{root::BaseFolder, time::rfc3339};
+use redis_conformance_evidence::{Clock, EvidenceContents};
 use redis_conformance_manifest::{LoadOptions, Remark, RemarkKind};
 use redis_conformance_plan::config_file::Config;
-use redis_conformance_report::{
-    Event, Purpose, RunReport, SystemOrigin,
-    evidence::{Clock, EvidenceContents},
-    skipped_overlays_remark,
-};
+use redis_conformance_report::{RunReport, SystemOrigin, skipped_overlays_remark};
 use redis_conformance_scenario::{
     case::{Case, NodeDemand, Provider, Rendered, operators},
     protocol::RunResults,
@@ -29,7 +26,10 @@ use redis_conformance_scenario::{
     selection::Subjects,
     steps::own::rust_steps,
 };
-use redis_conformance_verdicts::{ScenarioResult, SurvivalLimits, Verdict};
+use redis_conformance_verdicts::{
+    ScenarioResult, SurvivalLimits, Verdict,
+    progress::{Event, Purpose},
+};
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},

@@ -2,11 +2,8 @@
 //! verdict has been printed by then, so a failure to save is only a warning.
 
 use super::{output::print_error, selection_args::SelectionArgs};
-use redis_conformance_report::{
-    WholeReport,
-    evidence::{Clock, EvidenceContents, EvidenceError},
-    nearby,
-};
+use redis_conformance_evidence::{Clock, EvidenceContents, EvidenceError};
+use redis_conformance_report::{WholeReport, nearby};
 use std::{fs, path::Path};
 
 /// Saves the report in the evidence folder of its run.

@@ -2,7 +2,7 @@
 //! machine's copy of the exporter.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::ImageRef;
 use redis_conformance_target::Unsupported;
 use std::{collections::BTreeMap, path::PathBuf};
 

@@ -1,7 +1,7 @@
 //! Builds a stand-in for the official HAProxy image. It is made from this machine's `haproxy`.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::ImageRef;
 use redis_conformance_target::Unsupported;
 use std::{collections::BTreeMap, path::PathBuf};
 

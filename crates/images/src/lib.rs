@@ -34,11 +34,15 @@ pub use multicall::{
 };
 pub use node::{NODE_IMAGE, NODE_PROGRAMS};
 use redis::RedisServer;
-use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    capability::Capability,
+    image::ImageRef,
+};
+use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_plan::{built_in::BuiltIns, example_server::ExampleServer};
 use redis_conformance_registry::{Docker, Pull, Registries};
-use redis_conformance_target::{Capability, Unsupported};
+use redis_conformance_target::Unsupported;
 use registry::{ImagePuller, PullResult};
 pub use registry::{Listener, Unpacked, cache, client_settings, pull_policy, remove_leftovers};
 use std::{

@@ -9,7 +9,7 @@ use super::{
     Image, REAL_SENTINEL, REAL_SERVER, REDIS_UID, base_image, entrypoint, grep,
     redis::{RedisServer, is_before, major},
 };
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::ImageRef;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

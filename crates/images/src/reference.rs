@@ -1,8 +1,11 @@
 //! Interprets image references: recognizes the official images, matches the patterns of the config
 //! file's `images`, and validates the names of the images that we build.
 
-use redis_conformance_base::glob::Glob;
-use redis_conformance_manifest::{ImageFamily, ImageRef, compose::BuiltImage};
+use redis_conformance_base::{
+    glob::Glob,
+    image::{ImageFamily, ImageRef},
+};
+use redis_conformance_manifest::compose::BuiltImage;
 
 const MAX_TAG_LENGTH: usize = 128;
 

@@ -4,12 +4,16 @@
 //! parent module decides whether a stand-in runs.
 
 use super::{Image, PATH, base_image, built};
-use redis_conformance_manifest::{ImageRef, compose::BuiltImage, json::text};
+use redis_conformance_base::image::{
+    ImageRef,
+    pull::{Progress, Stage},
+};
+use redis_conformance_manifest::{compose::BuiltImage, json::text};
 use redis_conformance_plan::config_file::RegistryConfig;
 use redis_conformance_registry as image_store;
 use redis_conformance_registry::{
-    Account, AccountError, Config, Docker, DockerLookup, ImageError, Progress, Pull, Registries,
-    Stage, Store, account,
+    Account, AccountError, Config, Docker, DockerLookup, ImageError, Pull, Registries, Store,
+    account,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -2,8 +2,11 @@
 //! need, and turns off a setting that this machine's build lacks.
 
 use super::Programs;
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
-use redis_conformance_manifest::{ImageRef, json::every_text};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictTopic},
+    image::ImageRef,
+};
+use redis_conformance_manifest::json::every_text;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::LazyLock};
 

@@ -7,8 +7,9 @@
 //! affected tools and hides them, which lets the machine's full versions run.
 
 use super::{Image, archive, base_image, reference::repository};
+use redis_conformance_base::image::ImageRef;
 use redis_conformance_manifest::{
-    Container, ImageRef, ObjectIndex,
+    Container, ObjectIndex,
     roles::{Script, ScriptCommand},
 };
 use redis_conformance_shell::possible_commands;

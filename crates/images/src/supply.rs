@@ -8,11 +8,14 @@ use super::{
     registry::{Listener, PullFailure, pull_failure},
 };
 use anyhow::{Context as _, anyhow, ensure};
-use redis_conformance_base::host::find_program;
-use redis_conformance_manifest::ImageRef;
-use redis_conformance_registry::{
-    DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store,
+use redis_conformance_base::{
+    host::find_program,
+    image::{
+        ImageRef,
+        pull::{Progress, Stage},
+    },
 };
+use redis_conformance_registry::{DownloadedImage, ImageError, Pull, Registries, Store};
 use std::{process::Stdio, sync::Arc, thread};
 use tokio::{process::Command, sync::oneshot};
 

@@ -4,7 +4,7 @@
 //! that start scripts and probes use.
 
 use super::{Image, netcat, shell};
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::ImageRef;
 use std::{
     env, io,
     path::{Path, PathBuf},

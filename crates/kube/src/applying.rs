@@ -24,13 +24,13 @@ use kube::api::{Patch, PatchParams};
 use redis_conformance_base::{
     assumption,
     assumption::Assumption,
+    capability::Capability,
     wait::{Look, Until},
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{Container, Object, Place, Workload, json};
 use redis_conformance_target::{
-    Applied, Capability, Fixture, InactiveReason, Target as _, TargetError, Unsupported,
-    WithoutProgram,
+    Applied, Fixture, InactiveReason, Target as _, TargetError, Unsupported, WithoutProgram,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -12,9 +12,12 @@ use super::{
     repair::repair,
     scenario::{ClusterLock, ClusterScenario, not_owned_error},
 };
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_manifest::{ObjectKey, json};
-use redis_conformance_target::{Capability, DEFAULT_CLASS, Target as _, TargetError, Unsupported};
+use redis_conformance_target::{DEFAULT_CLASS, Target as _, TargetError, Unsupported};
 use serde_json::{Value, json};
 use std::{
     future::ready,

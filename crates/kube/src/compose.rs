@@ -3,6 +3,7 @@
 
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
+    capability::Capability,
     products::mentions_redis,
 };
 use redis_conformance_manifest::{
@@ -11,7 +12,7 @@ use redis_conformance_manifest::{
     json::{list, text},
     roles,
 };
-use redis_conformance_target::{Applied, Capability, Unsupported};
+use redis_conformance_target::{Applied, Unsupported};
 use serde_json::Value;
 
 /// Refuses services that use a fixed address, which would lead outside the run.

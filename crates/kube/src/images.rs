@@ -11,15 +11,15 @@ use super::{
     error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
-use redis_conformance_base::wait::Look;
+use redis_conformance_base::{capability::Capability, image::ImageRef, wait::Look};
 use redis_conformance_images::{
     EXAMPLES_NEED_LINUX, Image, Programs, is_without_registries, shell, tools::replace_applets,
 };
 use redis_conformance_manifest::{
-    ImageRef, ManifestSet, Object, ObjectIndex, Place, compose::BuiltImage, json,
+    ManifestSet, Object, ObjectIndex, Place, compose::BuiltImage, json,
 };
 use redis_conformance_target::{
-    Applied, Capability, TargetError, Unsupported,
+    Applied, TargetError, Unsupported,
     status::{ContainerState, ContainerStatus, container_spec},
 };
 use serde_json::{Value, json};

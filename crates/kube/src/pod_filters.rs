@@ -11,11 +11,14 @@ use super::{
 };
 use futures::future::try_join_all;
 use kube::api::{Patch, PatchParams};
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_images::{DROP_COMMAND, PAUSE};
 use redis_conformance_manifest::{ObjectKey, json};
 use redis_conformance_target::{
-    Capability, ContainerRef, Loss, Target as _, TargetError, Unsupported,
+    ContainerRef, Loss, Target as _, TargetError, Unsupported,
     links::{CutLinks, LossByAddressPair},
 };
 use serde_json::{Value, json};

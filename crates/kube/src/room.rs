@@ -1,10 +1,9 @@
 //! Recognises that an existing cluster has no room for a pod, which says nothing about the manifests.
 
 use super::scenario::ClusterScenario;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{ObjectKey, json};
-use redis_conformance_target::{
-    Capability, Target as _, TargetError, Unsupported, schedulable::require_nodes,
-};
+use redis_conformance_target::{Target as _, TargetError, Unsupported, schedulable::require_nodes};
 use serde_json::Value;
 
 /// Parts of the scheduler's message if the nodes are full, or there are none.

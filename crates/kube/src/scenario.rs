@@ -27,12 +27,15 @@ use kube::{
     Api,
     api::{DeleteParams, EvictParams, Patch, PatchParams},
 };
-use redis_conformance_base::assumption::{Assumption, ProposedVerdict};
+use redis_conformance_base::{
+    assumption::{Assumption, ProposedVerdict},
+    capability::Capability,
+};
 use redis_conformance_manifest::{Object, ObjectKey, Place, is_built_in, json};
 use redis_conformance_target::{
-    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, ForeignServer, Kill,
-    Link, Loss, OwnAddresses, Process, Signalled, Target, TargetError, Unsupported, capacity,
-    links::CutLinks, schedulable, status::ContainerStatus,
+    Applied, Attached, CLIENT_LABEL, ContainerRef, ExecOutput, ForeignServer, Kill, Link, Loss,
+    OwnAddresses, Process, Signalled, Target, TargetError, Unsupported, capacity, links::CutLinks,
+    schedulable, status::ContainerStatus,
 };
 use serde_json::{Value, json};
 use std::{

@@ -9,11 +9,12 @@ use super::{
     scenario::{ClusterScenario, ContainerOnNode},
 };
 use futures::future::join_all;
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
-use redis_conformance_manifest::{Object, ObjectKey, Workload, pointer};
-use redis_conformance_target::{
-    Applied, Capability, ContainerRef, Kill, Signalled, TargetError, Unsupported,
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    capability::Capability,
 };
+use redis_conformance_manifest::{Object, ObjectKey, Workload, pointer};
+use redis_conformance_target::{Applied, ContainerRef, Kill, Signalled, TargetError, Unsupported};
 
 /// For a node: prints `/proc/PID/stat` for each process of the container whose id is `$1`. That id
 /// is part of the name of each process's cgroup.

@@ -1,8 +1,7 @@
 //! The errors of pulling, loading and unpacking an image. Each message says what happened, where,
 //! and what to do. No message contains a password or a token.
 
-use redis_conformance_base::image::mirror::MirrorError;
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::{ImageRef, mirror::MirrorError};
 use std::{
     fmt, io,
     path::{Path, PathBuf},

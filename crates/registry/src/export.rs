@@ -2,9 +2,10 @@
 //! load`. Nothing is unpacked, so this also works on macOS.
 
 use super::{
-    ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest,
-    reference::CheckedImageRef, store::ImageRecord,
+    ImageError, Pull, Registries, Store, lock, manifest::Manifest, reference::CheckedImageRef,
+    store::ImageRecord,
 };
+use redis_conformance_base::image::pull::Progress;
 use std::{io, iter, path::PathBuf};
 
 /// An image whose blobs are in the cache and intact.

@@ -2,8 +2,7 @@
 //! message.
 
 use super::{ImageError, digest::Digest};
-use redis_conformance_base::image::is_registry;
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::{ImageRef, is_registry};
 use std::fmt;
 
 const MAX_REPOSITORY_LENGTH: usize = 255;

@@ -16,7 +16,7 @@ use super::{
     digest::Digest,
     lock,
     manifest::{Manifest, ManifestOrIndex},
-    pull::{Progress, PulledDigests, Stage, pull},
+    pull::{PulledDigests, pull},
     reference::CheckedImageRef,
     registries::Registries,
     tree::{open_beneath, remove_all},
@@ -24,6 +24,7 @@ use super::{
     unpacked::{UnpackError, UnpackedImage},
 };
 use nix::fcntl::OFlag;
+use redis_conformance_base::image::pull::{Progress, Stage};
 use serde::{Deserialize, Serialize};
 use std::{
     env::consts,

@@ -6,7 +6,7 @@
 //! the current step, a chart of the clients' writes, and the image pulls.
 
 use super::{
-    Event, Screen, Style,
+    Screen, Style,
     causes::{cause_text, sign},
     caveats::departures,
     effects,
@@ -14,7 +14,7 @@ use super::{
     style::{Paint, capitalize, seconds, strip_control_chars},
     survival::{detail_lines, progress_line},
 };
-use redis_conformance_verdicts::{History, Outcome, ScenarioResult, Standing};
+use redis_conformance_verdicts::{History, Outcome, ScenarioResult, Standing, progress::Event};
 use std::{
     collections::VecDeque,
     time::{Duration, Instant},
@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     fn a_pull_is_shown_when_it_begins_and_while_it_lasts() {
-        use redis_conformance_registry::{Progress, Stage};
+        use redis_conformance_base::image::pull::{Progress, Stage};
         let (mut narrator, now) = scene();
         let progress = Some(Progress { stage: Stage::Download, done: 1000, total: 9000 });
         assert_eq!(

@@ -9,7 +9,7 @@
 //! disruption, such as a deleted pod, whose results the final report shows in a table.
 
 use super::{
-    Event, Purpose, Style,
+    Style,
     causes::{CauseKey, cause_text, sign, word},
     mistakes::{GOOD, NOT_COUNTED},
     pulls::Pulls,
@@ -18,7 +18,9 @@ use super::{
 };
 use redis_conformance_base::wait::Waiting;
 use redis_conformance_verdicts::{
-    Outcome, ScenarioResult, Standing, progress::START_CHECK, survival,
+    Outcome, ScenarioResult, Standing,
+    progress::{Event, Purpose, START_CHECK},
+    survival,
 };
 use std::{
     collections::BTreeMap,

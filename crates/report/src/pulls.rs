@@ -2,7 +2,7 @@
 
 use super::style::strip_control_chars;
 use bytesize::{ByteSize, Display};
-use redis_conformance_registry::{Progress, Stage};
+use redis_conformance_base::image::pull::{Progress, Stage};
 use std::{collections::BTreeMap, time::Instant};
 
 /// The download speed is averaged over at least this time.

@@ -2,7 +2,7 @@
 //! it prints the title, what was broken on purpose and what was measured.
 
 use super::{
-    Event, Screen, Style,
+    Screen, Style,
     causes::sign,
     caveats::departures,
     demo::conclusion,
@@ -10,7 +10,9 @@ use super::{
     pulls::Pulls,
     style::{Paint, plural, seconds, strip_control_chars},
 };
-use redis_conformance_verdicts::{History, Outcome, ScenarioResult, history::EventKind};
+use redis_conformance_verdicts::{
+    History, Outcome, ScenarioResult, history::EventKind, progress::Event,
+};
 use std::{collections::BTreeMap, time::Instant};
 
 /// The screen of the tour. The scenarios run at the same time, and are printed in the order of

@@ -5,8 +5,11 @@
 //! then counts as "not tested".
 
 use crate::{causes::meant_setting, context::SymptomContext};
-use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_manifest::{FactSource, FileCompatibility, ImageRef, Place};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    image::{FileCompatibility, ImageRef},
+};
+use redis_conformance_manifest::{FactSource, Place};
 use redis_conformance_observation::{
     observation::EventObservation,
     view::{Member, ProblemKind},

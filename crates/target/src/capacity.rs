@@ -3,7 +3,8 @@
 //! It has the types that a target provides for these faults, and measures how much data fits on
 //! this machine.
 
-use super::{Capability, TargetError, Unsupported};
+use super::{TargetError, Unsupported};
+use redis_conformance_base::capability::Capability;
 use std::{
     fs, io,
     path::Path,

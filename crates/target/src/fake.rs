@@ -1,10 +1,9 @@
 //! A fake [`Target`] (the environment that manifests run in) for unit tests of the code that uses
 //! targets.
 
-use super::{
-    Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
-};
+use super::{Applied, Attached, ContainerRef, ExecOutput, Kill, Process, Target, TargetError};
 use async_trait::async_trait;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{Object, ObjectKey};
 use serde_json::{Value, json};
 use std::{

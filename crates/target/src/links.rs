@@ -3,7 +3,8 @@
 //! All targets use this code to simulate partitions and packet loss. To *cut* a link is to make it
 //! lose packets, and to *heal* it is to stop that.
 
-use super::{Capability, Target, TargetError, Unsupported};
+use super::{Target, TargetError, Unsupported};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{ObjectKey, json};
 use serde_json::Value;
 use std::{

@@ -587,7 +587,10 @@ fn list_required(
 fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
     matches!(
         scenario.outcome,
-        Outcome::Unsupported { capability: redis_conformance_target::Capability::RunAsUser, .. }
+        Outcome::Unsupported {
+            capability: redis_conformance_base::capability::Capability::RunAsUser,
+            ..
+        }
     )
 }
 
@@ -596,7 +599,7 @@ fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
 /// deployment itself untested.
 fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
     let Outcome::Unsupported {
-        capability: redis_conformance_target::Capability::Program(image),
+        capability: redis_conformance_base::capability::Capability::Program(image),
         ..
     } = &scenario.outcome
     else {
@@ -694,7 +697,7 @@ fn plural(number: usize, word: &str) -> String {
 mod tests {
     use super::*;
     use crate::{MutantResult, Outcome, ScenarioResult};
-    use redis_conformance_target::Capability;
+    use redis_conformance_base::capability::Capability;
     use rstest::rstest;
 
     const PASSED: Outcome = Outcome::Passed;

@@ -238,7 +238,7 @@ impl ScenarioResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redis_conformance_target::Capability;
+    use redis_conformance_base::capability::Capability;
 
     #[test]
     fn the_worst_scenario_speaks_for_its_guarantee() {

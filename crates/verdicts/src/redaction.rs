@@ -2,8 +2,7 @@
 //! quote.
 
 use super::{Outcome, Qualifier, ScenarioResult, excerpt::Excerpts, finding::Finding};
-use redis_conformance_base::redact::Redactor;
-use redis_conformance_target::Capability;
+use redis_conformance_base::{capability::Capability, redact::Redactor};
 
 /// Redacts every text of a scenario's result that a report can show.
 pub fn redact(redactor: &Redactor, result: &mut ScenarioResult) {

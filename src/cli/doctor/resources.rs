@@ -10,10 +10,10 @@ use redis_conformance_base::{
     open_files,
     remedy::Os,
 };
+use redis_conformance_evidence::free_mebibytes;
 use redis_conformance_images::{Programs, cache, is_without_registries};
 use redis_conformance_local::node;
 use redis_conformance_registry::Store;
-use redis_conformance_report::evidence::free_mebibytes;
 use redis_conformance_systems::BUILT_INS;
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 

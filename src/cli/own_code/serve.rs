@@ -20,14 +20,17 @@ use redis_conformance_plan::{
     spec,
     spec::{definitions, expand},
 };
-use redis_conformance_report::{Event, Purpose};
 use redis_conformance_scenario::{
     case::{Case, DEPLOYS_TAG, DISRUPTIVE},
     protocol::{ReplyResult, RunMessage, ScenarioRequest, ScenarioRequestError},
     run::ScenarioKeeper,
     steps::own::{STEP_SYNTAX_ADVICE, parse_steps},
 };
-use redis_conformance_verdicts::{Exit, Outcome, step_and_message};
+use redis_conformance_verdicts::{
+    Exit, Outcome,
+    progress::{Event, Purpose},
+    step_and_message,
+};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{
     Mutex,

@@ -8,9 +8,9 @@ use redis_conformance_images as image;
 use redis_conformance_images::{Programs, Replacement, is_without_registries};
 use redis_conformance_local::control::{LocalOptions, LocalTarget};
 use redis_conformance_plan::config_file::Config;
-use redis_conformance_report::Event;
 use redis_conformance_scenario::case::Provider;
 use redis_conformance_target::{Target, TargetError};
+use redis_conformance_verdicts::progress::Event;
 use std::{
     sync::{
         Arc,

@@ -15,8 +15,8 @@ use redis_conformance_base::{
 };
 use redis_conformance_local::node;
 use redis_conformance_plan::config_file::Config;
-use redis_conformance_report::Event;
 use redis_conformance_scenario::case::Provider;
+use redis_conformance_verdicts::progress::Event;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 

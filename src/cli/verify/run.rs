@@ -21,7 +21,7 @@ use redis_conformance_manifest::{Remark, applications::likely_workers};
 use redis_conformance_plan::{config_file::Config, spec::Coverage};
 use redis_conformance_report as report;
 use redis_conformance_report::{
-    Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby,
+    Extras, Format, RunReport, Style, SystemOrigin, WholeReport, nearby,
 };
 use redis_conformance_rules as rules;
 use redis_conformance_scenario::{
@@ -30,7 +30,11 @@ use redis_conformance_scenario::{
     run::{RunScope, ScenarioKeeper, add_other_findings},
     unmeasured::{RequestedApplications, RunRequirements},
 };
-use redis_conformance_verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event};
+use redis_conformance_verdicts::{
+    Exit, ScenarioResult, ShardScope, Verdict,
+    progress::{Event as ProgressEvent, Purpose},
+    survival::Event,
+};
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 
@@ -167,7 +171,7 @@ impl VerifySettings<'_> {
     fn show_progress(
         &self,
         runtime: &Runtime,
-        events: UnboundedReceiver<report::Event>,
+        events: UnboundedReceiver<ProgressEvent>,
     ) -> anyhow::Result<JoinHandle<()>> {
         match self.flags.request {
             Some(RunRequest::Compare(_)) => send_waits_to_caller(runtime, events),

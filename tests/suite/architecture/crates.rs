@@ -101,6 +101,18 @@ fn only_the_root_depends_on_the_built_in_systems() {
     assert_eq!(users, ["root"], "take the list as a `BuiltIns` instead");
 }
 
+/// Such an edge makes a build wait for a large crate, for the sake of one or two items.
+#[rstest::rstest]
+#[case("rules", "images")]
+#[case("registry", "manifest")]
+#[case("plan", "registry")]
+#[case("compare", "local")]
+#[case("verdicts", "target")]
+#[case("scenario", "report")]
+fn unrelated_crates_compile_side_by_side(#[case] one: &str, #[case] other: &str) {
+    assert!(!reached(one, &graph()).contains(other), "move the item down, or pass it in");
+}
+
 #[test]
 fn each_crate_uses_its_dependencies() {
     let folders = crates().into_iter().map(|name| format!("crates/{name}"));

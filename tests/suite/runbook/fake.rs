@@ -2,11 +2,10 @@
 //! here.
 
 use async_trait::async_trait;
-use redis_conformance_base::wait;
+use redis_conformance_base::{capability::Capability, wait};
 use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_target::{
-    Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
-    Unsupported,
+    Applied, Attached, ContainerRef, ExecOutput, Kill, Process, Target, TargetError, Unsupported,
 };
 use serde_json::{Value, json};
 use std::{

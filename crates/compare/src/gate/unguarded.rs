@@ -10,7 +10,9 @@ use super::{
     set::ComparedSet,
     state::{DeploymentState, without_tag},
 };
-use redis_conformance_base::{glob::Glob, products::mentions_redis, redact::REDACTED};
+use redis_conformance_base::{
+    capability::Capability, glob::Glob, products::mentions_redis, redact::REDACTED,
+};
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
 };
@@ -20,7 +22,6 @@ use redis_conformance_scenario::{
     case::Case,
     steps::phrase::{files_read_by, named_by},
 };
-use redis_conformance_target::Capability;
 use redis_conformance_verdicts::{Outcome, ScenarioResult};
 use std::{collections::BTreeMap, path::Path};
 

@@ -14,12 +14,13 @@ use super::Evidence;
 use async_trait::async_trait;
 use redis_conformance_base::{
     assumption::{Assumption, ProposedVerdict},
+    capability::Capability,
     redact::Redactor,
 };
 use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_target::{
-    Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, ForeignServer,
-    Kill, Link, Loss, Manner, Order, OwnAddresses, Process, Target, TargetError, Volume,
+    Applied, Attached, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, ForeignServer, Kill, Link,
+    Loss, Manner, Order, OwnAddresses, Process, Target, TargetError, Volume,
 };
 use serde_json::{Value, json};
 use std::{

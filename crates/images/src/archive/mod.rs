@@ -362,7 +362,7 @@ fn container_defaults(image: &Image, names: &reference::ImageNames) -> Map<Strin
     config.insert("WorkingDir".into(), json!(image.directory));
 
     let volumes =
-        image.volumes_of_stand_in(&redis_conformance_manifest::ImageRef::parse(&names.full));
+        image.volumes_of_stand_in(&redis_conformance_base::image::ImageRef::parse(&names.full));
     if !volumes.is_empty() {
         let volumes: Map<String, Value> =
             volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();

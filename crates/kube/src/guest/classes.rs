@@ -1,8 +1,9 @@
 //! Chooses among the storage classes and priority classes of an existing cluster, because a run
 //! creates none there.
 
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{Object, Quantity, Workload, json, pointer};
-use redis_conformance_target::{Capability, DEFAULT_CLASS, Unsupported};
+use redis_conformance_target::{DEFAULT_CLASS, Unsupported};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

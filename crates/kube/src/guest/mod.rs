@@ -20,9 +20,12 @@ use allowed::{
 use classes::{ClassChoice, no_class_error};
 pub(super) use classes::{Classes, DeclaredStorage, claim_specs, unclaimed_volumes};
 use fields::Review;
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    capability::Capability,
+};
 use redis_conformance_manifest::{Object, ObjectKey, Workload, is_operator_resource, pointer};
-use redis_conformance_target::{Capability, TargetError, Unsupported};
+use redis_conformance_target::{TargetError, Unsupported};
 use std::collections::BTreeSet;
 
 /// Prepares the objects of one scenario for an existing cluster.

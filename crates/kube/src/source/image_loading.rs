@@ -10,7 +10,7 @@ use super::{
 use crate::program::QUICK_COMMAND_TIMEOUT;
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
-use redis_conformance_base::build::version;
+use redis_conformance_base::{build::version, image::ImageRef};
 use redis_conformance_images::{
     Image, NODE_IMAGE, Programs, WITHOUT_REGISTRY_VARIABLE,
     archive::{ArchiveContents, DigestedLayer},
@@ -18,7 +18,7 @@ use redis_conformance_images::{
     is_without_registries,
     tools::add_stand_in_tools,
 };
-use redis_conformance_manifest::{ImageRef, compose::BuiltImage};
+use redis_conformance_manifest::compose::BuiltImage;
 use redis_conformance_registry::Docker;
 use std::{
     env,

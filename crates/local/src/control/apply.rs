@@ -23,14 +23,16 @@ use super::{
 use crate::runtime;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
+    capability::Capability,
     host::pods::POLLED_LIMITS_NOTE,
+    image::ImageRef,
     products::mentions_redis,
 };
 use redis_conformance_images::Programs;
-use redis_conformance_manifest::{ImageRef, Object, compose::BuiltImage, is_built_in};
+use redis_conformance_manifest::{Object, compose::BuiltImage, is_built_in};
 use redis_conformance_target::{
-    Applied, Capability, DOCKER_STORE, Fixture, InactiveReason, POLLED_LIMIT, TargetError,
-    Unsupported, WithoutProgram,
+    Applied, DOCKER_STORE, Fixture, InactiveReason, POLLED_LIMIT, TargetError, Unsupported,
+    WithoutProgram,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

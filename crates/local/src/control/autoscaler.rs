@@ -6,8 +6,8 @@ use super::{
     cluster::LocalCluster,
     json::{self, list, text},
 };
-use redis_conformance_base::products::mentions_redis_with_suffix;
-use redis_conformance_manifest::{ImageRef, Object, ObjectKey};
+use redis_conformance_base::{image::ImageRef, products::mentions_redis_with_suffix};
+use redis_conformance_manifest::{Object, ObjectKey};
 use serde_json::Value;
 
 /// Returns the Redis workload that the autoscaler targets, among `objects` and the objects applied

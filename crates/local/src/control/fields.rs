@@ -3,9 +3,12 @@
 //! A field is enforced, harmless to ignore, ignored with a recorded assumption, or refused. A field
 //! that is not in the tables is refused, so that nothing is ignored by accident.
 
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    capability::Capability,
+};
 use redis_conformance_manifest::{Object, Place};
-use redis_conformance_target::{Capability, Unsupported};
+use redis_conformance_target::Unsupported;
 use serde_json::Value;
 
 /// How the local target treats a field.

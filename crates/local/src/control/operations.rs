@@ -22,13 +22,16 @@ use super::{
 };
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_images::CLIENT_IMAGE;
 use redis_conformance_manifest::{Object, ObjectKey, Place};
 use redis_conformance_registry::Pull;
 use redis_conformance_target::{
-    Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss,
-    Order, Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
+    Applied, Attached, CLIENT_LABEL, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Order,
+    Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
     permanent_obstacle, schedulable,
 };
 use serde_json::{Value, json};

@@ -10,13 +10,14 @@ use super::{
     json::{list, text},
 };
 use crate::runtime::facts;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{
     Container, Object, Workload,
     json::{every_text, map},
     pointer,
 };
 use redis_conformance_shell::{file_name, possible_commands};
-use redis_conformance_target::{Capability, ContainerRef, Target as _, Unsupported};
+use redis_conformance_target::{ContainerRef, Target as _, Unsupported};
 use serde_json::Value;
 
 /// Commands whose first operand is a user or a group.

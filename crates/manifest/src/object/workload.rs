@@ -5,7 +5,8 @@
 //! in the manifest.
 
 use super::{json, pointer};
-use crate::{ImageRef, ManifestSet, Object};
+use crate::{ManifestSet, Object};
+use redis_conformance_base::image::ImageRef;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 

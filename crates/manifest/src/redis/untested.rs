@@ -2,10 +2,10 @@
 
 use super::roles::{Redis, Server, Unknown};
 use crate::{
-    Container, ImageRef, ManifestSet, Object, ObjectIndex, Place, Roles, Workload, is_built_in,
-    object::{image::is_server_name, json, pointer},
+    Container, ManifestSet, Object, ObjectIndex, Place, Roles, Workload, is_built_in,
+    object::{json, pointer},
 };
-use redis_conformance_base::{argument, products};
+use redis_conformance_base::{argument, image::ImageRef, products, products::is_server_name};
 use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
 

@@ -5,8 +5,9 @@
 //! a variable.
 
 use super::change::set_variable;
+use redis_conformance_base::image::ImageFamily;
 use redis_conformance_manifest::{
-    ImageFamily, ManifestSet, Roles, Workload,
+    ManifestSet, Roles, Workload,
     roles::{Sentinel, StartedProgram},
 };
 use serde_json::Value;

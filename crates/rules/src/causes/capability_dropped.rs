@@ -1,9 +1,9 @@
 //! Rule: the official image starts as root, and the container drops a capability that root needs.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use redis_conformance_base::image::{ImageFamily, ImageRef};
 use redis_conformance_manifest::{
-    Container, FactSource, ImageFamily, ImageRef, compose::data_directory_has_image_owner,
-    json::text,
+    Container, FactSource, compose::data_directory_has_image_owner, json::text,
 };
 use redis_conformance_observation::{events::Event, wordings::Logged};
 

@@ -1,7 +1,8 @@
 //! Rule: after a change of the image, the new Redis cannot read the files of the old one.
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
-use redis_conformance_manifest::{FactSource, FileCompatibility, roles::Redis};
+use redis_conformance_base::image::FileCompatibility;
+use redis_conformance_manifest::{FactSource, roles::Redis};
 use redis_conformance_observation::{events::Event, wordings::Logged};
 
 pub(super) const RULE: CauseRule = CauseRule {

@@ -1,7 +1,7 @@
 //! Rule: the image's tag names no version, so a restart may pull another one.
 
 use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::image::ImageRef;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "floating-image-tag",

@@ -24,9 +24,9 @@ pub use copy::{LineShift, apply_repair_to_copy};
 pub use correction::advise_corrections;
 pub use correction_edits::is_sentinel_option;
 pub(super) use proposal::add_cautions;
-use redis_conformance_base::root::BaseFolder;
+use redis_conformance_base::{image::ImageFamily, root::BaseFolder};
 use redis_conformance_manifest::{
-    Container, Edit, ImageFamily, ManifestSet, ObjectIndex, Place, Releases, Roles,
+    Container, Edit, ManifestSet, ObjectIndex, Place, Releases, Roles,
     applications::{ApplicationAnalysis, RedisUsage},
     roles::{Monitor, Redis, Server, Setting, StartedProgram, server_commands, with_arguments},
 };

@@ -6,8 +6,9 @@
 
 use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
 use crate::scratch::{READ_ONLY_ERROR, WRITE_REMEDY};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{ManifestSet, Object, Place, Workload, kubectl};
-use redis_conformance_target::{Capability, TargetError, Unsupported};
+use redis_conformance_target::{TargetError, Unsupported};
 use std::{collections::BTreeSet, path::Path, process::Stdio};
 
 /// Creates objects, which must not exist yet. With `--dry-run=client`, only prints them.

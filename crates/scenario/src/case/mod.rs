@@ -17,6 +17,7 @@ mod workloads;
 use async_trait::async_trait;
 pub use demand::NodeDemand;
 pub use estimate::expected_time;
+use redis_conformance_evidence::slug;
 use redis_conformance_images::Replacement;
 use redis_conformance_manifest::{Object, ObjectIndex, RemarkKind, Roles, roles::ContainerId};
 use redis_conformance_observation::events::EventNeeds;
@@ -25,7 +26,6 @@ use redis_conformance_plan::{
     mutants::Mutant,
     spec::{Property, Scenario},
 };
-use redis_conformance_report::evidence::slug;
 use redis_conformance_survival::run::why_event_cannot_happen;
 use redis_conformance_target::{Target, TargetError};
 use redis_conformance_verdicts::survival;

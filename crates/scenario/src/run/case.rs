@@ -22,12 +22,11 @@ use redis_conformance_base::{
     open_files,
     wait::{pause, watched},
 };
+use redis_conformance_evidence::{Evidence, EvidenceError};
 use redis_conformance_plan::spec::Guarantee;
-use redis_conformance_report::{
-    Event,
-    evidence::{Evidence, EvidenceError},
+use redis_conformance_verdicts::{
+    Note, NoteKind, Outcome, ScenarioResult, progress::Event, redaction::redact,
 };
-use redis_conformance_verdicts::{Note, NoteKind, Outcome, ScenarioResult, redaction::redact};
 use std::{
     cell::RefCell,
     slice,

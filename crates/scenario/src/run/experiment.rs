@@ -9,8 +9,7 @@
 //! scenario noticed it.
 
 use crate::case::Case;
-use redis_conformance_report::Purpose;
-use redis_conformance_verdicts::{ScenarioResult, mistakes::MutationRun};
+use redis_conformance_verdicts::{ScenarioResult, mistakes::MutationRun, progress::Purpose};
 
 /// A set of changes to the manifests of one system, with the scenarios that should notice them.
 ///

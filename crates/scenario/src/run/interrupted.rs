@@ -46,10 +46,10 @@ mod tests {
     };
     use redis_conformance_manifest::ManifestSet;
     use redis_conformance_plan::mutants::mistakes::MISTAKES;
-    use redis_conformance_report::{Purpose, START_CHECK};
     use redis_conformance_verdicts::{
         Outcome, ScenarioResult,
         mistakes::{ChallengedGuarantee, MistakeFate, MutationRun, Proof},
+        progress::{Purpose, START_CHECK},
     };
     use std::{cell::Cell, sync::Arc};
 

@@ -24,7 +24,6 @@ use redis_conformance_plan::{
     mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
     spec::Scenario,
 };
-use redis_conformance_report::START_CHECK;
 use redis_conformance_survival::run::peers;
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
@@ -32,6 +31,7 @@ use redis_conformance_verdicts::{
         ChallengedGuarantee, MistakeAttempt, MistakeFate, MistakeResult, MutationRun,
         MutationScope, Reaction,
     },
+    progress::START_CHECK,
     step_and_message,
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -731,8 +731,7 @@ mod tests {
     use super::*;
     use crate::run::{Executor, Experiments};
     use redis_conformance_plan::mutants::mistakes::MISTAKES;
-    use redis_conformance_report::Purpose;
-    use redis_conformance_verdicts::mistakes::Proof;
+    use redis_conformance_verdicts::{mistakes::Proof, progress::Purpose};
     use rstest::rstest;
     use std::cell::RefCell;
 

@@ -47,9 +47,9 @@ use redis_conformance_base::{
     open_files,
     wait::{Waiting, pause},
 };
-use redis_conformance_report::{Event, evidence::Store};
+use redis_conformance_evidence::Store;
 use redis_conformance_traffic::Progress;
-use redis_conformance_verdicts::{Outcome, ScenarioResult, SurvivalLimits};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, SurvivalLimits, progress::Event};
 pub use side_checks::mark_untried;
 use std::{
     collections::VecDeque,
@@ -353,7 +353,7 @@ mod tests {
     use super::*;
     use async_trait::async_trait;
     use redis_conformance_base::wait::watched;
-    use redis_conformance_report::evidence::Clock;
+    use redis_conformance_evidence::Clock;
     use redis_conformance_target::{Target, TargetError};
     use tokio::{sync::mpsc::unbounded_channel, time};
 

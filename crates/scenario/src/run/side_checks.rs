@@ -6,8 +6,8 @@
 
 use crate::case::{Case, METRICS_TAG, VARIANT_TAG};
 use cucumber::gherkin::StepType;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_plan::spec::Property;
-use redis_conformance_target::Capability;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap};
 use std::collections::BTreeMap;
 

@@ -14,8 +14,7 @@ use crate::{
 use cucumber::gherkin::StepType;
 use redis_conformance_base::wait::{pause, watched};
 use redis_conformance_plan::spec::{Property, Scenario};
-use redis_conformance_report::Event;
-use redis_conformance_verdicts::{Cause, Outcome};
+use redis_conformance_verdicts::{Cause, Outcome, progress::Event};
 use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};
 

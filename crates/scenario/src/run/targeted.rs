@@ -10,12 +10,12 @@ use crate::{
     steps::requests::counterexample::Counterexample,
 };
 use cucumber::gherkin::{Step, StepType};
+use redis_conformance_evidence::slug;
 use redis_conformance_manifest::{ManifestSet, Roles};
 use redis_conformance_plan::{
     mutants::{Change, Killer, Mutant},
     spec::{Property, Scenario},
 };
-use redis_conformance_report::evidence::slug;
 use std::sync::Arc;
 
 /// The prefix of the name of a mutant that changes a Redis setting.

@@ -3,8 +3,8 @@
 //! An [`AlertMistake`] describes one problem in the user's alert rules.
 
 use crate::steps::Failure;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_monitoring::{AlertMistake, PromtoolError, Selector};
-use redis_conformance_target::Capability;
 use redis_conformance_verdicts::finding::Fix;
 use std::collections::BTreeSet;
 

@@ -3,9 +3,9 @@
 //! Only a violation is a verdict on the manifests. A step creates a [`Failure`] with a message, and
 //! then adds what the report needs: a title, locations in the manifests and a fix.
 
-use redis_conformance_base::{assumption::Assumption, wait::TimedOut};
+use redis_conformance_base::{assumption::Assumption, capability::Capability, wait::TimedOut};
 use redis_conformance_manifest::{ManifestError, Place};
-use redis_conformance_target::{Capability, TargetError, Unsupported};
+use redis_conformance_target::{TargetError, Unsupported};
 use redis_conformance_traffic::TrafficError;
 use redis_conformance_verdicts::{
     Cause, Outcome,

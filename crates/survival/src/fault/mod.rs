@@ -16,11 +16,12 @@ mod replacement;
 pub use container::{await_container, restart_after_next_exit, start_container, stop_container};
 pub use links::{Canary, cut_off, reconnect};
 use redis_conformance_base::{
+    capability::Capability,
     time::rfc3339,
     wait::{Look, TimedOut, Until},
 };
 use redis_conformance_manifest::{ObjectKey, json};
-use redis_conformance_target::{Capability, ContainerRef, Kill, Process, Target, TargetError};
+use redis_conformance_target::{ContainerRef, Kill, Process, Target, TargetError};
 use redis_conformance_traffic::TrafficError;
 pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,

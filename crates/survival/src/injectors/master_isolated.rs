@@ -2,9 +2,9 @@
 //! clients still reach it.
 
 use crate::{Result, SurvivalError, run::SurvivalRun};
-use redis_conformance_base::wait::Poll;
+use redis_conformance_base::{capability::Capability, wait::Poll};
 use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
-use redis_conformance_target::{Capability, Loss};
+use redis_conformance_target::Loss;
 
 /// A replica counts as cut off if it hears nothing from its master for this long. A working link is
 /// never so quiet, because a client keeps writing.

@@ -6,9 +6,9 @@
 
 use crate::{Result, SurvivalError, run::SurvivalRun};
 use futures::future::{select_all, try_join_all};
-use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_base::{capability::Capability, wait, wait::Poll};
 use redis_conformance_observation::{observation::ShardRecord, view::Member};
-use redis_conformance_target::{Capability, Disk};
+use redis_conformance_target::Disk;
 use redis_conformance_traffic::Progress;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::sync::watch::Receiver;

@@ -10,7 +10,7 @@
 use super::SurvivalRun;
 use crate::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use redis_conformance_base::{wait, wait::Poll};
+use redis_conformance_base::{capability::Capability, wait, wait::Poll};
 use redis_conformance_manifest::{
     ObjectKey,
     applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
@@ -19,7 +19,7 @@ use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
     view::HealthView,
 };
-use redis_conformance_target::{Capability, ContainerRef, TargetError};
+use redis_conformance_target::{ContainerRef, TargetError};
 use redis_conformance_traffic::{
     Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent,
 };

@@ -9,9 +9,10 @@ use crate::{
     fault::{Deletion, FaultError},
 };
 use futures::future::try_join_all;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::view::Member;
-use redis_conformance_target::{Capability, Target, TargetError, Unsupported};
+use redis_conformance_target::{Target, TargetError, Unsupported};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

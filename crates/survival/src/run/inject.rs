@@ -12,8 +12,9 @@ use crate::{
     fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
 };
 use futures::future::try_join_all;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_observation::{events::Event, view::Member};
-use redis_conformance_target::{Capability, ContainerRef, Link, Loss, Target, TargetError};
+use redis_conformance_target::{ContainerRef, Link, Loss, Target, TargetError};
 use redis_conformance_traffic::{Answer, Endpoint, Limits};
 use std::{
     collections::BTreeSet,

@@ -13,8 +13,8 @@ use k8s_openapi::{
     api::core::v1::{Container, Probe},
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::{ImageRef, Workload, json};
+use redis_conformance_base::{image::ImageRef, wait::Poll};
+use redis_conformance_manifest::{Workload, json};
 use redis_conformance_observation::{
     observation::SettledState,
     view::{HealthProblem, Member, ProblemKind},

@@ -5,8 +5,9 @@
 
 use super::logs;
 use crate::Result;
+use redis_conformance_base::image::{ImageFamily, ImageRef};
 use redis_conformance_manifest::{
-    Container, ImageFamily, ImageRef, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
+    Container, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
     roles::{Script, ScriptCommand},
 };
 use redis_conformance_observation::observation::ContainerLog;

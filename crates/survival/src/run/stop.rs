@@ -18,12 +18,13 @@ use crate::{
     fault::{Deletion, FaultError},
 };
 use futures::future::try_join_all;
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect},
+    capability::Capability,
+};
 use redis_conformance_manifest::{Object, ObjectKey, Platform, json, roles};
 use redis_conformance_observation::view::{HealthView, Member};
-use redis_conformance_target::{
-    Capability, ContainerRef, Order, TargetError, status::ContainerStatus,
-};
+use redis_conformance_target::{ContainerRef, Order, TargetError, status::ContainerStatus};
 use serde_json::Value;
 use std::{net::IpAddr, slice};
 

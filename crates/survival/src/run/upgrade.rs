@@ -8,8 +8,10 @@
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
 use crate::{Result, SurvivalError, deadline::WaitProgress, fault::Deletion};
-use redis_conformance_base::wait::Poll;
-use redis_conformance_manifest::{FileCompatibility, ImageRef};
+use redis_conformance_base::{
+    image::{FileCompatibility, ImageRef},
+    wait::Poll,
+};
 use redis_conformance_observation::{
     observation::{EventObservation, OpenLogin, SettledState, Upgrade},
     result::Rollback,

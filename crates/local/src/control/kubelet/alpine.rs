@@ -9,9 +9,9 @@ use super::super::{
     json::text,
     store::ClusterStore,
 };
-use redis_conformance_base::products;
+use redis_conformance_base::{image::ImageRef, products};
 use redis_conformance_images::{netcat, shell};
-use redis_conformance_manifest::{ImageRef, ManifestSet, Object, ObjectIndex, Place, Workload};
+use redis_conformance_manifest::{ManifestSet, Object, ObjectIndex, Place, Workload};
 use redis_conformance_shell::written_commands;
 use serde_json::Value;
 use std::{io, path::Path};

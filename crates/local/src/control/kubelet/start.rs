@@ -15,8 +15,9 @@ use super::{
     security::{self, ImageUsers, ProcessUser},
     volumes::{self, PreparedVolume},
 };
+use redis_conformance_base::image::ImageRef;
 use redis_conformance_images::Image;
-use redis_conformance_manifest::{ImageRef, Quantity, expand_within_budget, guard::Guard};
+use redis_conformance_manifest::{Quantity, expand_within_budget, guard::Guard};
 use serde_json::Value;
 use std::{
     collections::BTreeMap,

@@ -2,7 +2,8 @@
 
 use super::scene::{NAMESPACE, Scene, claim, key, service, workload};
 use anyhow::{Result, ensure};
-use redis_conformance_target::{Capability, TargetError};
+use redis_conformance_base::capability::Capability;
+use redis_conformance_target::TargetError;
 use serde_json::{Value, json};
 
 crate::tests![

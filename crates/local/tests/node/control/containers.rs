@@ -3,9 +3,12 @@
 use super::scene::{Scene, is_ready, key, of, pod, service, workload};
 use crate::needs;
 use anyhow::{Result, bail, ensure};
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_local::runtime::facts;
-use redis_conformance_target::{Capability, ContainerRef, Kill, TargetError};
+use redis_conformance_target::{ContainerRef, Kill, TargetError};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt as _;

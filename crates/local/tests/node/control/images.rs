@@ -117,7 +117,7 @@ async fn an_image_that_the_registry_does_not_have_is_refused_with_the_reason() -
     let applied = scene.put(&[pod("redis", json!({ "containers": [other] }))]).await?;
     ensure!(applied.without_program.len() == 1);
     let reason = scene
-        .capability(redis_conformance_target::Capability::Program(
+        .capability(redis_conformance_base::capability::Capability::Program(
             "registry.example/team/redis:2".into(),
         ))
         .await;

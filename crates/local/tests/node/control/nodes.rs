@@ -2,7 +2,7 @@
 
 use super::scene::{Scene, claim, is_ready, key, name, service, workload};
 use anyhow::{Context, Result, ensure};
-use redis_conformance_target::Capability;
+use redis_conformance_base::capability::Capability;
 use serde_json::{Value, json};
 use std::time::Duration;
 

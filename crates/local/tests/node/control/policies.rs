@@ -4,9 +4,12 @@
 use super::scene::{NAMESPACE, Scene, key, merge, pod, service};
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::try_join_all;
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_manifest::ObjectKey;
-use redis_conformance_target::{Attached, Capability, ContainerRef};
+use redis_conformance_target::{Attached, ContainerRef};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

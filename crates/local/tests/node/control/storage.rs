@@ -3,11 +3,11 @@
 use super::scene::{Scene, claim, is_ready, key, name, pod};
 use crate::needs;
 use anyhow::{Result, bail, ensure};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_local::{
     control::{DISK, LocalOptions},
     runtime::facts,
 };
-use redis_conformance_target::Capability;
 use serde_json::{Value, json};
 
 crate::tests![

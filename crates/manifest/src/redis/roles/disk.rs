@@ -6,7 +6,8 @@ use super::{
     launch::{location_of, server_words},
     mounted::{self, MountedFile, path_below},
 };
-use crate::{Container, ImageFamily, ObjectIndex, object::json};
+use crate::{Container, ObjectIndex, object::json};
+use redis_conformance_base::image::ImageFamily;
 use redis_conformance_shell::{
     Entry, Files, Machine, Text, Word, has_unresolved_part, mark_unresolved, normalize_path,
     resolve_path,

@@ -2,7 +2,8 @@
 //! server command and settings.
 
 use super::{Config, Variable, disk::ContainerDisk, launch::ScriptWord, mounted::MountedFile};
-use crate::{Container, ImageFamily, Place, object::guard::Guard};
+use crate::{Container, Place, object::guard::Guard};
+use redis_conformance_base::image::ImageFamily;
 use redis_conformance_shell::mark_unresolved;
 
 /// The file that Redis Stack reads if it is mounted.

@@ -25,8 +25,8 @@ mod service_links;
 mod tls;
 
 use crate::{
-    Container, ImageRef, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
-    object::guard::Guard, parallel_map,
+    Container, ManifestSet, ObjectIndex, ObjectKey, Place, Workload, object::guard::Guard,
+    parallel_map,
 };
 pub use clients::{Address, calls::HostCall};
 pub use commands::Script;
@@ -39,7 +39,7 @@ use mounted::MountedFile;
 use program::ContainerStart;
 pub(crate) use proxy::is_admin_console;
 pub use proxy::{ListenerKind, Proxy, RedisListener, is_tunnel};
-use redis_conformance_base::products;
+use redis_conformance_base::{image::ImageRef, products};
 use redis_conformance_shell::Files;
 pub use redis_conformance_shell::{ParentProcess, has_words};
 pub(crate) use script::possible_hosts;

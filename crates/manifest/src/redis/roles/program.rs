@@ -15,12 +15,9 @@ use super::{
 };
 use crate::{
     Container, ObjectIndex, Place, expand_within_budget,
-    object::{
-        guard::{Cost, Guard, GuardError},
-        image::is_server_name,
-    },
+    object::guard::{Cost, Guard, GuardError},
 };
-use redis_conformance_base::products;
+use redis_conformance_base::{products, products::is_server_name};
 use redis_conformance_shell::{Files, Limit, mark_unresolved};
 use std::collections::{BTreeMap, BTreeSet};
 

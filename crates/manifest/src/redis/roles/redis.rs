@@ -15,10 +15,12 @@ use super::{
     outside, selectors,
 };
 use crate::{
-    Container, ImageFamily, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
-    object::guard::Guard,
+    Container, ManifestSet, ObjectIndex, ObjectKey, Place, Workload, object::guard::Guard,
 };
-use redis_conformance_base::redact::names::{SecretKind, mentions};
+use redis_conformance_base::{
+    image::ImageFamily,
+    redact::names::{SecretKind, mentions},
+};
 use redis_conformance_shell::{
     Files, file_name, has_unresolved_part, mark_unresolved, normalize_path, resolve_path,
     without_marks,

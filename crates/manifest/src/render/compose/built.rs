@@ -6,10 +6,10 @@
 
 use super::Project;
 use crate::{
-    ImageRef, Object,
+    Object,
     object::json::{list, text},
 };
-use redis_conformance_base::{products, root::Under as _};
+use redis_conformance_base::{image::ImageRef, products, root::Under as _};
 use serde_json::Value;
 use std::path::Path;
 

@@ -12,13 +12,14 @@ use super::{
     storage::{COPIED_FILE, MOUNTS_POINTER, add_volume, new_claim},
 };
 use crate::{
-    ImageFamily, ManifestSet, Object, Place, Roles, Workload,
+    ManifestSet, Object, Place, Roles, Workload,
     object::{
         json::{list, map, text},
         pointer,
     },
     redis::roles::{Redis, Sentinel, Server, Volume},
 };
+use redis_conformance_base::image::ImageFamily;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

@@ -5,14 +5,11 @@ use super::{
     Project,
     canonical::{as_map, scalar},
 };
-use crate::{
-    ImageRef,
-    object::{
-        files,
-        json::{list, map, text},
-    },
+use crate::object::{
+    files,
+    json::{list, map, text},
 };
-use redis_conformance_base::{root::Under as _, trust::Trust};
+use redis_conformance_base::{image::ImageRef, root::Under as _, trust::Trust};
 use redis_conformance_shell::leading_name;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

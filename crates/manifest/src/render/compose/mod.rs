@@ -58,7 +58,6 @@ use crate::{
     Edit, ManifestError, ManifestSet, Object, ObjectIndex, Place, Roles, Untested,
     object::{
         files,
-        image::is_server_name,
         json::{has, list, map, text},
         pointer,
     },
@@ -91,6 +90,7 @@ pub(crate) use paths::{
 pub use paths::{files_of, is_compose_file};
 use redis_conformance_base::{
     products,
+    products::is_server_name,
     root::{BaseFolder, Under as _},
     trust::Trust,
 };

@@ -9,9 +9,10 @@ use super::{
     port::{ComposePort, port_entries},
 };
 use crate::{
-    ImageRef, ManifestSet, Object, ObjectIndex, Roles,
+    ManifestSet, Object, ObjectIndex, Roles,
     object::json::{map, text},
 };
+use redis_conformance_base::image::ImageRef;
 use serde_json::Value;
 
 const SENTINEL_PORT: u16 = 26379;

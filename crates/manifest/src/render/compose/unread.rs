@@ -5,10 +5,10 @@
 
 use super::{Project, Remarks, command::SplitCommand, service::memory_limit, unset::VariableUsage};
 use crate::{
-    ImageRef, Place, Untested,
+    Place, Untested,
     object::json::{list, map, text},
 };
-use redis_conformance_base::products::mentions_redis;
+use redis_conformance_base::{image::ImageRef, products::mentions_redis};
 use serde_json::Value;
 
 /// A service or an included project with a reference or a value that cannot be read.

@@ -19,12 +19,11 @@ use super::{
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
+    image::ImageRef,
     products,
 };
 use redis_conformance_images::shell::is_shell;
-use redis_conformance_manifest::{
-    ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer,
-};
+use redis_conformance_manifest::{ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer};
 use redis_conformance_target::ExecOutput;
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, sync::Arc};

@@ -16,6 +16,7 @@ use cucumber::{gherkin, then};
 use futures::future::try_join_all;
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
+    capability::Capability,
     wait::pause,
 };
 use redis_conformance_images::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY};
@@ -24,7 +25,7 @@ use redis_conformance_manifest::{
     network_policy::{Direction, PolicyPod, plugin_policy_message},
 };
 use redis_conformance_survival::{fault::Canary, run::ping_from};
-use redis_conformance_target::{Capability, ContainerRef, Target};
+use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Answer, Client, Endpoint, Limits, was_not_sent};
 use serde_json::{Map, Value, json};
 use std::{

@@ -6,7 +6,10 @@
 use super::node::last_victim;
 use crate::steps::{Failure, Premise, StepResult, World, stage::ScenarioStage};
 use cucumber::{then, when};
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_manifest::{ObjectKey, Place, json::holds};
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
@@ -14,7 +17,7 @@ use redis_conformance_survival::{
     fault::key_of,
     run::{SurvivalRun, Victim},
 };
-use redis_conformance_target::{Capability, Target, TargetError};
+use redis_conformance_target::{Target, TargetError};
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;

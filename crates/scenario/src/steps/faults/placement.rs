@@ -16,6 +16,7 @@ use crate::steps::{
 use cucumber::{given, then, when};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
+    capability::Capability,
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{
@@ -24,7 +25,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{fault, fault::key_of};
-use redis_conformance_target::{Capability, Target};
+use redis_conformance_target::Target;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -19,9 +19,9 @@ use crate::steps::{
 };
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::wait::{Poll, pause, poll, watched};
+use redis_conformance_evidence::Evidence;
 use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::{Property, has_step_function};
-use redis_conformance_report::evidence::Evidence;
 use redis_conformance_survival::{
     fault::grace_period,
     run::{SurvivalRun, WaitGoal, tracker},

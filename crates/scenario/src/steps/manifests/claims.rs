@@ -12,10 +12,10 @@ use crate::steps::{
     stage::{live::last_event, variants::enable_persistence_as_documented},
 };
 use cucumber::{given, then, when};
-use redis_conformance_base::wait::Look;
+use redis_conformance_base::{capability::Capability, wait::Look};
 use redis_conformance_manifest::{Object, ObjectKey, Quantity, json};
 use redis_conformance_plan::spec::declare;
-use redis_conformance_target::{Capability, Target, TargetError};
+use redis_conformance_target::{Target, TargetError};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -6,9 +6,10 @@
 
 use crate::steps::{Failure, StepResult, World};
 use cucumber::{given, when};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_plan::spec::declare;
-use redis_conformance_target::{Capability, DEFAULT_CLASS};
+use redis_conformance_target::DEFAULT_CLASS;
 use serde_json::{Value, json};
 
 declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);

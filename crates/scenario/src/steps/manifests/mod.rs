@@ -19,8 +19,9 @@ use crate::steps::{
     words::unescaped,
 };
 use cucumber::then;
+use redis_conformance_base::image::ImageRef;
 use redis_conformance_manifest::{
-    ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume,
+    ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume,
 };
 use redis_conformance_plan::spec::declare;
 use redis_conformance_shell::{Operator, WrittenCommand, file_name, written_commands};

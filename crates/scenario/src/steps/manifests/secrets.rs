@@ -5,8 +5,8 @@
 
 use crate::steps::{Failure, StepResult, World, stage::invented::supply_advice};
 use cucumber::then;
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place};
-use redis_conformance_target::Capability;
 
 /// Compares the decoded value in the manifests. A later step can connect to it if it is the address
 /// of a Redis.

@@ -59,7 +59,9 @@ pub(in crate::steps) async fn prepare_local_command(
         let reason = "the run is in a container, which lacks the programs and files of this \
                       machine; use the target local or kind";
         return Err(Failure::unsupported(
-            redis_conformance_target::Capability::Field("commands on this machine".into()),
+            redis_conformance_base::capability::Capability::Field(
+                "commands on this machine".into(),
+            ),
             reason,
         ));
     }

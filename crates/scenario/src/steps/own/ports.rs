@@ -19,9 +19,9 @@ use redis_conformance_base::{
     percent,
     wait::{pause, watched},
 };
+use redis_conformance_evidence::Evidence;
 use redis_conformance_manifest::{ManifestSet, Object, Workload};
 use redis_conformance_observation::view::RedisTopology;
-use redis_conformance_report::evidence::Evidence;
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::json;

@@ -20,8 +20,10 @@ use crate::steps::{
     stage::{ScenarioStage, assumed},
     words::{StepCheck, StepCommand},
 };
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic};
-use redis_conformance_manifest::ImageRef;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    image::ImageRef,
+};
 
 /// The image of Redis that a stand-in replaces, and the known differences between the two.
 struct ReplacedImage {

@@ -16,13 +16,16 @@ use crate::steps::{
     world::runtime::ServerInstance,
 };
 use cucumber::{gherkin, then, when};
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_manifest::roles::Server;
 use redis_conformance_observation::observation::{WriteOutcome, WriteStreak};
 use redis_conformance_plan::spec::{Property, declare};
 use redis_conformance_runbook::Block;
 use redis_conformance_survival::run::SurvivalRun;
-use redis_conformance_target::{Capability, ContainerRef};
+use redis_conformance_target::ContainerRef;
 use redis_conformance_traffic::Endpoint;
 use serde_json::json;
 

@@ -12,10 +12,13 @@ use crate::steps::{
     Failure, StepResult, needs_applications,
     stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
 };
-use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    capability::Capability,
+};
 use redis_conformance_manifest::{Object, ObjectKey, Place, Platform, RemarkKind};
 use redis_conformance_target::{
-    Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted,
+    Applied, RefusedObject, TargetError, WithoutProgram, apply_accepted,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -339,8 +342,8 @@ mod tests {
     use super::*;
     use crate::case::{Case, Environments, Provider};
     use async_trait::async_trait;
+    use redis_conformance_evidence::{Clock, Store};
     use redis_conformance_manifest::ManifestSet;
-    use redis_conformance_report::evidence::{Clock, Store};
     use redis_conformance_target::{Target, fake::FakeTarget};
     use std::sync::Arc;
 

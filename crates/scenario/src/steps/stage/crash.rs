@@ -13,6 +13,7 @@ use crate::steps::{
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
+    capability::Capability,
     wait::{Look, Until, watched},
 };
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
@@ -23,7 +24,7 @@ use redis_conformance_rules::{
 };
 use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
-    Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
+    Applied, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
     status::{ContainerKind, ContainerStatus},
 };
 use serde_json::Value;

@@ -10,9 +10,10 @@ use super::{
     services::{container_ports_behind, first_service_port, services},
 };
 use crate::steps::{Failure, StepResult};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{Container, ManifestSet, Workload, roles::ContainerId};
 use redis_conformance_plan::config_file::FILE;
-use redis_conformance_target::{Capability, WithoutProgram};
+use redis_conformance_target::WithoutProgram;
 
 /// The port of an example server, unless `HTTP_PORT` names another.
 const DEFAULT_PORT: u64 = 8080;

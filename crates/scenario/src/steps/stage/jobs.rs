@@ -14,6 +14,7 @@ use crate::steps::{
 };
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
+    capability::Capability,
     wait::{Look, Until},
 };
 use redis_conformance_manifest::{
@@ -21,7 +22,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{
-    Applied, Capability, Obstacle, RESTARTS, Target,
+    Applied, Obstacle, RESTARTS, Target,
     status::{ContainerKind, ContainerStatus, container_spec},
 };
 use serde_json::{Value, json};

@@ -35,6 +35,7 @@ use crate::{
     steps::{Failure, StepResult},
 };
 use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_evidence::{Evidence, Recorded, diagnose};
 use redis_conformance_manifest::{
     ManifestSet, ObjectKey, Roles,
     applications::{ApplicationAnalysis, RedisUsage, Use},
@@ -42,7 +43,6 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::events::FilledResource;
 use redis_conformance_plan::built_in::BuiltIns;
-use redis_conformance_report::evidence::{Evidence, Recorded, diagnose};
 use redis_conformance_runbook::{Scratch, ToolScope};
 use redis_conformance_target::{Applied, ContainerRef, RefusedObject, Target, TargetError};
 use redis_conformance_verdicts::{Note, NoteKind};

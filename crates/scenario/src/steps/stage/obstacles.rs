@@ -8,12 +8,15 @@ use crate::steps::{
     Failure, StepResult,
     stage::{ScenarioStage, workload::RedisUnderTest},
 };
-use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictTopic};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictTopic},
+    capability::Capability,
+};
 use redis_conformance_manifest::{
     Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
 };
 use redis_conformance_survival::run::peers;
-use redis_conformance_target::{Capability, WithoutProgram};
+use redis_conformance_target::WithoutProgram;
 use std::collections::BTreeSet;
 
 /// How many objects the message about a set without Redis lists at most.

@@ -12,13 +12,12 @@ use crate::{
         stage::{ScenarioStage, changes, stand_ins::SetStandIns, variants},
     },
 };
-use redis_conformance_base::{root::BaseFolder, text, trust::Trust};
+use redis_conformance_base::{capability::Capability, root::BaseFolder, text, trust::Trust};
 use redis_conformance_manifest::{
     CompletedSet, ManifestSet, Place, Releases, RemarkKind, Surroundings,
     applications::ApplicationAnalysis, complete_set, compose, folders_near, home,
 };
 use redis_conformance_plan::mutants::Change;
-use redis_conformance_target::Capability;
 use serde_json::json;
 use std::{
     collections::BTreeMap,

@@ -13,11 +13,12 @@ use crate::{
         stage::{ScenarioStage, apply::claimed_storage_classes},
     },
 };
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{
     CompletedSet, ManifestSet, Object, ObjectKey, Place, Platform, Remark, Roles, Surroundings,
     complete_set, describe_unrelated_objects, is_built_in,
 };
-use redis_conformance_target::{Capability, InactiveObject, Manner, Target};
+use redis_conformance_target::{InactiveObject, Manner, Target};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -17,10 +17,10 @@ pub mod workers;
 use crate::steps::{Failure, StepResult, World, later_loss};
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
+use redis_conformance_evidence::Evidence;
 use redis_conformance_manifest::{Object, roles};
 use redis_conformance_observation::{events::Event, result::EventVerdict};
 use redis_conformance_plan::spec::declare;
-use redis_conformance_report::evidence::Evidence;
 use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     injectors,

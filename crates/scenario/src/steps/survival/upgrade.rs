@@ -9,7 +9,10 @@ use crate::steps::{
     stage::{admission::admit_clients, assumed},
     survival::deploy,
 };
-use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    capability::Capability,
+};
 use redis_conformance_manifest::{
     ManifestSet, Roles,
     applications::ApplicationAnalysis,
@@ -18,7 +21,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::result::OLD_MANIFESTS_DO_NOT_RUN;
 use redis_conformance_survival::run::SurvivalRun;
-use redis_conformance_target::{Capability, apply_accepted};
+use redis_conformance_target::apply_accepted;
 use std::{rc::Rc, sync::Arc};
 
 impl World {

@@ -10,7 +10,7 @@
 //! fault kept the clients from writing.
 
 use crate::steps::World;
-use redis_conformance_report::evidence::Clock;
+use redis_conformance_evidence::Clock;
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
 use redis_conformance_verdicts::history::{

@@ -21,8 +21,8 @@ use crate::{
     },
 };
 use redis_conformance_base::open_files;
+use redis_conformance_evidence::Evidence;
 use redis_conformance_plan::spec::Property;
-use redis_conformance_report::evidence::Evidence;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::Progress;
 use redis_conformance_verdicts::Outcome;

@@ -14,7 +14,10 @@ use super::{
 use crate::mcp::workloads::{
     ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer, configured_servers,
 };
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectKey, Place, Platform, Workload, json::holds,
 };
@@ -30,7 +33,7 @@ use redis_conformance_scenario::steps::{
         services::services,
     },
 };
-use redis_conformance_target::{Applied, Capability, ContainerRef};
+use redis_conformance_target::{Applied, ContainerRef};
 use redis_conformance_traffic::{Client, McpEndpoint, Tool, ToolListResult};
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
