@@ -66,6 +66,8 @@ fn words(text: &str) -> String {
     "\"PING\" is send to each sentinel 3 times",
     "When {string} is sent to each Sentinel {int} times"
 )]
+#[case::with_more_words(When, "the Redis pod is deleted", "When Redis is deleted")]
+#[case::with_other_words(Then, "Redis was not killed for memory", "Then Redis was not OOM-killed")]
 #[case::under_another_keyword(Given, "Redis is killed", "When Redis is killed")]
 fn a_mistyped_step_gets_the_nearest_one(
     #[case] ty: StepType,

@@ -1,7 +1,6 @@
 //! Finds the known step that is nearest to an undefined one, for a "did you mean" hint.
 //!
-//! Texts are compared by their shape, which is the text without the values of its parameters. A
-//! cheap similarity picks a few candidates, and the edit distance decides between them.
+//! Texts are compared by their shape, which is the text without the values of its parameters.
 //!
 //! Some parameter types have several forms. For example, `{victim}` may be written `the master` or
 //! `a Sentinel`. The hint shows the form that is closest to the undefined step.
@@ -14,8 +13,8 @@ use redis_conformance_plan::{
     spec::{definitions, definitions::Definition},
 };
 
-/// How many of the most similar steps are compared by edit distance.
-const SHORTLIST_SIZE: usize = 12;
+/// What a step adds to its similarity if it has the keyword of the undefined step.
+const SAME_KEYWORD_BONUS: f64 = 0.1;
 
 /// A known step that may be the one that was meant.
 struct HintCandidate {
@@ -29,20 +28,15 @@ pub fn nearest_step(step: &Step, built_ins: BuiltIns, definitions: &[Definition]
     let written_shape = shape(&step.value);
     let keyword = definitions::keyword(step.ty);
 
-    let mut ranked: Vec<(f64, HintCandidate)> =
-        candidates(&written_shape, keyword, built_ins, definitions)
-            .into_iter()
-            .map(|candidate| (similarity(&written_shape, &candidate.expression), candidate))
-            .collect();
-    ranked.sort_by(|(left, _), (right, _)| right.total_cmp(left));
-
-    // Of two steps at the same distance, the one with the written keyword wins.
-    let shortlist = ranked.into_iter().take(SHORTLIST_SIZE).map(|(_, candidate)| candidate);
-    let best = shortlist.min_by_key(|candidate| {
-        let distance =
-            strsim::osa_distance(&written_shape, &shape_of_expression(&candidate.expression));
-        (distance, candidate.keyword != keyword)
-    });
+    let score = |candidate: &HintCandidate| {
+        let bonus = if candidate.keyword == keyword { SAME_KEYWORD_BONUS } else { 0.0 };
+        similarity(&written_shape, &candidate.expression) + bonus
+    };
+    // `max_by` returns the last of equal elements, so reversing lets the user's own step win a tie.
+    let best = candidates(&written_shape, keyword, built_ins, definitions)
+        .into_iter()
+        .rev()
+        .max_by(|left, right| score(left).total_cmp(&score(right)));
     best.map_or_default(|best| format!("{} {}", best.keyword, best.expression))
 }
 
