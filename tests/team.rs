@@ -35,25 +35,25 @@ const FEATURE: &str = r#"Feature: Shop
     @variant
     Scenario: on a large cluster
       Given a cluster with 99 nodes
-      Then Redis answers CONFIG GET "appendonly" with "yes"
+      Then the setting "appendonly" of each master is "yes"
 
   @SHOP-2
   Rule: Part of this needs a larger cluster
     Scenario: on any cluster
       Given Redis runs
-      Then Redis answers CONFIG GET "appendonly" with "yes"
+      Then the setting "appendonly" of each master is "yes"
     Scenario: on a large one
       Given a cluster with 99 nodes
       And Redis runs
       When Redis is killed
-      Then Redis answers CONFIG GET "appendonly" with "yes"
+      Then the setting "appendonly" of each master is "yes"
 
   @SHOP-3
   Rule: All of this needs a larger cluster
     Scenario: on a large one
       Given a cluster with 99 nodes
       And Redis runs
-      Then Redis answers CONFIG GET "appendonly" with "yes"
+      Then the setting "appendonly" of each master is "yes"
 "#;
 
 macro_rules! trials {

@@ -2,6 +2,16 @@ Feature: Redis as the ephemeral message bus of agentsmith
   The guarantees of the document "Redis Deployment + Service". The bus may lose its streams, but must work again after a restart.
   The tag `variant` marks a further way to try a guarantee. In a step, a variant is an overlay of the manifests.
 
+  @step
+  Scenario: Redis requests "<cpu>" of cpu and "<memory>" of memory
+    Then the field "/resources/requests/cpu" of the Redis container is "<cpu>"
+    And the field "/resources/requests/memory" of the Redis container is "<memory>"
+
+  @step
+  Scenario: Redis is limited to "<cpu>" of cpu and "<memory>" of memory
+    Then the field "/resources/limits/cpu" of the Redis container is "<cpu>"
+    And the field "/resources/limits/memory" of the Redis container is "<memory>"
+
   @BUS-1
   Rule: One replica of redis:7-alpine runs in agentsmith, with 256mb, allkeys-lru and no snapshots
     Section "Redis Deployment".

@@ -336,7 +336,7 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: with appendfsync always a power cut loses nothing
       Given the power can be cut
       And Redis runs from the variant "appendfsync-always"
-      And clients have written to it
+      And clients have written keys and streams
       When "power-cut" happens to it
       Then no write that was acknowledged before or during the event is lost
 

@@ -8,14 +8,14 @@ Feature: Failover of a replicated Redis
     @long @disruptive @failover
     Scenario: failover
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "failover" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
     @long @disruptive @failover
     Scenario: the first master freezes
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When the last fault of "failover" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -25,7 +25,7 @@ Feature: Failover of a replicated Redis
     @long @master-isolated
     Scenario: master-isolated
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "master-isolated" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -35,6 +35,6 @@ Feature: Failover of a replicated Redis
     @all-pods-deleted
     Scenario: all-pods-deleted
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "all-pods-deleted" happens to it
       Then what was acknowledged is kept as far as the manifests promise

@@ -7,7 +7,7 @@ Feature: A Redis at its limits
     @long @disruptive @power-cut
     Scenario: power-cut
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "power-cut" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -17,7 +17,7 @@ Feature: A Redis at its limits
     @long @memory-full
     Scenario: memory-full
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "memory-full" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -27,7 +27,7 @@ Feature: A Redis at its limits
     @long @disk-full
     Scenario: disk-full
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "disk-full" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -37,6 +37,6 @@ Feature: A Redis at its limits
     @long @restart-at-capacity
     Scenario: restart-at-capacity
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "restart-at-capacity" happens to it
       Then what was acknowledged is kept as far as the manifests promise

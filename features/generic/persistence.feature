@@ -8,7 +8,7 @@ Feature: What a Redis keeps
 
     Scenario Outline: <event>
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "<event>" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -27,7 +27,7 @@ Feature: What a Redis keeps
 
     Scenario Outline: <event>
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "<event>" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -47,7 +47,7 @@ Feature: What a Redis keeps
     @long @disruptive @node-rebooted @demo
     Scenario: node-rebooted
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "node-rebooted" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -57,14 +57,14 @@ Feature: What a Redis keeps
     @rollout
     Scenario: rollout
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "rollout" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
     @disruptive @node-drained
     Scenario: node-drained
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "node-drained" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
@@ -74,6 +74,6 @@ Feature: What a Redis keeps
     @long @disruptive @node-lost
     Scenario: node-lost
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "node-lost" happens to it
       Then what was acknowledged is kept as far as the manifests promise

@@ -7,6 +7,6 @@ Feature: The restore of a backup
     @backup-restored
     Scenario: backup-restored
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "backup-restored" happens to it
       Then what was acknowledged is kept as far as the manifests promise

@@ -7,6 +7,6 @@ Feature: A change over existing data
     @upgrade
     Scenario: upgrade
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "upgrade" happens to it
       Then what was acknowledged is kept as far as the manifests promise

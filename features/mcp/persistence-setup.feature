@@ -4,6 +4,22 @@ Feature: Redis persistence for the MCP servers
   Steps after "the rest is only recommended" go beyond the document, and give warnings.
   The tag `variant` marks a further way to try a guarantee. In a step, a variant is an overlay of the manifests.
 
+  @step
+  Scenario: the claim "<name>" in namespace "<namespace>" asks for "<size>"
+    Then the object "<namespace>/PersistentVolumeClaim/<name>" is present
+    And the field "/spec/resources/requests/storage" of the object "<namespace>/PersistentVolumeClaim/<name>" is "<size>"
+
+  @step
+  Scenario: the claim "<name>" in namespace "<namespace>" has the only access mode "<mode>"
+    Then the object "<namespace>/PersistentVolumeClaim/<name>" is present
+    And the field "/spec/accessModes" of the object "<namespace>/PersistentVolumeClaim/<name>" is '["<mode>"]'
+
+  @step
+  Scenario: the claim "<name>" in namespace "<namespace>" names no storage class
+    Then the object "<namespace>/PersistentVolumeClaim/<name>" is present
+    And the field "/metadata/annotations/volume.beta.kubernetes.io~1storage-class" of the object "<namespace>/PersistentVolumeClaim/<name>" is absent
+    And the field "/spec/storageClassName" of the object "<namespace>/PersistentVolumeClaim/<name>" is absent
+
   @MCP-P1
   Rule: The claim redis-data-pvc requests 10Gi with ReadWriteOnce and the default storage class
     Section "Redis PersistentVolumeClaim".

@@ -47,7 +47,7 @@ pub(super) struct StepsArgs {
     #[arg(value_name = "WORD")]
     words: Vec<String>,
 
-    /// Also list the special steps of the built-in systems, and aliases.
+    /// Also list the special steps of the built-in systems.
     #[arg(long)]
     all: bool,
 

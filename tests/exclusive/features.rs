@@ -188,9 +188,8 @@ fn a_guarantee_of_the_next_version_fails_on_any_distribution() {
     let _alone = alone();
     let (folder, (major, minor)) = (tempfile::tempdir().expect("a folder"), version_in_path());
     let rule = |id: &str, minor: u32| {
-        let steps = format!(
-            "Given Redis runs from the manifests\nThen every Redis has version \"{major}.{minor}\" or later"
-        );
+        let steps =
+            format!("Given Redis runs\nThen every Redis has version \"{major}.{minor}\" or later");
         format!(
             "@{id}\nRule: Redis is {major}.{minor} or later\nScenario: each Redis says its version\n{steps}\n"
         )

@@ -145,7 +145,7 @@ fn a_variant_gets_the_supplied_secret_and_own_features_keep_every_object() {
     Scenario: from an overlay
       Given Redis runs from the variant "other"
       Then the key "redis-url" of the secret "agentsmith-secrets" is "redis://redis:6379"
-      When the document's commands are carried out
+      When the document's commands are run
         """
         kubectl get pod blog -n agentsmith
         """
@@ -153,7 +153,7 @@ fn a_variant_gets_the_supplied_secret_and_own_features_keep_every_object() {
   Rule: A stand-in is no claim of the manifests
     Scenario: its size
       Given Redis runs from the variant "other"
-      Then the claim "posts" in namespace "agentsmith" asks for "1Gi"
+      Then the object "agentsmith/PersistentVolumeClaim/posts" is present
 "#;
     let files = [
         ("k8s/overlays/other/bus.yaml", BUS),
@@ -170,15 +170,15 @@ fn a_variant_gets_the_supplied_secret_and_own_features_keep_every_object() {
 fn a_crashing_exporter_is_left_out_and_hides_no_other_fault() {
     let feature = r#"Feature: Own
   Background:
-    Given Redis runs from the manifests
+    Given Redis runs
   @OWN-1 @shared
   Rule: It evicts
     Scenario: the policy
-      Then Redis answers CONFIG GET "maxmemory-policy" with "allkeys-lru"
+      Then the setting "maxmemory-policy" of each master is "allkeys-lru"
   @OWN-2
   Rule: It persists
     Scenario: the file
-      Then Redis answers CONFIG GET "appendonly" with "yes"
+      Then the setting "appendonly" of each master is "yes"
   @OWN-3 @metrics @shared
   Rule: It has metrics
     Scenario: they are scraped

@@ -152,8 +152,8 @@ fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
 #[test]
 fn phrases_are_found_by_words_in_any_order_and_case() {
     let found = text(&run(&["steps", "DELETED", "pod"]).stdout);
-    assert!(found.contains("When the Redis pod is deleted\n"), "{found}");
-    assert!(!found.contains("Redis runs from the manifests"), "{found}");
+    assert!(found.contains("When all Redis pods are deleted\n"), "{found}");
+    assert!(!found.contains("Given Redis runs"), "{found}");
 }
 
 #[test]

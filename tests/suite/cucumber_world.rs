@@ -91,8 +91,8 @@ async fn a_built_in_step_prepares_for_later_ones_and_runs_once() {
     "tea"
 )]
 #[case(
-    "Given Redis runs\nAnd clients have written keys\nThen every acknowledged write is still there",
-    "every",
+    "Given Redis runs\nThen Redis is ready within the time that its probes and grace period allow",
+    "Redis is ready",
     "nothing happened"
 )]
 #[tokio::test]

@@ -122,55 +122,10 @@ fn every_function_stands_behind_a_phrase_of_some_feature() {
     }
     let unused: Vec<String> = documented_steps(BUILT_INS)
         .into_iter()
-        .filter(|phrase| phrase.topic != "Aliases")
         .filter(|phrase| !used.iter().any(|(path, line)| is_at(phrase, path, *line)))
         .map(|phrase| format!("{} {} at {}", phrase.keyword, phrase.expression, phrase.place))
         .collect();
     assert!(unused.is_empty(), "no feature uses {unused:#?}");
-}
-
-#[test]
-fn every_alias_names_a_step_of_the_same_keyword() {
-    let mut seen = 0;
-    for alias in documented_steps(BUILT_INS).into_iter().filter(|phrase| phrase.topic == "Aliases")
-    {
-        let ty = [StepType::Given, StepType::When, StepType::Then]
-            .into_iter()
-            .find(|ty| format!("{ty:?}") == alias.keyword);
-        let meant = alias.explanation.split('`').nth(1).expect("a step in backticks");
-        let step = Step::builder()
-            .keyword(String::new())
-            .ty(ty.expect("a keyword"))
-            .value(meant.into())
-            .build();
-        assert!(
-            matches!(location_of(&step), Some(location) if !location.path.contains("/aliases.")),
-            "{meant}"
-        );
-        seen += 1;
-    }
-    assert!(seen > 20, "only {seen} aliases were found");
-}
-
-#[test]
-fn every_built_in_definition_expands_to_steps_with_a_function() {
-    let mut aliases = documented_steps(BUILT_INS);
-    aliases.retain(|phrase| phrase.place.file.ends_with("aliases.feature"));
-    let steps: String =
-        aliases.iter().map(|alias| format!("{} {}\n", alias.keyword, alias.expression)).collect();
-    let steps = steps.replace("{int}", "2").replace("{string}", "\"a\"");
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    fs::write(
-        &file,
-        format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}Then Redis is ready within 1 s\n"),
-    )
-    .expect("written");
-    let document = Document::read(file.path()).expect("a feature");
-    for step in &document.guarantees[0].scenarios[0].steps {
-        let found = location_of(step);
-        assert!(matches!(found, Some(location) if location.path.ends_with(".rs")), "{step}");
-    }
-    assert!(aliases.len() > 20, "only {} definitions were found", aliases.len());
 }
 
 #[test]

@@ -16,8 +16,7 @@ const REDIS: &str = include_str!("../../ci/bench/redis.yaml");
 const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
 const PASSWORD: &str = "open/sesame+42";
 /// A check without a fault.
-const UNFOUNDED: &str =
-    "Given clients have written keys\nThen every acknowledged write is still there";
+const UNFOUNDED: &str = "Given clients have written keys\nThen Redis is ready within the time that its probes and grace period allow";
 
 fn builder(manifests: impl AsRef<Path>) -> DeploymentBuilder {
     Deployment::builder(manifests).program(executable::PATH)
@@ -140,7 +139,8 @@ async fn a_mistake_is_no_violation_and_the_test_can_go_on(
         (shop.step(UNFOUNDED).await, "nothing happened to Redis"),
         (shop.step("When the workload \"mailer\" is restarted").await, "mailer"),
         (
-            shop.step("Then every acknowledged write is still there").await,
+            shop.step("Then Redis is ready within the time that its probes and grace period allow")
+                .await,
             "the last When step failed",
         ),
         (shop.step("Then no acknowledged writes are lost").await, "the last When step failed"),

@@ -40,7 +40,7 @@ fn shop(maxmemory: &str) -> TempDir {
     write(
         "shop.feature",
         &format!(
-            "Feature: The shop\n\n  @SHOP-1\n  Rule: Redis takes what the shop needs\n\n    Scenario: its memory\n      Given Redis runs from the manifests\n      Then Redis answers CONFIG GET \"maxmemory\" with \"{maxmemory}\"\n"
+            "Feature: The shop\n\n  @SHOP-1\n  Rule: Redis takes what the shop needs\n\n    Scenario: its memory\n      Given Redis runs\n      Then the setting \"maxmemory\" of each master is \"{maxmemory}\"\n"
         ),
     );
     write(

@@ -102,7 +102,7 @@ fn kubectl_starts_a_cron_job_by_hand(#[case] change: (&str, &str), #[case] expec
     let commands = "kubectl create job now --from=cronjob/count / kubectl wait --for=condition=complete job/now --timeout=60s";
     let block = format!("\"\"\" / {commands} / test \"$(kubectl logs job/now)\" = 1 / \"\"\"");
     let steps = format!(
-        r#"Given Redis runs / When the document's commands are carried out / {block} / Then Redis answers "GET runs" with "1""#
+        r#"Given Redis runs / When the document's commands are run / {block} / Then Redis answers "GET runs" with "1""#
     );
     verify(&changed(KUBERNETES, change), &steps, expected);
 }
@@ -190,7 +190,7 @@ fn replicas_are_counted_without_sentinels(#[case] replicas: u8, #[case] expected
     );
     verify(
         &manifests,
-        &format!("Given Redis runs / Then one Redis is master and {replicas} follow it"),
+        &format!("Given Redis runs / Then there is one master with {replicas} replicas"),
         expected,
     );
 }

@@ -55,7 +55,7 @@ fn nobody_reaches_an_exporter_that_was_not_started() {
   Rule: Prometheus reaches the exporter
 
     Scenario: somebody connects
-      Given Redis runs from the manifests
+      Given Redis runs
       Then new connections reach each Redis pod as listed
         | namespace | label           | port | comes through |
         | default   | app: shop       | 6379 | yes           |
@@ -162,10 +162,7 @@ fn a_sentinel_is_asked_with_its_own_password(#[case] password: &str, #[case] out
           echo \"sentinel monitor m $IP 6379 1\" > /tmp/s.conf
           exec redis-server /tmp/s.conf --sentinel {password}"
     );
-    let steps = [
-        "Given Redis runs from the manifests",
-        "Then every Sentinel names the same master and knows all others",
-    ];
+    let steps = ["Given Redis runs", "Then all Sentinels agree on the master and know each other"];
     let result = scenario(&redis("", &sentinel), &steps);
     assert_eq!(result["outcome"], outcome, "{result:#}");
 }
@@ -178,9 +175,9 @@ fn a_backup_counts_only_if_a_new_redis_finds_the_data_in_it(
     #[case] outcome: &str,
 ) {
     let steps = [
-        "Given Redis runs from the manifests",
-        "And clients have written to the cache",
-        "When the document's procedure is carried out\n\"\"\"",
+        "Given Redis runs",
+        "And clients have written keys",
+        "When the document's procedure is run\n\"\"\"",
         &format!(
             "for command in {before} SAVE; do kubectl exec -n $NAMESPACE $REDIS_POD -- $REDIS_CLI $command; done"
         ),
@@ -246,11 +243,11 @@ fn writes_are_not_still_there_if_nothing_came_after_them() {
         "Given Redis runs",
         "When \"PING\" is sent to Redis",
         WRITTEN,
-        "Then every acknowledged write is still there",
+        "Then no acknowledged writes are lost",
     ];
     let result = scenario(&redis("", ""), &steps);
     assert!(
-        result["outcome"] == "skipped" && result.to_string().contains("nothing happened to Redis"),
+        result["outcome"] == "broken" && result.to_string().contains("no fault follows the writes"),
         "{result:#}"
     );
 }

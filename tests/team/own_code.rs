@@ -142,7 +142,7 @@ pub(super) fn steps() -> Steps<Shop> {
         Ok("mistakes") => steps
             .then("it has {int} parameter", does_nothing)
             .then("it has a {colour}", has_everything)
-            .when("the document's commands are carried out", does_nothing),
+            .when("the document's commands are run", does_nothing),
         _ => steps,
     }
 }
@@ -274,7 +274,7 @@ pub(super) fn a_dry_run_and_the_list_of_steps_know_the_steps_in_rust() {
         &["no mistakes in 1 scenario"],
     );
     let team = team(
-        &rules(&["When the document's commands are carried out\nThen alice still have everything"]),
+        &rules(&["When the document's commands are run\nThen alice still have everything"]),
         REDIS,
     );
     let parts = [
@@ -282,7 +282,7 @@ pub(super) fn a_dry_run_and_the_list_of_steps_know_the_steps_in_rust() {
         "tests/team/own_code.rs:",
         "has 1 parameters, and its function takes 0",
         "`it has a {colour}` is no Cucumber expression",
-        "has the text of the built-in step",
+        "this step is ambiguous",
     ];
     expect(team.test(&["--cli", "verify", "--dry-run"]).env(ALSO, "mistakes"), 2, &parts);
     expect(team.test(&["local::shop"]).env(ALSO, "mistakes"), 101, &["0 passed", parts[2]]);

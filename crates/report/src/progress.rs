@@ -566,7 +566,7 @@ mod tests {
         let mut progress = Progress::new(Style { color: false, live: true, width: Some(86) }, now);
         progress.take(started(), now);
         progress.take(Event::ScenarioStarted { index: 0 }, now);
-        let text = "Then Redis is ready again within 60 seconds".into();
+        let text = "Then Redis is ready within 60 seconds".into();
         progress.take(Event::StepStarted { index: 0, text }, now);
         progress.take(waits(0, "PONG", now + Duration::from_secs(60)), now);
         progress.take(Event::ScenarioStarted { index: 1 }, now);
@@ -575,7 +575,7 @@ mod tests {
             frame,
             [
                 "0/2 scenarios · 4.00 s",
-                "  MCP-P5    Then Redis is ready again within 60 seconds · waits for PONG     56 \
+                "  MCP-P5    Then Redis is ready within 60 seconds · waits for PONG           56 \
                  s left",
                 "  MCP-P8    is being set up                                                     \
                  4.00 s",
@@ -586,7 +586,7 @@ mod tests {
         let frame = progress.frame(now + Duration::from_secs(5));
         assert_eq!(
             frame[1],
-            "  MCP-P5    Then Redis is ready again within 60 seconds                         5.00 \
+            "  MCP-P5    Then Redis is ready within 60 seconds                               5.00 \
              s"
         );
     }
@@ -666,21 +666,17 @@ mod tests {
         let now = Instant::now();
         let mut progress = Progress::new(Style::PLAIN, now);
         progress.take(started(), now);
-        progress
-            .take(Event::StepStarted { index: 0, text: "Then Redis is ready again".into() }, now);
+        progress.take(Event::StepStarted { index: 0, text: "Then Redis is ready".into() }, now);
         progress.take(waits(0, "PONG", now + Duration::from_secs(60)), now);
-        progress.take(
-            Event::StepStarted { index: 1, text: "When the Redis pod is killed".into() },
-            now,
-        );
+        progress.take(Event::StepStarted { index: 1, text: "When Redis is killed".into() }, now);
         let lines =
             progress.take(Event::Interrupted { doing: Vec::new() }, now + Duration::from_secs(20));
         assert_eq!(
             lines,
             [
                 "interrupted; taking everything down. It was doing:",
-                "  MCP-P5  Then Redis is ready again (waits for PONG, 40 s left)",
-                "  MCP-P8  When the Redis pod is killed"
+                "  MCP-P5  Then Redis is ready (waits for PONG, 40 s left)",
+                "  MCP-P8  When Redis is killed"
             ]
         );
     }

@@ -46,7 +46,7 @@ fn the_page_of_steps_is_current() {
 
 fn suits_any_system(topic: &str) -> bool {
     let mut system_topics = BUILT_INS.systems().flat_map(|system| system.topics);
-    topic != "Aliases" && system_topics.all(|(title, _)| *title != topic)
+    system_topics.all(|(title, _)| *title != topic)
 }
 
 fn by_topic(steps: &[ListedStep]) -> impl Iterator<Item = &[ListedStep]> {

@@ -5,11 +5,11 @@ Feature: A system with several files and a variant
 
     Scenario: The system
       Given Redis runs
-      When the document's commands are carried out
+      When the document's commands are run
         """
         test -f "$REPOSITORY_ROOT/Cargo.toml" || test -f "$REPOSITORY_ROOT/shop.feature"
         """
-      Then Redis answers CONFIG GET "maxclients" with "200"
+      Then the setting "maxclients" of each master is "200"
 
     Scenario: Its variant
       Given the manifests of the variant "chart"

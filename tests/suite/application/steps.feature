@@ -2,7 +2,7 @@ Feature: Steps for any application
   Each scenario's name is its outcome and a part of its message.
 
   Background:
-    Given Redis runs from the manifests
+    Given Redis runs
 
   @APP-1
   Rule: Requests, checks and restarts give the right outcome

@@ -203,8 +203,8 @@ fn a_hook_stops_a_commit_that_loses_data() {
 /// Adds a system with one promise to the shop, before the change.
 fn promise(shop: &Path) {
     let feature = "Feature: Orders\n\n  @ORDER-1\n  Rule: Orders outlive their pod\n\n    Scenario: the pod is deleted
-      Given Redis runs from the manifests\n      And clients have written to it\n      When the Redis pod is deleted
-      Then every acknowledged write is still there\n";
+      Given Redis runs\n      And clients have written keys and streams\n      When Redis is deleted
+      Then no acknowledged writes are lost\n";
     fs::write(shop.join("orders.feature"), feature).expect("written");
     let config = "systems:\n  orders:\n    features: orders.feature\n    manifests: deploy/queue\n";
     fs::write(shop.join("redis-conformance.yaml"), config).expect("written");

@@ -111,9 +111,9 @@ fn a_shell_step(
     let mut written = Trace::at(&outside.0.path().join("trace"));
     let feature = |word: &str| {
         outside.fill(&format!(
-            "Feature: Jobs\n  @JOB-1\n  Rule: It runs\n    Scenario: a step\n      Given Redis runs from the manifests
-      And clients have written to it\n      When the document's commands are carried out\n        \"\"\"\n        echo {word} $(env | sed -n 's/^WORD_OF_.*=//p') >>OUTSIDE/trace\n        \"\"\"
-      Then every acknowledged write is still there\n"
+            "Feature: Jobs\n  @JOB-1\n  Rule: It runs\n    Scenario: a step\n      Given Redis runs
+      And clients have written keys and streams\n      When the document's commands are run\n        \"\"\"\n        echo {word} $(env | sed -n 's/^WORD_OF_.*=//p') >>OUTSIDE/trace\n        \"\"\"
+      Then no acknowledged writes are lost\n"
         ))
     };
     let config = "systems:\n  jobs: {features: jobs.feature, manifests: a}\n";

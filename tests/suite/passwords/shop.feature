@@ -4,8 +4,8 @@ Feature: The shop
   Rule: Redis keeps its data
 
     Scenario: the pod is deleted, and there is no volume
-      Given Redis runs from the manifests
-      And clients have written to it
-      When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      Given Redis runs
+      And clients have written keys and streams
+      When Redis is deleted
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost

@@ -80,26 +80,9 @@ fn a_failure_shows_the_use_and_the_inner_step_in_every_format(
     assert_eq!(json!(seen), json!([written, 6, 14]));
 }
 
-#[test]
-fn reports_name_a_released_step_as_it_is_written() {
-    let report = shop("Given Redis runs from the manifests\nThen the basket \"a\" holds 1 items")
-        .run("verify shop --format json")
-        .json();
-    let steps = report["guarantees"][0]["scenarios"][0]["steps"].as_array().expect("steps");
-    let texts: Vec<_> = steps.iter().map(|step| &step["text"]).collect();
-    assert_eq!(
-        texts,
-        ["Given Redis runs from the manifests", "Then the basket \"a\" holds 1 items"]
-    );
-}
-
 #[rstest]
 #[case::unused("Redis runs", "Then the pod is called redis", "`Redis runs`; rename")]
-#[case::a_released_one(
-    "the Redis pod is killed",
-    "Given the manifests",
-    "`the Redis pod is killed`; rename"
-)]
+#[case::with_parameters("Redis is killed", "Given the manifests", "`Redis is killed`; rename")]
 #[case::for_one_use(
     "the <x>",
     "Then the pod is called <x>",
@@ -163,9 +146,23 @@ fn a_definition_gives_its_own_advice() {
 }
 
 #[rstest]
-#[case::other_units(r#"Redis requests "100m" of cpu and "1024Mi" of memory"#, 0, "holds")]
-#[case::other_digits(r#"Redis is limited to "1" of cpu and "1Gi" of memory"#, 0, "holds")]
-#[case::other_amount(r#"Redis is limited to "500m" of cpu and "1Gi" of memory"#, 1, "`500m`")]
+#[case::other_units(
+    r#"the field "/resources/requests/cpu" of the Redis container is "100m"
+    And the field "/resources/requests/memory" of the Redis container is "1024Mi""#,
+    0,
+    "holds"
+)]
+#[case::other_digits(
+    r#"the field "/resources/limits/cpu" of the Redis container is "1"
+    And the field "/resources/limits/memory" of the Redis container is "1Gi""#,
+    0,
+    "holds"
+)]
+#[case::other_amount(
+    r#"the field "/resources/limits/cpu" of the Redis container is "500m""#,
+    1,
+    "`500m`"
+)]
 #[case::missing(
     r#"the Redis container has "5" at "/livenessProbe/periodSeconds""#,
     1,

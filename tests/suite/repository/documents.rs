@@ -21,7 +21,7 @@ fn a_violation_has_its_section_its_line_and_its_change_in_every_format() {
     let reports = formats.map(|format| format!(" --report {format}={format}")).concat();
     let rows = [
         "document  \"Running the till\", section \"Size\" (till.md:7)",
-        "expected  Redis requests",
+        r#"expected  the field "/resources/requests/memory""#,
         "seen   ",
         "manifest  redis.yaml:15",
     ];
@@ -210,7 +210,7 @@ fn the_gate_fails_a_change_that_only_builds_after_a_repair() {
 
 #[test]
 fn without_an_append_only_file_its_rewrite_is_not_tested() {
-    let steps = "s/the manifests/Redis runs/; s/no object .*/the append-only file is rewritten without what is gone/";
+    let steps = "s/the manifests/Redis runs/; s/no object .*/the append-only file is rewritten and shrinks/";
     let answer =
         till(&format!("sed -i '{steps}' till.feature")).run("verify till --guarantee TILL-1");
     answer.is(4, &["the append-only file is off"]);

@@ -70,7 +70,7 @@ fn every_mistake_is_named_with_its_line() {
     2
 )]
 #[case::from_a_runbook(
-    "Given Redis runs\nWhen the runbook's \"deploy\" is carried out\nAnd GET \"/\" is sent to the Service \"web\"\nThen the answer is a success",
+    "Given Redis runs\nWhen the runbook's \"deploy\" procedure is run\nAnd GET \"/\" is sent to the Service \"web\"\nThen the answer is a success",
     0
 )]
 #[case::a_wrong_form("Given Redis runs", 2)]

@@ -456,7 +456,7 @@ done"#;
 fn a_tick_that_proves_less_is_named(#[case] change: &str, #[case] is_named: bool) {
     let base = r#"redis 's/labels: {app: jobs/&, tier: queue/'; echo 'Feature: Jobs' >redis.feature
 append @JOB-2 'Rule: Restart' 'Scenario: it is deleted' 'Given Redis runs' 'And clients have written keys' \
-"When the document's commands are carried out" '"""' 'kubectl delete pod -l tier=queue' '"""' 'Then no acknowledged writes are lost'"#;
+"When the document's commands are run" '"""' 'kubectl delete pod -l tier=queue' '"""' 'Then no acknowledged writes are lost'"#;
     let answer = gate(base, change, "--guarantee JOB-2 --format markdown");
     answer.passes();
     let says_so =

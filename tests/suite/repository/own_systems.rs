@@ -18,7 +18,7 @@ const CHART: &str = "manifests: chart, release-name: redis, values: ours.yaml";
 const COMPOSE: &str = "manifests: [compose.yaml, compose.ours.yaml]";
 
 fn clients(start: &str, number: u32) -> String {
-    format!("Given {start}\nThen Redis answers CONFIG GET \"maxclients\" with \"{number}\"")
+    format!("Given {start}\nThen the setting \"maxclients\" of each master is \"{number}\"")
 }
 
 /// The system `shop` with these keys and one scenario. Its chart renders only with a number of
@@ -149,7 +149,7 @@ fn gate_reads_no_values_from_outside_the_repository() {
 
 #[test]
 fn shell_commands_know_the_root_from_any_folder() {
-    let block = "When the document's commands are carried out\n\"\"\"\ntest -f \"$REPOSITORY_ROOT/chart/Chart.yaml\"\n\"\"\"";
+    let block = "When the document's commands are run\n\"\"\"\ntest -f \"$REPOSITORY_ROOT/chart/Chart.yaml\"\n\"\"\"";
     let repository = shop(
         COMPOSE,
         &format!("Given Redis runs\n{block}\nThen Redis answers \"PING\" with \"PONG\""),

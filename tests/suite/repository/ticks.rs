@@ -21,8 +21,12 @@ fn system(manifests: &str, steps: &str) -> Repository {
 }
 
 #[rstest]
-#[case::no_fault("Then every acknowledged write is still there", 4, "nothing happened to Redis")]
-#[case::a_fault("When Redis is killed\nThen every acknowledged write is still there", 0, "✓ OWN-1")]
+#[case::no_fault(
+    "Then Redis is ready within the time that its probes and grace period allow",
+    4,
+    "nothing happened to Redis"
+)]
+#[case::a_fault("When Redis is killed\nThen no acknowledged writes are lost", 0, "✓ OWN-1")]
 #[case::nothing_to_count(
     "Then no two Redis run on the same node",
     4,

@@ -4,16 +4,16 @@ Feature: Ends of Redis
   @ENDS-1
   Rule: Writes outlive each end of the Redis container or its pod
 
-    Scenario Outline: the Redis <ended>
-      Given Redis runs from the manifests
-      And clients have written to it
-      When the Redis <ended>
-      Then Redis serves again within the time that its manifests give
+    Scenario Outline: Redis is <ended>
+      Given Redis runs
+      And clients have written keys and streams
+      When Redis is <ended>
+      Then Redis is ready within the time that its probes and grace period allow
       And what was acknowledged is kept as far as the manifests promise
 
       Examples:
-        | ended                    |
-        | container is terminated  |
-        | container is killed      |
-        | pod is deleted in order  |
-        | pod is deleted by force  |
+        | ended         |
+        | terminated    |
+        | killed        |
+        | deleted       |
+        | force-deleted |

@@ -4,11 +4,11 @@ Feature: Events in a user's own feature
   Rule: A single Redis keeps its writes
 
     Scenario Outline: <event>
-      Given Redis runs from the manifests
-      And clients have written to it
+      Given Redis runs
+      And clients have written keys and streams
       When "<event>" happens to it
-      Then Redis is ready again within 30 seconds
-      And every acknowledged write is still there
+      Then Redis is ready within 30 seconds
+      And no acknowledged writes are lost
 
       Examples:
         | event                |
@@ -26,9 +26,9 @@ Feature: Events in a user's own feature
 
     Scenario Outline: <event>
       Given Redis runs with only what it needs
-      And clients have written to it
+      And clients have written keys and streams
       When "<event>" happens to it
-      Then every acknowledged write is still there
+      Then no acknowledged writes are lost
       And what was acknowledged is kept as far as the manifests promise
 
       Examples:

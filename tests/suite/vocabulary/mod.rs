@@ -339,8 +339,7 @@ fn each_node_of_a_compose_cluster_may_have_its_own_port() {
 #[test]
 fn a_volume_of_compose_is_called_as_in_its_file() {
     let (file, compose) = in_compose(AOF);
-    let steps =
-        "Given Redis runs\nThen the directory in which Redis saves lies on the claim \"shop_data\"";
+    let steps = "Given Redis runs\nThen the data directory of the running Redis is on the claim \"shop_data\"";
     let compose =
         compose.replace("data:/data", "shop_data:/data").replace("  data:", "  shop_data:");
     Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n"), (file, compose), &[])
@@ -471,7 +470,7 @@ spec:
 "
     );
     let steps =
-        "Given Redis runs\nWhen Redis is rolled out\nThen never did two Redis serve at once";
+        "Given Redis runs\nWhen Redis is rolled out\nThen no two Redis served at the same time";
     let feature =
         format!("Feature: rollout\n@ONE-1\nRule: one Redis\nScenario: a rollout\n{steps}\n");
     let report = Report::of(&feature, ("redis.yaml", manifests), &[]);

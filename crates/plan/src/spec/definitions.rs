@@ -4,7 +4,7 @@
 //! parameters, such as `<count>`. This file reads and checks definitions; `expansion.rs` replaces
 //! each use of one by its steps.
 
-use super::{Document, FeatureFile, STEP_TAG, SpecError, files, parse, place_in};
+use super::{Document, FeatureFile, STEP_TAG, SpecError, files, place_in};
 use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::Place;
@@ -14,9 +14,6 @@ use std::{
     path::PathBuf,
     sync::{Arc, LazyLock},
 };
-
-/// The file of the built-in definitions.
-pub const BUILT_IN_FILE: &str = "crates/plan/src/spec/aliases.feature";
 
 /// `<name>`, or in the name of a definition also `<name:int>`.
 static PARAMETER: LazyLock<Regex> =
@@ -76,7 +73,7 @@ fn parse_description(description: &str) -> (String, Vec<FixLine>) {
     (explanation, fixes)
 }
 
-/// A step that stands for other steps.
+/// A step that stands for other steps. It can be used with any keyword.
 #[derive(Clone, Debug)]
 pub struct Definition {
     /// The name as it is written: `the basket "<id>" holds <count> items`.
@@ -87,31 +84,11 @@ pub struct Definition {
     pub explanation: String,
     fixes: Vec<FixLine>,
     pub place: Place,
-    /// The keywords that it can be used with. The keyword of its first step comes first.
-    pub keywords: Vec<&'static str>,
     /// The steps that it stands for, with the parameters not yet filled in.
     pub steps: Vec<gherkin::Step>,
     /// Matches a use of the definition, with a group for each parameter.
     pub pattern: Regex,
     parameters: Vec<StepParameter>,
-}
-
-/// Returns the built-in definitions. Earlier releases had special steps that more general ones can
-/// now express. These definitions keep the old steps working.
-pub fn built_in() -> &'static [Definition] {
-    static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-        let feature =
-            parse(include_str!("aliases.feature")).expect("the built-in definitions are Gherkin");
-        let feature_file = FeatureFile { file: Arc::new(PathBuf::from(BUILT_IN_FILE)), feature };
-        let mut definitions = Definition::all_in_file(&feature_file)
-            .expect("the built-in definitions have their form");
-        // A built-in definition can be used only with the keyword of its first step.
-        for definition in &mut definitions {
-            definition.keywords.truncate(1);
-        }
-        definitions
-    });
-    &ALL
 }
 
 /// The definitions in the files of a system.
@@ -179,9 +156,9 @@ impl Definition {
         if !PARAMETER.replace_all(name, "").contains(char::is_alphabetic) {
             return refuse("has no words of its own; name it as scenarios will write it");
         }
-        let Some(first_step) = scenario.steps.first() else {
+        if scenario.steps.is_empty() {
             return refuse("is empty; write the steps that it stands for below it");
-        };
+        }
 
         let CompiledName { expression, pattern, parameters } = compile(name);
         let Ok(pattern) = Regex::new(&pattern) else {
@@ -192,16 +169,12 @@ impl Definition {
 
         let (explanation, fixes) =
             parse_description(scenario.description.as_deref().unwrap_or_default());
-        let mut keywords = vec!["Given", "When", "Then"];
-        // This moves the keyword of the first step to the front, because `false` sorts first.
-        keywords.sort_by_key(|word| *word != keyword(first_step.ty));
         Ok(Self {
             name: name.clone(),
             expression,
             explanation,
             fixes,
             place: place_in(file, scenario.position),
-            keywords,
             steps: scenario.steps.clone(),
             pattern,
             parameters,
@@ -209,7 +182,7 @@ impl Definition {
     }
 
     pub fn matches(&self, step: &gherkin::Step) -> bool {
-        self.keywords.contains(&keyword(step.ty)) && self.pattern.is_match(&step.value)
+        self.pattern.is_match(&step.value)
     }
 
     /// Returns an example use, with `1` for each parameter, placed on the line of the definition.
@@ -435,6 +408,7 @@ fn open_quote(text: &str) -> Option<char> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec::parse;
     use rstest::rstest;
 
     fn definition(name: &str, steps: &str) -> Definition {

@@ -1,12 +1,11 @@
 //! Replaces each use of a step definition by its steps, and remembers the lines that a step comes
 //! from.
 //!
-//! A definition is either built in, or written by the user in a feature file. Definitions may use
-//! other definitions, so their depth and size are limited.
+//! Definitions may use other definitions, so their depth and size are limited.
 
 use super::{
     Property, Scenario, SpecError,
-    definitions::{Definition, FixLine, built_in},
+    definitions::{Definition, FixLine},
     intent::normalize_steps,
     place_in,
 };
@@ -58,7 +57,7 @@ impl fmt::Display for StepLine {
 /// Where a step of a definition comes from, and what it inherits from there.
 #[derive(Clone, Debug)]
 struct StepOrigin {
-    /// The line of the scenario, then one line for each user definition on the way to the step.
+    /// The line of the scenario, then one line for each definition on the way to the step.
     lines: Vec<StepLine>,
     /// Whether the step is a precondition, an action or a check of the scenario. See
     /// [`StepList::role`].
@@ -153,7 +152,7 @@ impl<'s> IntoIterator for &'s StepList {
 
 impl Scenario {
     /// Returns the source lines that lead to the step with this index: the line of the scenario,
-    /// then one for each definition on the way. Built-in definitions add none.
+    /// then one for each definition on the way.
     pub fn source_lines(&self, index: usize) -> Vec<StepLine> {
         match &self.steps.origins[index] {
             Some(origin) => origin.lines.clone(),
@@ -178,25 +177,25 @@ impl Scenario {
 }
 
 /// Replaces each use of a definition by its steps. Each resulting step has the position of the
-/// step that it replaces. `user_definitions` are those in the feature files of the system.
+/// step that it replaces. `definitions` are those in the feature files of the system.
 pub fn expand<'s>(
     steps: impl IntoIterator<Item = &'s Step>,
     file: &Arc<PathBuf>,
-    user_definitions: &[Definition],
+    definitions: &[Definition],
 ) -> Result<StepList, SpecError> {
     let mut expander = StepExpander {
-        user_definitions,
+        definitions,
         expanded: StepList::default(),
         call_stack: Vec::new(),
         added_steps: 0,
         added_bytes: 0,
     };
 
-    for step in &normalize_steps(steps.into_iter().cloned(), user_definitions) {
+    for step in &normalize_steps(steps.into_iter().cloned(), definitions) {
         let first_new = expander.expanded.len();
         let origin =
             StepOrigin { lines: vec![StepLine::new(step, file)], role: step.ty, fixes: Vec::new() };
-        expander.add(step.clone(), origin, DefinitionScope::UserThenBuiltIn)?;
+        expander.add(step.clone(), origin)?;
         for new_step in &mut expander.expanded.steps[first_new..] {
             new_step.position = step.position;
         }
@@ -204,16 +203,8 @@ pub fn expand<'s>(
     Ok(expander.expanded)
 }
 
-/// The definitions that a step may use.
-#[derive(Clone, Copy)]
-enum DefinitionScope {
-    UserThenBuiltIn,
-    /// For a step inside a built-in definition, which never uses a user's definition.
-    BuiltInOnly,
-}
-
 struct StepExpander<'d> {
-    user_definitions: &'d [Definition],
+    definitions: &'d [Definition],
     expanded: StepList,
     /// The definitions that are being expanded, the outermost first.
     call_stack: Vec<&'d Definition>,
@@ -223,25 +214,11 @@ struct StepExpander<'d> {
 
 impl<'d> StepExpander<'d> {
     /// Adds a step to the result. If it uses a definition, adds the steps of that instead.
-    fn add(
-        &mut self,
-        step: Step,
-        origin: StepOrigin,
-        scope: DefinitionScope,
-    ) -> Result<(), SpecError> {
+    fn add(&mut self, step: Step, origin: StepOrigin) -> Result<(), SpecError> {
         let scenario_line = &origin.lines[0];
         let own_line = &origin.lines[origin.lines.len() - 1];
 
-        let user_definition = match scope {
-            DefinitionScope::UserThenBuiltIn => {
-                self.find_user_definition(&step, &own_line.place)?
-            }
-            DefinitionScope::BuiltInOnly => None,
-        };
-        let is_built_in = user_definition.is_none();
-        let definition = user_definition
-            .or_else(|| built_in().iter().find(|definition| definition.matches(&step)));
-        let Some(definition) = definition else {
+        let Some(definition) = self.find_definition(&step, &own_line.place)? else {
             let is_inside_definition = !self.call_stack.is_empty();
             self.expanded.steps.push(step);
             self.expanded.origins.push(is_inside_definition.then_some(origin));
@@ -250,15 +227,7 @@ impl<'d> StepExpander<'d> {
         self.require_no_recursion(definition, &own_line.place)?;
 
         self.call_stack.push(definition);
-        for mut inner_step in
-            normalize_steps(definition.steps_for(&step.value), self.user_definitions)
-        {
-            // A step that uses a built-in definition may have a doc string or a table below it.
-            // Each step of the definition gets a copy.
-            if is_built_in {
-                inner_step.docstring.clone_from(&step.docstring);
-                inner_step.table.clone_from(&step.table);
-            }
+        for inner_step in normalize_steps(definition.steps_for(&step.value), self.definitions) {
             self.count_against_limits(&inner_step, scenario_line)?;
 
             let mut inner_origin = origin.clone();
@@ -271,26 +240,21 @@ impl<'d> StepExpander<'d> {
             if inner_origin.fixes.is_empty() {
                 inner_origin.fixes = definition.fixes_for(&step.value);
             }
-
-            if is_built_in {
-                self.add(inner_step, inner_origin, DefinitionScope::BuiltInOnly)?;
-            } else {
-                inner_origin.lines.push(StepLine::new(&inner_step, &definition.place.file));
-                self.add(inner_step, inner_origin, DefinitionScope::UserThenBuiltIn)?;
-            }
+            inner_origin.lines.push(StepLine::new(&inner_step, &definition.place.file));
+            self.add(inner_step, inner_origin)?;
         }
         self.call_stack.pop();
         Ok(())
     }
 
-    /// Returns the user's definition that matches the step, if there is one. Two are an error.
-    fn find_user_definition(
+    /// Returns the definition that matches the step, if there is one. Two are an error.
+    fn find_definition(
         &self,
         step: &Step,
         used_at: &Place,
     ) -> Result<Option<&'d Definition>, SpecError> {
         let matching: Vec<&'d Definition> =
-            self.user_definitions.iter().filter(|definition| definition.matches(step)).collect();
+            self.definitions.iter().filter(|definition| definition.matches(step)).collect();
 
         match matching[..] {
             [first, second, ..] => {

@@ -23,20 +23,14 @@ impl Scenario {
     }
 
     /// Returns the scenario as lines of Gherkin for display, with the Background and the steps of
-    /// the user's definitions.
+    /// its definitions.
     pub fn expanded_text(&self) -> Vec<String> {
         let mut text: Vec<String> =
             self.effective_tags().iter().map(|tag| format!("@{tag}")).collect();
         text.push(format!("Scenario: {}", self.name));
 
         for (index, step) in self.steps.iter().enumerate() {
-            let source_lines = self.source_lines(index);
-            // The steps of a built-in definition share one line.
-            if index > 0 && self.source_lines(index - 1) == source_lines {
-                continue;
-            }
-
-            text.extend(source_lines.last().map(super::StepLine::with_keyword));
+            text.extend(self.source_lines(index).last().map(super::StepLine::with_keyword));
             if let Some(doc_string) = &step.docstring {
                 text.extend(doc_string.trim().lines().map(str::to_owned));
             }

@@ -5,7 +5,7 @@
 
 use super::{
     Property,
-    definitions::{Definition, built_in},
+    definitions::Definition,
     properties::has_step_function,
     syntax::{STEP_KEYWORDS, nearest_keyword},
 };
@@ -73,8 +73,7 @@ fn is_defined_only_as(step_type: StepType, step: &Step, definitions: &[Definitio
 }
 
 fn is_defined(step: &Step, definitions: &[Definition]) -> bool {
-    definitions.iter().chain(built_in()).any(|definition| definition.matches(step))
-        || has_step_function(step)
+    definitions.iter().any(|definition| definition.matches(step)) || has_step_function(step)
 }
 
 /// Whether the text is a defined step with any keyword.

@@ -553,7 +553,7 @@ mod tests {
     #[test]
     fn a_use_becomes_plain_steps_that_know_their_lines_and_their_role() {
         use gherkin::StepType::{Given, Then, When};
-        let definitions = "Scenario: a <x>\nWhen the Redis pod is killed\nThen b \
+        let definitions = "Scenario: a <x>\nWhen Redis is killed\nThen b \
                            \"<x>\"\nScenario: b \"<y>\"\nThen it is <y>";
         let document = with_definitions(definitions, "Given a 1\nWhen a 2\nThen a 3\nAnd plain")
             .expect("a feature");

@@ -104,14 +104,10 @@ pub fn shadowing_definition_errors(
     root: &BaseFolder,
 ) -> Result<Vec<SpecError>, SpecError> {
     let definitions = definitions::read_definitions(&system.documents, root)?;
-    if definitions.is_empty() {
-        return Ok(registration_errors(system));
-    }
-
     let uses = uses_of_definitions(system, &definitions);
     let mut errors: Vec<SpecError> =
         definitions.iter().filter_map(|definition| hiding_error(definition, &uses)).collect();
-    errors.extend(registration_errors(system));
+    errors.extend(registration_errors());
     Ok(errors)
 }
 

@@ -272,7 +272,7 @@ mod tests {
             ("", StepType::Then, "Redis is ready", "0 of 5 ready", true),
             ("", StepType::Given, "Redis runs from the variant 'tls'", "no certificate", false),
             ("", StepType::Given, "a tenant is registered", "refused", true),
-            ("", StepType::Given, "one Redis is master and 2 follow it", "not in sync", true),
+            ("", StepType::Given, "there is one master with 2 replicas", "not in sync", true),
             ("", StepType::When, "the manifests are applied", "no such file", true),
             ("", StepType::When, "a tenant is registered", "refused", false),
             ("", StepType::Then, "every write is there", "lost", false),

@@ -550,7 +550,7 @@ fn has_failed_over(run: &SurvivalRun) -> bool {
 
 /// Returns when the last fault or other `When` step began, by the clock of the clients. Fails
 /// unless it came after the first writes.
-pub(super) fn last_change_unix_ns(world: &World) -> StepResult<u64> {
+fn last_change_unix_ns(world: &World) -> StepResult<u64> {
     if world.fault_timeline.has_failed_before(world.step_index) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
     }
@@ -608,7 +608,7 @@ async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult
 }
 
 /// Fails with a diagnosis unless the comparison found the data intact.
-pub(super) async fn check_none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
+async fn check_none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
     let is_intact = comparison.is_whole();
     if is_intact {
         add_caveats_for_kept_writes(world).await?;
@@ -640,7 +640,7 @@ async fn add_caveats_for_kept_writes(world: &mut World) -> StepResult {
 }
 
 /// Fails unless every write that was acknowledged before `fault_unix_ns` is lost.
-pub(super) fn check_all_are_lost(
+fn check_all_are_lost(
     world: &mut World,
     ledger: &Ledger,
     comparison: &Comparison,

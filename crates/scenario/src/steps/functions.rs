@@ -1,7 +1,7 @@
 //! Finds the function that implements a Gherkin step, and calls it.
 //!
-//! There are three sources: functions under `#[given]`, `#[when]` and `#[then]`, built-in steps
-//! that are defined in Gherkin, and steps that the user's program registers in Rust.
+//! There are two sources: functions under `#[given]`, `#[when]` and `#[then]`, and steps that the
+//! user's program registers in Rust.
 
 use super::{
     Failure, RustStep, StepResult, World,
@@ -18,11 +18,9 @@ use cucumber::{
     gherkin::{self, StepType},
     step::{AmbiguousMatchError, Context, Location},
 };
-use futures::{FutureExt as _, future::LocalBoxFuture};
-use redis_conformance_plan::spec::{
-    definitions, definitions::Definition, expand, has_step_function,
-};
-use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
+use futures::FutureExt as _;
+use redis_conformance_plan::spec::has_step_function;
+use std::{any::Any, panic::AssertUnwindSafe};
 
 /// A step function with one keyword and pattern. A Rust function with several attributes appears
 /// once for each of them.
@@ -35,11 +33,10 @@ pub(crate) struct StepFunction {
 }
 
 impl StepFunction {
-    /// Returns the step functions from all three sources.
+    /// Returns the step functions from both sources.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let defined_in_gherkin = definitions::built_in().iter().flat_map(Self::for_definition);
         let registered_by_user = rust_steps().iter().filter_map(Self::from_rust_step);
-        Self::with_attributes().chain(defined_in_gherkin).chain(registered_by_user)
+        Self::with_attributes().chain(registered_by_user)
     }
 
     /// Returns the functions under `#[given]`, `#[when]` and `#[then]`.
@@ -54,23 +51,6 @@ impl StepFunction {
             location: attribute.location,
             call: attribute.call,
         }
-    }
-
-    /// Returns one function for each keyword that the definition can be used with.
-    fn for_definition(definition: &'static Definition) -> impl Iterator<Item = Self> {
-        let line = u32::try_from(definition.place.line).unwrap_or_default();
-        let column = u32::try_from(definition.place.column).unwrap_or_default();
-        let location = Location { path: definitions::BUILT_IN_FILE, line, column };
-
-        let keywords = [StepType::Given, StepType::When, StepType::Then]
-            .into_iter()
-            .filter(|keyword| definition.keywords.contains(&definitions::keyword(*keyword)));
-        keywords.map(move |keyword| Self {
-            keyword,
-            pattern: &definition.pattern,
-            location,
-            call: call_definition,
-        })
     }
 
     /// Returns `None` if the step's expression is not valid. That error ends the run before any
@@ -185,28 +165,6 @@ impl BoundStep {
         context.step.value.clone_from(&self.context.step.value);
         Ok(context)
     }
-}
-
-/// Runs the steps that a built-in Gherkin definition stands for.
-///
-/// Only a scenario that a program has built needs this. In a feature file, definitions are expanded
-/// when the file is read.
-fn call_definition(
-    world: &mut World,
-    Context { step, .. }: Context,
-) -> LocalBoxFuture<'_, StepResult> {
-    Box::pin(async move {
-        let inner_steps =
-            expand([&step], &Arc::default(), &[]).expect("a built-in definition expands");
-        for inner_step in &inner_steps {
-            let bound = BoundStep::for_step(inner_step)
-                .ok()
-                .flatten()
-                .expect("a built-in definition has built-in steps");
-            bound.call(world).await?;
-        }
-        Ok(())
-    })
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {

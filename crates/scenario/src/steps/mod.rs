@@ -8,7 +8,6 @@ mod access;
 pub mod advice;
 mod alert_messages;
 mod alert_simulation;
-mod aliases;
 mod application;
 mod backup;
 mod blame;

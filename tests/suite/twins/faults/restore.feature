@@ -21,7 +21,7 @@ Feature: Only the backup has the data
       Given Redis runs from the variant "forgetful"
       And clients have written keys
       When a procedure runs "kubectl exec redis-0 -- redis-cli BGSAVE"
-      And the snapshot is there
+      And the snapshot is complete
       When a procedure runs "kubectl cp redis-0:/data/dump.rdb backup.rdb"
       Then a new Redis that loads "backup.rdb" has every acknowledged write
 

@@ -38,3 +38,8 @@ Feature: Procedures
       kubectl cp backup.rdb redis-0:/data/<file>
       kubectl delete pod redis-0
       """
+
+  @step
+  Scenario: the snapshot is complete
+    When "INFO persistence" is sent to the master
+    Then the field "rdb_changes_since_last_save" of the answer is 0 within 20 seconds

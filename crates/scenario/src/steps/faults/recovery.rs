@@ -134,11 +134,8 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
 
 /// Fails unless Redis is ready this long after its fault, not counting the time that an earlier
 /// check has bounded. Without a fault, the time counts from now.
-pub(in crate::steps) async fn check_ready_within(world: &mut World, limit: Duration) -> StepResult {
-    check_ready_within_limit_from(world, limit, "the scenario").await
-}
-
-/// Like [`check_ready_within`]. `source` tells the report where the limit comes from.
+///
+/// `source` tells the report where the limit comes from.
 pub(super) async fn check_ready_within_limit_from(
     world: &mut World,
     limit: Duration,
@@ -218,7 +215,7 @@ declare!(redis_is_ready: IgnoresData);
 /// healing, less what an earlier check has bounded.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult {
-    check_ready_within(world, limit.0).await
+    check_ready_within_limit_from(world, limit.0, "the scenario").await
 }
 
 /// Waits until the master would refuse writes, if a lasting fault may leave it too few replicas.

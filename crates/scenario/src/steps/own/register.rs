@@ -11,7 +11,7 @@ use cucumber::{
 };
 use futures::future::LocalBoxFuture;
 use redis_conformance_manifest::Place;
-use redis_conformance_plan::spec::{SpecError, System};
+use redis_conformance_plan::spec::SpecError;
 use std::{any::Any, panic::Location, sync::OnceLock, time::Duration};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -117,10 +117,7 @@ impl RustStep {
     }
 
     /// Returns why the step cannot run, or `None` if it can.
-    ///
-    /// `replaced_texts` are the texts of the steps in the features that a built-in alias has
-    /// replaced. A Rust step that matches such a text would never be called.
-    fn problem(&self, replaced_texts: &[String]) -> Option<String> {
+    fn problem(&self) -> Option<String> {
         let pattern = match self.pattern() {
             Ok(pattern) => pattern,
             Err(error) => {
@@ -139,9 +136,7 @@ impl RustStep {
                  scenario; make them the same"
             ));
         }
-
-        let built_in = replaced_texts.iter().find(|text| self.matches(text))?;
-        Some(format!("has the text of the built-in step `{built_in}`; rename it"))
+        None
     }
 }
 
@@ -178,17 +173,12 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
     values
 }
 
-/// Returns an error for each Rust step that cannot run with the features of this system, which is a
-/// deployment under test. Each error points to the line that registers the step.
-pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
-    if rust_steps().is_empty() {
-        return Vec::new();
-    }
-
-    let replaced_texts = replaced_step_texts(system);
+/// Returns an error for each Rust step that cannot run. Each error points to the line that
+/// registers the step.
+pub(crate) fn registration_errors() -> Vec<SpecError> {
     let mut errors = Vec::new();
     for step in rust_steps() {
-        let Some(problem) = step.problem(&replaced_texts) else { continue };
+        let Some(problem) = step.problem() else { continue };
         let place = Place {
             line: step.location.line().into(),
             column: step.location.column().into(),
@@ -198,26 +188,6 @@ pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
         errors.push(SpecError::Form { place, problem });
     }
     errors
-}
-
-/// Returns the original text of each step in the features that a built-in alias has replaced. An
-/// alias is a built-in step that stands for a list of other steps, and that list takes its place
-/// when a feature is read.
-fn replaced_step_texts(system: &System) -> Vec<String> {
-    let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
-    let mut texts = Vec::new();
-    for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
-        for (index, step) in scenario.steps.iter().enumerate() {
-            // The last source line is the step as the user wrote it. If the step now has another
-            // text, it was replaced.
-            if let Some(line) = scenario.source_lines(index).pop()
-                && line.text != step.value
-            {
-                texts.push(line.text);
-            }
-        }
-    }
-    texts
 }
 
 #[cfg(test)]

@@ -2,9 +2,6 @@
 //!
 //! The explanation is the doc comment of the step function, which `build.rs` collects. That comment
 //! may end with `Fix: …` lines, which reports show when the step fails.
-//!
-//! Most built-in steps are Rust functions. The others are aliases, which are defined in Gherkin as
-//! a list of other steps.
 
 mod hint;
 mod inspect;
@@ -16,10 +13,7 @@ pub use hint::nearest_step;
 pub(crate) use inspect::inspect;
 pub use inspect::{files_read_by, named_by, needs_applications};
 use redis_conformance_manifest::Place;
-use redis_conformance_plan::{
-    built_in::BuiltIns,
-    spec::{definitions, definitions::Definition},
-};
+use redis_conformance_plan::{built_in::BuiltIns, spec::definitions};
 use redis_conformance_verdicts::finding::Fix;
 use std::{path::PathBuf, sync::Arc};
 
@@ -38,13 +32,13 @@ const MAX_PARAMETERS: usize = 9;
 pub struct DocumentedStep {
     /// `Given`, `When` or `Then`.
     pub keyword: &'static str,
-    /// The Cucumber expression, such as `Redis is ready again within {int} seconds`.
+    /// The Cucumber expression, such as `Redis is ready within {duration}`.
     pub expression: String,
     /// Describes the action or check of the step, and its parameters.
     pub explanation: &'static str,
     /// The title of the topic under which the step is listed.
     pub topic: &'static str,
-    /// The location of its function or definition.
+    /// The location of its function.
     pub place: Place,
 }
 
@@ -70,27 +64,12 @@ struct ReadingOrder {
 }
 
 /// Returns all built-in steps in reading order: by topic, and within it `Given`, `When` and `Then`.
-/// The aliases come last.
 pub fn documented_steps(built_ins: BuiltIns) -> Vec<DocumentedStep> {
     let mut steps: Vec<_> = StepFunction::with_attributes()
         .map(|function| describe_function(built_ins, function))
         .collect();
     steps.sort_by_cached_key(|(order, step)| (*order, step.place.clone()));
-
-    let aliases = definitions::built_in().iter().map(describe_alias);
-    steps.into_iter().map(|(_, step)| step).chain(aliases).collect()
-}
-
-fn describe_alias(definition: &'static Definition) -> DocumentedStep {
-    let (explanation, _fixes) = split_doc_comment(&definition.explanation);
-    let (topic, _parts) = topics::ALIASES;
-    DocumentedStep {
-        keyword: definition.keywords[0],
-        expression: definition.expression.clone(),
-        explanation,
-        topic,
-        place: definition.place.clone(),
-    }
+    steps.into_iter().map(|(_, step)| step).collect()
 }
 
 fn describe_function(

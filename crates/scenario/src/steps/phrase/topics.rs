@@ -149,17 +149,10 @@ static GENERAL_TOPICS: &[StepTopic] = &[
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
 ];
 
-/// The last topic. An alias is a built-in step that stands for other steps.
-pub(super) const ALIASES: StepTopic = ("Aliases", &["aliases.rs"]);
-
-/// Returns all topics in order: the general ones, those of the built-in systems (the example
-/// deployments that ship with this tool), and the aliases.
+/// Returns all topics in order: the general ones, then those of the built-in systems (the example
+/// deployments that ship with this tool).
 pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = StepTopic> {
-    GENERAL_TOPICS
-        .iter()
-        .chain(built_ins.systems().flat_map(|system| system.topics))
-        .copied()
-        .chain([ALIASES])
+    GENERAL_TOPICS.iter().chain(built_ins.systems().flat_map(|system| system.topics)).copied()
 }
 
 /// The manual teaches the steps of this many topics at the start of [`GENERAL_TOPICS`], from

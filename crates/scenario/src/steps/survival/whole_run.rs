@@ -388,7 +388,6 @@ mod tests {
 
     #[rstest]
     #[case("no acknowledged writes are lost", Some(0))]
-    #[case("every acknowledged write is still there", Some(0))]
     #[case("master and replicas have every acknowledged write", Some(0))]
     #[case("no write that was acknowledged before or during the event is lost", Some(0))]
     #[case("at most 2 seconds of acknowledged writes are lost", Some(2))]

@@ -175,6 +175,7 @@ one_of!(Fault(RedisFaultKind) = "fault" {
 one_of!(Data(run::ClientData) = "data" {
     "keys" => run::ClientData::STRINGS,
     "streams" => STREAMS,
+    "keys and streams" => run::ClientData::MIXED,
 });
 
 // Whether all acknowledged writes are expected to be lost, or none.

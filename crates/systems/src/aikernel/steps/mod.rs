@@ -1,6 +1,5 @@
 //! Steps about the cache and its clients.
 
-mod aliases;
 mod cache;
 mod metrics;
 mod rewrite;
