@@ -12,6 +12,7 @@ mod manual;
 mod own_code;
 
 use libtest_mimic::{Arguments, Trial};
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{
     env, fs,
     os::unix::process::CommandExt as _,
@@ -147,12 +148,10 @@ impl Team {
 /// Asserts the exit code and parts of the output. Returns the output with single spaces.
 #[track_caller]
 fn expect(command: &mut Command, code: i32, parts: &[&str]) -> String {
-    let output = command.output().expect("the test program");
-    let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
-    assert_eq!(output.status.code(), Some(code), "{printed}");
-    let text = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-    parts.iter().for_each(|part| assert!(text.contains(part), "no {part:?} in:\n{printed}"));
-    text
+    let answer = command.finish().on_one_line();
+    assert!(answer.is_utf8);
+    answer.is(code, parts);
+    answer.output
 }
 
 fn guarantees_and_events_are_listed_without_a_run() {
@@ -196,9 +195,9 @@ fn a_built_in_system_gets_the_manifests_of_the_config_file() {
 fn no_name_becomes_a_command_of_the_runner() {
     let name = r#"{ name: "a\n::error::b ##[error]c", namespace: shop }"#;
     let team = Team::new(SYSTEM, &REDIS.replacen("{ name: redis, namespace: shop }", name, 1));
-    let output = team.test(&["--exact", "local::shop::SHOP-1", "--nocapture"]).output();
-    let output = output.expect("the test program");
-    let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    let Finished { output: printed, is_utf8, .. } =
+        team.test(&["--exact", "local::shop::SHOP-1", "--nocapture"]).finish();
+    assert!(is_utf8);
     let has_command = printed.lines().any(|line| line.trim_start().starts_with("::"));
     assert!(printed.contains("error::b") && !has_command && !printed.contains("##["), "{printed}");
 }

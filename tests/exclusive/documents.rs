@@ -1,6 +1,7 @@
 //! Runs the built-in documents as a user does, on this machine or in Docker.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use serde_json::Value;
 
 /// Where evidence outlives a test that fails; the program keeps that of its last runs there.
@@ -12,13 +13,10 @@ pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
         .args(arguments)
         .args(["--format", "json", "--evidence", EVIDENCE])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("the program");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let report = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{arguments:?} gives no report ({error}): {stderr}"));
-    println!("{arguments:?} ends with {:?}; its evidence is in {EVIDENCE}", output.status.code());
-    (output.status.code(), report)
+        .finish();
+    let report = output.json();
+    println!("{arguments:?} ends with {:?}; its evidence is in {EVIDENCE}", output.code);
+    (output.code, report)
 }
 
 /// Asserts that the example manifests follow every recommendation of the documents but one.

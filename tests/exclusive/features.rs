@@ -2,6 +2,7 @@
 
 use crate::{alone, documents, documents::run, executable, report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use redis_conformance_testing::Finish as _;
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -106,19 +107,11 @@ fn a_planted_password_is_in_no_evidence_log_or_report() {
     let output = program
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .env("REDIS_CONFORMANCE_LOG", "trace")
-        .output()
-        .expect("the program");
+        .finish();
     std::fs::write(folder.path().join("stdout"), &output.stdout).expect("written");
     std::fs::write(folder.path().join("stderr"), &output.stderr).expect("written");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or_default()
-    );
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains("TRACE"),
-        "nothing was logged in which it could be found"
-    );
+    assert_eq!(output.code, Some(0), "{}", output.stderr.lines().last().unwrap_or_default());
+    assert!(output.stderr.contains("TRACE"), "nothing was logged in which it could be found");
     let (forms, mut taken_out) = (forms_of_the_planted(), 0);
     for file in files(folder.path()) {
         let text = String::from_utf8_lossy(&std::fs::read(&file).expect("readable")).into_owned();
@@ -136,9 +129,8 @@ fn a_planted_password_is_in_no_evidence_log_or_report() {
 
 /// The version of the `redis-server` in PATH: major and minor number.
 fn version_in_path() -> (u32, u32) {
-    let output =
-        Command::new("redis-server").arg("--version").output().expect("redis-server is installed");
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let output = Command::new("redis-server").arg("--version").finish();
+    let text = &output.stdout;
     let mut numbers =
         text.split_once("v=").expect("a version").1.split(|letter: char| !letter.is_ascii_digit());
     let mut next = || numbers.next().and_then(|number| number.parse().ok()).expect("a number");

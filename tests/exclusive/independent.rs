@@ -1,6 +1,7 @@
 //! The documents against a second implementation, which shares nothing with our reference systems.
 
 use crate::{alone, examples::try_page, executable, report};
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::Value;
 use std::{fs, path::Path, process::Command, sync::Once};
@@ -31,11 +32,6 @@ metadata: {name: default-deny, namespace: mcp}
 spec: {podSelector: {}, policyTypes: [Ingress, Egress], egress: [{ports: [{port: 6379}, {port: 53, protocol: UDP}]}]}
 ";
 
-fn succeed(command: &mut Command) {
-    let output = command.output().expect("the command starts");
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-}
-
 fn program() -> Command {
     executable::command()
 }
@@ -54,21 +50,20 @@ fn program_with_image() -> Command {
     };
     LOADED.call_once(|| {
         let archive = tempfile::NamedTempFile::new().expect("a file");
-        succeed(Command::new(Path::new(ROOT).join("ci/tenant-image")).arg(archive.path()));
-        succeed(with_cache().args(["images", "rm", "--all"]));
-        succeed(with_cache().args(["images", "load"]).arg(archive.path()));
+        Command::new(Path::new(ROOT).join("ci/tenant-image")).arg(archive.path()).succeeds();
+        with_cache().args(["images", "rm", "--all"]).succeeds();
+        with_cache().args(["images", "load"]).arg(archive.path()).succeeds();
     });
     with_cache()
 }
 
 fn copy_of(system: &str) -> TempDir {
     let copy = tempfile::tempdir().expect("a folder");
-    succeed(
-        Command::new("cp")
-            .arg("-r")
-            .arg(format!("{ROOT}/fixtures/independent/{system}/."))
-            .arg(copy.path()),
-    );
+    Command::new("cp")
+        .arg("-r")
+        .arg(format!("{ROOT}/fixtures/independent/{system}/."))
+        .arg(copy.path())
+        .succeeds();
     copy
 }
 
@@ -77,9 +72,7 @@ fn verify(system: &str, repository: &TempDir, arguments: &[&str]) -> Value {
     program
         .args(["verify", system, "--format", "json", "--evidence", &format!("{SCRATCH}/evidence")])
         .args(arguments);
-    let output = program.current_dir(repository).output().expect("the program");
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
+    program.current_dir(repository).finish().json()
 }
 
 /// Asserts that nothing failed but the cache document's own restore, and returns the guarantees
@@ -190,11 +183,10 @@ fn a_planted_fault_violates_its_guarantee(
 ) {
     let _alone = alone();
     let copy = copy_of("mcp");
-    succeed(
-        Command::new("patch")
-            .args(["-p1", "-i", &format!("faults/{fault}.diff")])
-            .current_dir(&copy),
-    );
+    Command::new("patch")
+        .args(["-p1", "-i", &format!("faults/{fault}.diff")])
+        .current_dir(&copy)
+        .succeeds();
     fs::write(copy.path().join("kustomization.yaml"), MOUNT_SOURCE).expect("written");
     let report = verify("mcp", &copy, &["--manifests", ".", "--guarantee", id]);
     let scenarios = &report::outcomes(&report)[id];
@@ -262,11 +254,10 @@ fn a_planted_fault_violates_or_warns_at_its_line(
 ) {
     let _alone = alone();
     let copy = copy_of(system);
-    succeed(
-        Command::new("patch")
-            .args(["-p1", "-i", &format!("faults/{fault}.diff")])
-            .current_dir(&copy),
-    );
+    Command::new("patch")
+        .args(["-p1", "-i", &format!("faults/{fault}.diff")])
+        .current_dir(&copy)
+        .succeeds();
     let (violated, warnings) = faults_found(system, &copy);
     assert_eq!(violated, Vec::from_iter(is_violation.then_some(expected)), "{warnings:?}");
     assert!(is_violation || warnings.iter().any(|warning| warning == expected), "{warnings:?}");
@@ -277,11 +268,10 @@ fn a_planted_fault_violates_or_warns_at_its_line(
 fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
     let _alone = alone();
     let copy = copy_of("aikernel");
-    succeed(
-        Command::new("patch")
-            .args(["-p1", "-i", "faults/alert-hidden-by-another.diff"])
-            .current_dir(&copy),
-    );
+    Command::new("patch")
+        .args(["-p1", "-i", "faults/alert-hidden-by-another.diff"])
+        .current_dir(&copy)
+        .succeeds();
     let arguments = [
         "verify",
         "aikernel",
@@ -294,11 +284,10 @@ fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
         .args(arguments)
         .args(["--report", "json=report.json"])
         .current_dir(&copy)
-        .output()
-        .expect("the program");
-    let text = String::from_utf8_lossy(&output.stdout);
+        .finish();
+    let text = &output.stdout;
     assert!(
-        output.status.success() && text.contains("⚠ HA-17") && text.contains("warning[HA-17]"),
+        output.code == Some(0) && text.contains("⚠ HA-17") && text.contains("warning[HA-17]"),
         "{text}"
     );
     let report =

@@ -1,6 +1,7 @@
 //! The events at a limit, on small data sets. `crates/rules/src/recorded.rs` has the cases that take long.
 
 use crate::{alone, executable};
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::fs;
@@ -20,9 +21,8 @@ fn verify(changes: &[(&str, &str)], arguments: &str) -> (Option<i32>, Value) {
         .args(["verify", "redis.yaml", "--format", "json"])
         .args(arguments.split(' '))
         .current_dir(folder.path())
-        .output();
-    let output = output.expect("the program");
-    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
+        .finish();
+    (output.code, serde_json::from_str(&output.stdout).unwrap_or_default())
 }
 
 /// Severity, basis and id of each finding.

@@ -5,6 +5,7 @@ use crate::{alone, executable};
 use redis_conformance_manifest::ManifestSet;
 use redis_conformance_plan::mutants::{Change, Mutant};
 use redis_conformance_systems::BUILT_INS;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::Value;
 use std::{
@@ -64,14 +65,11 @@ impl Repository {
         let mut gate = executable::command();
         gate.args(["gate", "--base", "HEAD~", "--format", "json", "--evidence", "../evidence"])
             .args(arguments);
-        let output = gate
+        let report = gate
             .current_dir(self.root())
             .env("XDG_CACHE_HOME", self.folder.path().join("cache"))
-            .output()
-            .expect("it starts");
-
-        let report: Value = serde_json::from_slice(&output.stdout)
-            .unwrap_or_else(|error| panic!("{error}: {output:?}"));
+            .finish()
+            .json();
         println!("{label} {arguments:?}, {} s: {}", began.elapsed().as_secs(), report["exit"]);
         report
     }

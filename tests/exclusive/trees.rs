@@ -2,6 +2,7 @@
 //! that it breaks.
 
 use crate::{alone, executable};
+use redis_conformance_testing::Finish as _;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -77,12 +78,11 @@ fn differences(row: &Expected) -> Vec<String> {
         .arg("--evidence")
         .arg(evidence.path())
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("the program");
-    let report: Value = match serde_json::from_slice(&output.stdout) {
+        .finish();
+    let report: Value = match serde_json::from_str(&output.stdout) {
         Ok(report) => report,
         Err(error) => {
-            let (words, folder) = (String::from_utf8_lossy(&output.stderr), evidence.keep());
+            let (words, folder) = (output.stderr, evidence.keep());
             return vec![format!(
                 "{}: no report ({error}): {words}; the evidence stays: {}",
                 row.tree,
@@ -124,11 +124,11 @@ fn differences(row: &Expected) -> Vec<String> {
         wrong.push("nothing was tried".into());
     }
     let code = if row.fails.is_empty() { 0 } else { 1 };
-    if output.status.code() != Some(code) {
-        let (reason, words) = (&report["exit"]["reason"], String::from_utf8_lossy(&output.stderr));
+    if output.code != Some(code) {
+        let (reason, words) = (&report["exit"]["reason"], output.stderr);
         wrong.push(format!(
             "exit code {:?} and not {code}: {reason}; {}",
-            output.status.code(),
+            output.code,
             words.lines().last().unwrap_or_default()
         ));
     }

@@ -1,22 +1,13 @@
 //! A cluster of one node, as `kind create cluster` makes it: the API server runs there, so that a
 //! run must not stop it for good.
 
-use crate::{
-    built::Built,
-    cluster::{Cluster, report},
-    report::outcomes,
-    workers,
-};
+use crate::{built::Built, cluster::Cluster, report::outcomes, workers};
+use redis_conformance_testing::Finish as _;
 
 pub(crate) fn keeps_its_node() {
     let cluster = Cluster::plain();
     let run = |arguments: &[&str]| {
-        outcomes(&report(
-            &cluster
-                .run(&[arguments, &["--format", "json"]].concat())
-                .output()
-                .expect("the program"),
-        ))
+        outcomes(&cluster.run(&[arguments, &["--format", "json"]].concat()).finish().json())
     };
     let lost = &run(&["ci/bench/redis.yaml", "--guarantee", "GEN-3"])["GEN-3"];
     let is_told = |(outcome, words): &(String, String)| {
@@ -37,14 +28,12 @@ pub(crate) fn keeps_its_node() {
 
 pub(crate) fn finds_a_stuck_worker() {
     let cluster = Cluster::plain();
-    workers::are_told_apart(&cluster.run(&workers::ARGUMENTS).output().expect("the program"));
+    workers::are_told_apart(&cluster.run(&workers::ARGUMENTS).finish());
 }
 
 pub(crate) fn runs_a_built_application() {
     let cluster = Cluster::plain();
     let file = cluster.folder.path().join("shop.yaml");
     let _images = Built::workers(&file);
-    workers::are_told_apart(
-        &cluster.run(&workers::ARGUMENTS[1..]).arg(file).output().expect("the program"),
-    );
+    workers::are_told_apart(&cluster.run(&workers::ARGUMENTS[1..]).arg(file).finish());
 }

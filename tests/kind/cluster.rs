@@ -2,13 +2,14 @@
 
 use crate::{executable, existing::audited};
 use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_testing::Finish as _;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
     ffi::OsStr,
     fs,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Command,
     thread,
     time::Duration,
 };
@@ -45,7 +46,7 @@ impl Cluster {
         if let Ok(image) = std::env::var("REDIS_CONFORMANCE_NODE_IMAGE") {
             create.args(["--image", &image]);
         }
-        succeeds(create.current_dir(env!("CARGO_MANIFEST_DIR")));
+        create.current_dir(env!("CARGO_MANIFEST_DIR")).succeeds();
         cluster
     }
 
@@ -96,10 +97,11 @@ impl Cluster {
         &self,
         arguments: impl IntoIterator<Item = S>,
     ) -> String {
-        let output = succeeds(
-            Command::new("kubectl").arg("--kubeconfig").arg(self.kubeconfig()).args(arguments),
-        );
-        String::from_utf8(output.stdout).expect("text")
+        Command::new("kubectl")
+            .arg("--kubeconfig")
+            .arg(self.kubeconfig())
+            .args(arguments)
+            .succeeds()
     }
 
     /// What kubectl tells as JSON.
@@ -125,16 +127,15 @@ impl Cluster {
             (format!("label=io.x-k8s.kind.cluster={}", self.name), format!("status={status}"));
         let arguments =
             ["ps", "--all", "--filter", &filter, "--filter", &status, "--format", "{{.Names}}"];
-        let output = succeeds(Command::new("docker").args(arguments));
-        String::from_utf8_lossy(&output.stdout).lines().map(ToOwned::to_owned).collect()
+        Command::new("docker").args(arguments).succeeds().lines().map(ToOwned::to_owned).collect()
     }
 
     /// The packet filters of runs that are on its nodes.
     pub(crate) fn filters(&self) -> Vec<String> {
         let tables = |node: String| {
-            let output =
-                succeeds(Command::new("docker").args(["exec", &node, "nft", "list", "tables"]));
-            String::from_utf8_lossy(&output.stdout)
+            Command::new("docker")
+                .args(["exec", &node, "nft", "list", "tables"])
+                .succeeds()
                 .lines()
                 .map(|table| format!("{node}: {table}"))
                 .collect::<Vec<_>>()
@@ -174,24 +175,6 @@ impl Drop for Cluster {
             );
         }
     }
-}
-
-/// The report of a run that has ended.
-pub(crate) fn report(output: &Output) -> Value {
-    let words = String::from_utf8_lossy(&output.stderr);
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("no report ({error}): {words}"))
-}
-
-pub(crate) fn succeeds(command: &mut Command) -> Output {
-    let output =
-        command.output().unwrap_or_else(|error| panic!("{command:?} cannot be started: {error}"));
-    assert!(
-        output.status.success(),
-        "{command:?} fails: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    output
 }
 
 /// How long another program may take: far longer than it does on a busy machine.

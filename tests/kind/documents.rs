@@ -1,9 +1,7 @@
 //! A run of guarantees leaves nothing on a cluster that it does not delete.
 
-use crate::{
-    cluster::{Cluster, report},
-    report::outcomes,
-};
+use crate::{cluster::Cluster, report::outcomes};
+use redis_conformance_testing::Finish as _;
 
 /// They create claims, storage classes and packet filters, and stop nodes.
 const GUARANTEES: [&str; 5] = ["MCP-P5", "MCP-P12", "BUS-14", "HA-8", "HA-15"];
@@ -18,9 +16,8 @@ pub(crate) fn hold(cluster: &Cluster) {
 }
 
 fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {
-    let output =
-        cluster.run(&[what, &["--format", "json"]].concat()).output().expect("the program");
-    let report = report(&output);
+    let output = cluster.run(&[what, &["--format", "json"]].concat()).finish();
+    let report = output.json();
     let outcomes = outcomes(&report);
     for (guarantee, scenarios) in &outcomes {
         for (outcome, words) in scenarios {
@@ -33,7 +30,7 @@ fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {
             "{guarantee} is not tested at all on kind"
         );
     }
-    assert_eq!(output.status.code(), Some(0));
+    output.passes();
     assert_eq!(outcomes.len(), guarantees, "{:?}", outcomes.keys());
     assert_eq!(report["run"]["target"], "kind");
     let (scenarios, seconds) = (

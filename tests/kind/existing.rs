@@ -2,10 +2,11 @@
 //! run, and written to in namespaces of the run alone, as the API server's audit log shows.
 
 use crate::{
-    cluster::{Cluster, report, succeeds, until},
+    cluster::{Cluster, until},
     refusals::set,
     report::outcomes,
 };
+use redis_conformance_testing::{Finish as _, Finished};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -35,7 +36,7 @@ spec: { minAvailable: 1, selector: { matchLabels: { app: redis } } }
 /// Loads the images by a run as administrator: a user with few rights cannot load any.
 pub(crate) fn images_are_there(cluster: &Cluster) {
     if !cluster.evidence().exists() {
-        succeeds(&mut cluster.run(&["ci/bench/redis.yaml", "--guarantee", "GEN-2"]));
+        cluster.run(&["ci/bench/redis.yaml", "--guarantee", "GEN-2"]).succeeds();
     }
 }
 
@@ -66,9 +67,9 @@ pub(crate) fn is_used(cluster: &Cluster) {
         command
     };
     // Without the rights the run names each missing one, before it makes anything.
-    let refused = verify(&[]).output().expect("the program");
-    let words = String::from_utf8_lossy(&refused.stderr);
-    assert_eq!(refused.status.code(), Some(3), "{words}");
+    let refused = verify(&[]).finish();
+    let words = &refused.stderr;
+    assert_eq!(refused.code, Some(3), "{words}");
     assert!(words.contains("create namespaces") && words.contains("get pods/exec"), "{words}");
     assert_eq!(cluster.left(), "");
     cluster.kubectl([
@@ -86,19 +87,19 @@ pub(crate) fn is_used(cluster: &Cluster) {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
-    let output = verify(&["--format", "json"]).output().expect("the program");
-    let beside = beside.and_then(std::process::Child::wait_with_output).expect("the program");
-    let report_of_theirs = report(&output);
+    let output = verify(&["--format", "json"]).finish();
+    let beside = Finished::of(beside.expect("the program"));
+    let report_of_theirs = output.json();
     for (guarantee, scenarios) in &outcomes(&report_of_theirs) {
         let fits = |(outcome, _): &(String, String)| outcome == "passed";
         assert!(!scenarios.is_empty() && scenarios.iter().all(fits), "{guarantee}: {scenarios:?}");
     }
-    assert_eq!(output.status.code(), Some(0));
+    output.passes();
     guards_were_tried(&report_of_theirs);
-    let report_beside = report(&beside);
+    let report_beside = beside.json();
     let of_beside = outcomes(&report_beside);
     assert!(
-        beside.status.success() && of_beside["BUS-4"].len() == 2,
+        beside.code == Some(0) && of_beside["BUS-4"].len() == 2,
         "the run beside: {report_beside}"
     );
     assert!(
@@ -171,9 +172,9 @@ pub(crate) fn is_lent_a_namespace(cluster: &Cluster) {
         command
     };
     let refused = |what: &str| {
-        let output = verify().output().expect("the program");
-        let words = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.code() == Some(3) && words.contains(what), "{words}");
+        let output = verify().finish();
+        let words = &output.stderr;
+        assert!(output.code == Some(3) && words.contains(what), "{words}");
     };
     let everything = || {
         let kinds = "deployments,replicasets,pods,services,configmaps,persistentvolumeclaims,secrets,serviceaccounts,roles,rolebindings";
@@ -186,8 +187,8 @@ pub(crate) fn is_lent_a_namespace(cluster: &Cluster) {
     refused("namespace lent holds Deployment work;");
     in_it(&["delete", "deployment", "work", "--cascade=foreground"]);
     let before = everything();
-    let output = verify().output().expect("the program");
-    let report = report(&output);
+    let output = verify().finish();
+    let report = output.json();
     guards_were_tried(&report);
     let outcomes = outcomes(&report);
     // The second comes after the first, under the same names.
@@ -196,8 +197,8 @@ pub(crate) fn is_lent_a_namespace(cluster: &Cluster) {
             && outcomes["GEN-2"].iter().all(|(outcome, _)| outcome == "passed"),
         "{outcomes:?}"
     );
-    let words = String::from_utf8_lossy(&output.stderr);
-    assert_eq!((output.status.code(), everything()), (Some(0), before.clone()), "{words}");
+    let words = &output.stderr;
+    assert_eq!((output.code, everything()), (Some(0), before.clone()), "{words}");
 
     let mut killed =
         verify().stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the program");
@@ -211,8 +212,7 @@ pub(crate) fn is_lent_a_namespace(cluster: &Cluster) {
     killed.kill().expect("killed");
     killed.wait().expect("ended");
     refused("namespace lent is in use by run");
-    let clean = cluster.program(&["clean"]).output().expect("the program");
-    assert!(clean.status.success(), "{}", String::from_utf8_lossy(&clean.stderr));
+    cluster.program(&["clean"]).finish().passes();
     assert_eq!((everything(), cluster.journals().len()), (before, 0));
 
     let writes = writes(cluster, ACCOUNTS[1]);
@@ -306,8 +306,7 @@ fn writes(cluster: &Cluster, account: &str) -> Vec<Value> {
         format!("{}-control-plane", cluster.name),
         "cat /var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log",
     );
-    let output = succeeds(Command::new("docker").args(["exec", &node, "sh", "-c", log]));
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = Command::new("docker").args(["exec", &node, "sh", "-c", log]).succeeds();
     // Each line of a container's log begins with its time, its stream and whether it is whole.
     let events = text
         .lines()

@@ -1,12 +1,15 @@
 //! A run on an existing cluster changes nothing outside its namespaces, and fits the cluster's rules.
 
 use crate::{
-    cluster::{Cluster, succeeds, until},
+    cluster::{Cluster, until},
     existing::{images_are_there, kubeconfig},
     refusals::set,
 };
 use redis_conformance_images::CLIENT_IMAGE;
-use redis_conformance_testing::registry::{LOGIN, Registry};
+use redis_conformance_testing::{
+    Finish as _, Finished,
+    registry::{LOGIN, Registry},
+};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -14,7 +17,7 @@ use std::{
     fs,
     net::TcpListener,
     path::PathBuf,
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -67,16 +70,14 @@ pub(crate) fn apply(cluster: &Cluster, manifests: &str) {
 
 pub(crate) fn on_node(cluster: &Cluster, script: &str) -> String {
     let node = format!("{}-control-plane", cluster.name);
-    let output = succeeds(Command::new("docker").args(["exec", &node, "sh", "-c", script]));
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    Command::new("docker").args(["exec", &node, "sh", "-c", script]).succeeds()
 }
 
 /// Returns this machine's address on Docker's network.
 pub(crate) fn gateway(cluster: &Cluster) -> String {
     let node = format!("{}-control-plane", cluster.name);
     let field = "{{.NetworkSettings.Networks.kind.Gateway}}";
-    let address = succeeds(Command::new("docker").args(["inspect", "--format", field, &node]));
-    String::from_utf8_lossy(&address.stdout).trim().to_owned()
+    Command::new("docker").args(["inspect", "--format", field, &node]).succeeds().trim().to_owned()
 }
 
 /// Returns the kubeconfig of a user who has only the documented role.
@@ -124,18 +125,6 @@ pub(crate) fn system(
     fs::write(folder.join("redis-conformance.yaml"), config).expect("written");
     fs::write(folder.join("shop.feature"), feature).expect("written");
     folder
-}
-
-/// Checks the exit code of a run, and that its report has these texts.
-#[track_caller]
-pub(crate) fn assert_ends(output: std::io::Result<Output>, code: i32, texts: &[&str]) {
-    let output = output.expect("the program");
-    let printed = [output.stdout, output.stderr].concat();
-    let words = String::from_utf8_lossy(&printed).split_whitespace().collect::<Vec<_>>().join(" ");
-    assert_eq!(output.status.code(), Some(code), "{words}");
-    for text in texts {
-        assert!(words.contains(text), "no {text:?} in: {words}");
-    }
 }
 
 /// Describes all that is outside the namespaces of runs: objects, and the node's files and ports.
@@ -196,7 +185,7 @@ pub(crate) fn changes_nothing_outside(cluster: &Cluster) {
     assert!(polls_beside_redis > 0);
 
     let remarks = ["is a ClusterIP", "StorageClass fast", "/var/tmp/redis-conformance-"];
-    assert_ends(run.wait_with_output(), 0, &remarks);
+    Finished::of(run).on_one_line().is(0, &remarks);
     assert!(on_node(cluster, "find /var/tmp/redis-conformance-*").contains("/srv/shop/appendonly"));
     on_node(cluster, "rm -r /var/tmp/redis-conformance-*");
 }
@@ -205,7 +194,7 @@ pub(crate) fn has_its_own_host_folders(cluster: &Cluster) {
     let pinned = set(cluster, "pinned", |redis| redis.replace(CLAIM, HOST_PATH));
     let events = ["pod-deleted", "container-killed", "container-terminated", "rollout"];
     let events = events.map(|event| ["--event", event]);
-    assert_ends(cluster.run(&[&pinned]).args(events.as_flattened()).output(), 0, &[]);
+    cluster.run(&[&pinned]).args(events.as_flattened()).finish().passes();
     assert!(!on_node(cluster, "find /srv /var/tmp").contains("appendonly"));
 }
 
@@ -222,15 +211,11 @@ pub(crate) fn names_or_deletes_a_retained_volume(cluster: &Cluster) {
         volumes
     };
 
-    assert_ends(
-        delete_pod(cluster, &kept).env("KUBECONFIG", cluster.kubeconfig()).output(),
-        0,
-        &[],
-    );
+    delete_pod(cluster, &kept).env("KUBECONFIG", cluster.kubeconfig()).finish().passes();
     assert_eq!(retained().len(), 0);
-    let output = delete_pod(cluster, &kept).output();
+    let output = delete_pod(cluster, &kept).finish();
     let name = retained()[0]["metadata"]["name"].as_str().expect("a name").to_owned();
-    assert_ends(output, 0, &[&format!("PersistentVolume {name} stays")]);
+    output.on_one_line().is(0, &[&format!("PersistentVolume {name} stays")]);
 }
 
 /// Neither an unclaimed volume of the claim's class, nor the secrets of a CSI driver.
@@ -250,11 +235,11 @@ pub(crate) fn takes_no_volume_of_others(cluster: &Cluster) {
             .replace("volumeMounts: [", "volumeMounts: [{ name: store, mountPath: /store }, ")
     });
 
-    let output = delete_pod(cluster, &spare).output();
+    let output = delete_pod(cluster, &spare).finish();
     let phase = cluster.kubectl(["get", "pv", "orders", "--output", "jsonpath={.status.phase}"]);
     cluster.kubectl(["delete", "pv", "orders"]);
     assert_eq!(phase, "Available");
-    assert_ends(output, 0, &["the cluster's class standard stands in", "csi: an empty folder"]);
+    output.on_one_line().is(0, &["the cluster's class standard stands in", "csi: an empty folder"]);
 }
 
 /// The images of Redis and of the client are both in a registry that wants a login.
@@ -287,7 +272,7 @@ pub(crate) fn pulls_with_a_login(cluster: &Cluster) {
         format!("{}---\n{login}", with_pod_fields(&redis, "imagePullSecrets: [{ name: login }]"))
     });
     let client = ["--client-image", &format!("{host}/library/{CLIENT_IMAGE}")];
-    assert_ends(delete_pod(cluster, &private).args(client).output(), 0, &[]);
+    delete_pod(cluster, &private).args(client).finish().passes();
 }
 
 const KILL: &str = "Feature: Baskets
@@ -314,7 +299,7 @@ pub(crate) fn leaves_out_an_autoscaler(cluster: &Cluster) {
     let folder = system(cluster, "scaled", KILL, |redis| redis + SCALED_APPLICATION);
     let mut command = as_tester(cluster, &["shop", "--strict"]);
     let texts = ["the one guarantee holds", "this user may not create it"];
-    assert_ends(command.current_dir(folder).output(), 0, &texts);
+    command.current_dir(folder).finish().on_one_line().is(0, &texts);
 }
 
 /// With a proxy for other hosts, two kubeconfigs, and a second kind `NetworkPolicy` as of Calico.
@@ -344,7 +329,7 @@ pub(crate) fn connects_as_kubectl(cluster: &Cluster) {
     let proxy = format!("http://{}", silent_proxy.local_addr().expect("an address"));
     for mut command in [with_role, as_administrator, on_kind] {
         command.env("HTTPS_PROXY", &proxy).env("NO_PROXY", "127.0.0.1,localhost,");
-        assert_ends(command.output(), 0, &[]);
+        command.finish().passes();
     }
 }
 
@@ -362,7 +347,7 @@ pub(crate) fn leaves_out_what_the_role_forbids(cluster: &Cluster) {
         "the cluster's class standard stands in",
         "this user may not create it",
     ];
-    assert_ends(delete_pod(cluster, &forbidden).output(), 0, &remarks);
+    delete_pod(cluster, &forbidden).finish().on_one_line().is(0, &remarks);
 }
 
 pub(crate) fn fits_a_quota(cluster: &Cluster) {
@@ -370,12 +355,12 @@ pub(crate) fn fits_a_quota(cluster: &Cluster) {
     apply(cluster, &QUOTA.replace("shop", "limited"));
     let limited =
         set(cluster, "limited", |redis| with_limits(&redis, "{ cpu: 500m, memory: 128Mi }"));
-    assert_ends(delete_pod(cluster, &limited).args(["--namespace", "limited"]).output(), 0, &[]);
+    delete_pod(cluster, &limited).args(["--namespace", "limited"]).finish().passes();
 
     let own = set(cluster, "own-quota", |redis| {
         format!("{}---\n{QUOTA}", with_limits(&redis, "{ cpu: 500m, memory: 128Mi }"))
     });
-    assert_ends(cluster.run(&[&own, "--event", "pod-deleted"]).output(), 0, &[]);
+    cluster.run(&[&own, "--event", "pod-deleted"]).finish().passes();
 }
 
 pub(crate) fn names_a_missing_default_class(cluster: &Cluster) {
@@ -385,9 +370,9 @@ pub(crate) fn names_a_missing_default_class(cluster: &Cluster) {
         cluster.kubectl(["annotate", "--overwrite", "storageclass", "standard", &annotation]);
     };
     mark(false);
-    let output = command.output();
+    let output = command.finish();
     mark(true);
-    assert_ends(output, 4, &["the cluster has no default storage class"]);
+    output.on_one_line().is(4, &["the cluster has no default storage class"]);
 }
 
 pub(crate) fn waits_for_an_autoscaler(cluster: &Cluster) {
@@ -407,7 +392,7 @@ pub(crate) fn waits_for_an_autoscaler(cluster: &Cluster) {
     let node = format!("{}-control-plane", cluster.name);
     let room = r#"{ "status": { "capacity": { "example.org/room": "9" } } }"#;
     cluster.kubectl(["patch", "node", &node, "--subresource", "status", "--patch", room]);
-    assert_ends(run.wait_with_output(), 0, &[]);
+    Finished::of(run).passes();
 }
 
 /// With a tool that BusyBox lacks, in an image of another version that has a digest.
@@ -419,13 +404,17 @@ pub(crate) fn has_the_stand_ins_of_this_machine(cluster: &Cluster) {
     });
     let mut command = cluster.run(&[&pinned, "--event", "pod-deleted", "-v"]);
     command.env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");
-    assert_ends(command.output(), 0, &["runs in its place"]);
+    command.finish().on_one_line().is(0, &["runs in its place"]);
 }
 
 pub(crate) fn kills_and_terminates(cluster: &Cluster) {
     let redis = set(cluster, "plain", identity);
     let events = ["--event", "container-killed", "--event", "container-terminated", "--strict"];
-    assert_ends(as_tester(cluster, &[&redis]).args(events).output(), 0, &["shareProcessNamespace"]);
+    as_tester(cluster, &[&redis])
+        .args(events)
+        .finish()
+        .on_one_line()
+        .is(0, &["shareProcessNamespace"]);
 }
 
 const FAILOVER_AND_QUORUM: &str = "Feature: Sentinels
@@ -466,7 +455,7 @@ pub(crate) fn stops_and_cuts_off(cluster: &Cluster) {
     });
 
     let mut command = as_tester(cluster, &["shop", "--strict"]);
-    assert_ends(command.current_dir(folder).output(), 0, &["2 guarantees hold"]);
+    command.current_dir(folder).finish().on_one_line().is(0, &["2 guarantees hold"]);
 }
 
 pub(crate) fn gives_no_verdict_on_a_changed_stop(cluster: &Cluster) {
@@ -476,13 +465,13 @@ pub(crate) fn gives_no_verdict_on_a_changed_stop(cluster: &Cluster) {
         with_pod_fields(&redis, "terminationGracePeriodSeconds: 3")
             .replace(r#"args: [--appendonly, "yes"]"#, command)
     });
-    let terminated = as_tester(cluster, &[&wrapped, "--event", "container-terminated"]).output();
-    assert_ends(terminated, 4, &["SIGTERM did not stop it within 3 s"]);
+    let terminated = as_tester(cluster, &[&wrapped, "--event", "container-terminated"]).finish();
+    terminated.on_one_line().is(4, &["SIGTERM did not stop it within 3 s"]);
 
     // The crashed master comes back as a master, so the event also deletes a replica gracefully.
     refuse_outside_names(cluster);
     let sentinels = include_str!("../../fixtures/survival/monitor-by-name/redis.yaml");
     let by_name = set(cluster, "by-name", |_| sentinels.replace("redis:7.2", "redis:7-alpine"));
-    let failover = as_tester(cluster, &[&by_name, "--event", "failover", "--strict"]).output();
-    assert_ends(failover, 4, &["that changes process 1"]);
+    let failover = as_tester(cluster, &[&by_name, "--event", "failover", "--strict"]).finish();
+    failover.on_one_line().is(4, &["that changes process 1"]);
 }

@@ -2,9 +2,10 @@
 //! so.
 
 use crate::{
-    cluster::{Cluster, succeeds, until},
+    cluster::{Cluster, until},
     executable,
 };
+use redis_conformance_testing::Finish as _;
 use std::{fs, path::Path, process::Command};
 
 const REDIS: &str = "apiVersion: apps/v1
@@ -36,16 +37,10 @@ pub(crate) fn moves_a_claim() {
     let cluster = Cluster::plain();
     let mut images = Command::new("ci/images");
     images.arg(cluster.folder.path()).arg("redis:7.0").env("REDIS_CONFORMANCE", executable::PATH);
-    let archive =
-        String::from_utf8(succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR"))).stdout)
-            .expect("a path");
-    succeeds(Command::new("kind").args([
-        "load",
-        "image-archive",
-        "--name",
-        &cluster.name,
-        archive.trim(),
-    ]));
+    let archive = images.current_dir(env!("CARGO_MANIFEST_DIR")).succeeds();
+    Command::new("kind")
+        .args(["load", "image-archive", "--name", &cluster.name, archive.trim()])
+        .succeeds();
     assert_eq!(moved(&cluster, "plain", "team: shop"), (Some(4), false));
     assert_eq!(moved(&cluster, "kept", "helm.sh/resource-policy: keep"), (Some(0), true));
 }
@@ -66,12 +61,11 @@ fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) 
             namespace,
             chart,
         ];
-        succeeds(
-            Command::new("helm")
-                .args(line)
-                .arg(folder.join(chart))
-                .env("KUBECONFIG", cluster.kubeconfig()),
-        );
+        Command::new("helm")
+            .args(line)
+            .arg(folder.join(chart))
+            .env("KUBECONFIG", cluster.kubeconfig())
+            .succeeds();
     };
     let start = || {
         kubectl("scale deployment/jobs --replicas 1");
@@ -99,8 +93,7 @@ fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) 
     let gate = cluster
         .program(&["gate", "--base", "HEAD~1", "--event", "upgrade"])
         .current_dir(&folder)
-        .status()
-        .expect("the program");
+        .finish();
     helm("queue");
     // A deleted claim stays until its pod is gone.
     kubectl("scale deployment/jobs --replicas 0");
@@ -110,7 +103,7 @@ fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) 
     });
     helm("storage");
     start();
-    (gate.code(), kubectl("exec deployment/jobs -- redis-cli get job") == "1\n")
+    (gate.code, kubectl("exec deployment/jobs -- redis-cli get job") == "1\n")
 }
 
 fn write(file: &Path, text: &str) {
@@ -122,6 +115,6 @@ fn write(file: &Path, text: &str) {
 fn commit(folder: &Path) {
     for line in ["init --quiet", "add --all", "commit --quiet --message change"] {
         let user = ["-c", "user.name=test", "-c", "user.email=test@example.org"];
-        succeeds(Command::new("git").args(user).args(line.split(' ')).current_dir(folder));
+        Command::new("git").args(user).args(line.split(' ')).current_dir(folder).succeeds();
     }
 }

@@ -2,6 +2,7 @@
 //! and a run beside them is not disturbed.
 
 use crate::cluster::{Cluster, until};
+use redis_conformance_testing::Finish as _;
 use std::fs::{self, File};
 
 /// A fault, the scenario that does it, and by what one sees from outside that it is being done.
@@ -79,8 +80,8 @@ fn killed(cluster: &Cluster, fault: &Fault) {
         }
     });
     // A second program beside the first one mends nothing of it.
-    let beside = cluster.program(&["clean"]).output().expect("the program");
-    assert_eq!(String::from_utf8_lossy(&beside.stdout), "nothing was left behind\n", "{tags}");
+    let beside = cluster.program(&["clean"]).finish();
+    assert_eq!(beside.stdout, "nothing was left behind\n", "{tags}");
     assert!(
         run.try_wait().expect("a child").is_none(),
         "the run of {tags} ended before it could be killed"
@@ -88,13 +89,9 @@ fn killed(cluster: &Cluster, fault: &Fault) {
     run.kill().expect("killed");
     run.wait().expect("ended");
     assert_eq!(cluster.journals().len(), 1, "{tags}");
-    let clean = cluster.program(&["clean"]).output().expect("the program");
-    let words = String::from_utf8_lossy(&clean.stdout);
-    assert!(
-        clean.status.success() && words.contains(mended),
-        "{tags}: {words}{}",
-        String::from_utf8_lossy(&clean.stderr)
-    );
+    let clean = cluster.program(&["clean"]).finish();
+    let words = &clean.stdout;
+    assert!(clean.code == Some(0) && words.contains(mended), "{tags}: {words}{}", clean.stderr);
     assert_eq!((cluster.stopped().len(), cluster.journals().len()), (0, 0), "{tags}: {words}");
     assert_eq!(cluster.filters(), Vec::<String>::new(), "{tags}: {words}");
     let nodes = cluster.objects(&["nodes"]);

@@ -1,11 +1,12 @@
 //! The pods and the clients of a run leave the servers of others alone.
 
 use crate::{
-    cluster::{Cluster, succeeds, until},
+    cluster::{Cluster, until},
     existing::images_are_there,
-    guest::{apply, as_tester, assert_ends, gateway, system},
+    guest::{apply, as_tester, gateway, system},
     refusals::set,
 };
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{
     collections::BTreeSet,
     fs,
@@ -83,7 +84,7 @@ pub(crate) fn sentinels_leave_staging_alone(cluster: &Cluster) {
     let staging = Staging::seeded(cluster);
     let by_name = "redis.staging.svc.cluster.local";
     let mut command = delete_pod(cluster, "sentinels-take-over-staging");
-    assert_ends(command.output(), 4, &[by_name]);
+    command.finish().on_one_line().is(4, &[by_name]);
     staging.assert_never_reached();
 
     // Sentinels that reached staging would now give it one of their own replicas as its master.
@@ -96,26 +97,26 @@ pub(crate) fn sentinels_leave_staging_alone(cluster: &Cluster) {
     staging.scale(0);
     staging.kubectl("wait pod/redis-0 --for delete");
     staging.scale(1);
-    assert_ends(run.wait_with_output(), 4, &[by_name]);
+    Finished::of(run).on_one_line().is(4, &[by_name]);
     staging.assert_never_reached();
 }
 
 pub(crate) fn a_fixed_address_is_not_reached(cluster: &Cluster) {
     let staging = Staging::seeded(cluster);
-    assert_ends(delete_pod(cluster, "fixed-cluster-ip").output(), 4, &[STAGING]);
+    delete_pod(cluster, "fixed-cluster-ip").finish().on_one_line().is(4, &[STAGING]);
     staging.assert_never_reached();
 }
 
 pub(crate) fn jobs_leave_staging_alone(cluster: &Cluster) {
     let staging = Staging::seeded(cluster);
     for name in ["job-flushes-staging", "namespace-from-variable"] {
-        assert_ends(delete_pod(cluster, name).output(), 4, &[STAGING]);
+        delete_pod(cluster, name).finish().on_one_line().is(4, &[STAGING]);
     }
 
     set(cluster, "initialised/k8s", |_| fixture("namespace-from-variable"));
     let folder = cluster.folder.path().join("initialised");
-    succeeds(cluster.program(&["init", "k8s"]).current_dir(&folder));
-    assert_ends(as_tester(cluster, &[]).current_dir(folder).output(), 4, &[STAGING]);
+    cluster.program(&["init", "k8s"]).current_dir(&folder).succeeds();
+    as_tester(cluster, &[]).current_dir(folder).finish().on_one_line().is(4, &[STAGING]);
     staging.assert_never_reached();
 }
 
@@ -138,19 +139,19 @@ pub(crate) fn clients_write_only_to_the_run(cluster: &Cluster) {
     let proxied = fixture("proxy-leads-to-staging");
     // This run also puts the proxy's image on the node.
     let own = set(cluster, "own-proxy", |_| proxied.replace("${NAMESPACE}", "staging"));
-    let through_own = cluster.run(&[&own, "--event", "pod-deleted", "--allow-network"]).output();
-    assert_ends(through_own, 0, &["keeps all"]);
+    let through_own = cluster.run(&[&own, "--event", "pod-deleted", "--allow-network"]).finish();
+    through_own.on_one_line().is(0, &["keeps all"]);
 
     let alias = system(cluster, "alias", FLUSH_BY_ALIAS, |redis| redis + ALIAS);
-    assert_ends(delete_pod(cluster, "proxy-leads-to-staging").output(), 4, &[STAGING]);
-    assert_ends(as_tester(cluster, &["shop"]).current_dir(&alias).output(), 4, &[STAGING]);
+    delete_pod(cluster, "proxy-leads-to-staging").finish().on_one_line().is(4, &[STAGING]);
+    as_tester(cluster, &["shop"]).current_dir(&alias).finish().on_one_line().is(4, &[STAGING]);
     staging.assert_never_reached();
 
     let refused = "our clients write only to pods of the run";
-    let open = delete_pod(cluster, "proxy-leads-to-staging").arg("--allow-network").output();
-    assert_ends(open, 4, &[refused, "proxy.staging"]);
-    let open = as_tester(cluster, &["shop", "--allow-network"]).current_dir(alias).output();
-    assert_ends(open, 4, &[refused, STAGING]);
+    let open = delete_pod(cluster, "proxy-leads-to-staging").arg("--allow-network").finish();
+    open.on_one_line().is(4, &[refused, "proxy.staging"]);
+    let open = as_tester(cluster, &["shop", "--allow-network"]).current_dir(alias).finish();
+    open.on_one_line().is(4, &[refused, STAGING]);
     staging.assert_untouched();
 }
 
@@ -209,12 +210,12 @@ pub(crate) fn nothing_gets_out(cluster: &Cluster) {
     let mut command = cluster.run(&["shop"]);
     command.current_dir(folder);
 
-    assert_ends(command.output(), 0, &["the one guarantee holds", "at the forced deletion"]);
+    command.finish().on_one_line().is(0, &["the one guarantee holds", "at the forced deletion"]);
     assert_eq!(Vec::from_iter(arrivals.try_iter()), [""; 0]);
     staging.assert_never_reached();
 
     // The same attempts all arrive in an open network.
-    assert_ends(command.arg("--allow-network").output(), 0, &[]);
+    command.arg("--allow-network").finish().passes();
     let at_listener = BTreeSet::from_iter(arrivals.try_iter());
     let at_staging = staging.keys();
     for attempt in ATTEMPTS {
@@ -227,8 +228,8 @@ pub(crate) fn nothing_starts_in_an_open_network(cluster: &Cluster) {
     let on_the_node = set(cluster, "on-the-node", |redis| {
         redis.replace("containers:", "hostNetwork: true\n      containers:")
     });
-    let output = cluster.run(&[&on_the_node, "--event", "pod-deleted"]).output();
-    assert_ends(output, 3, &["hostNetwork", "--allow-network"]);
+    let output = cluster.run(&[&on_the_node, "--event", "pod-deleted"]).finish();
+    output.on_one_line().is(3, &["hostNetwork", "--allow-network"]);
 
     // Without its agent, the network plugin learns of no new policy.
     let select_nodes = |selector: &str| {
@@ -240,10 +241,10 @@ pub(crate) fn nothing_starts_in_an_open_network(cluster: &Cluster) {
     let has_agent = || !cluster.kubectl(agents).is_empty();
     select_nodes(r#"{"none":"none"}"#);
     until("the plugin's agent to end", || !has_agent());
-    let output = delete_pod(cluster, "job-flushes-staging").output();
+    let output = delete_pod(cluster, "job-flushes-staging").finish();
     select_nodes(r#"{"none":null}"#);
     until("the plugin's agent to run", has_agent);
 
-    assert_ends(output, 3, &["cannot be closed", "nothing was started", "--allow-network"]);
+    output.on_one_line().is(3, &["cannot be closed", "nothing was started", "--allow-network"]);
     staging.assert_never_reached();
 }

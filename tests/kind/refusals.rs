@@ -1,6 +1,7 @@
 //! A refusal of the cluster is reported at once and in its own words; and an interrupt cleans up.
 
 use crate::cluster::{Cluster, until};
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{fs, process::Command};
 
 /// The set of a Redis on a claim, with a change or something more.
@@ -13,19 +14,14 @@ pub(crate) fn set(cluster: &Cluster, name: &str, change: impl FnOnce(String) -> 
     folder.to_str().expect("text").to_owned()
 }
 
-/// The exit code of a run on the set, and what it says.
-fn run(cluster: &Cluster, set: &str) -> (Option<i32>, String) {
-    let output = cluster.run(&[set, "--guarantee", "GEN-1"]).output().expect("the program");
-    (
-        output.status.code(),
-        String::from_utf8_lossy(&output.stdout).into_owned()
-            + &String::from_utf8_lossy(&output.stderr),
-    )
+fn run(cluster: &Cluster, set: &str) -> Finished {
+    cluster.run(&[set, "--guarantee", "GEN-1"]).finish()
 }
 
 pub(crate) fn are_told(cluster: &Cluster) {
     let quota = "---\napiVersion: v1\nkind: ResourceQuota\nmetadata: { name: small, namespace: shop }\nspec: { hard: { pods: \"0\" } }\n";
-    let (code, words) = run(cluster, &set(cluster, "quota", |redis| redis + quota));
+    let Finished { code, output: words, .. } =
+        run(cluster, &set(cluster, "quota", |redis| redis + quota));
     assert_eq!(code, Some(3), "{words}");
     assert!(words.contains("exceeded quota: small") && !words.contains("Status {"), "{words}");
 
@@ -40,11 +36,10 @@ pub(crate) fn are_told(cluster: &Cluster) {
             .arg("--kubeconfig")
             .arg(cluster.kubeconfig())
             .args(arguments)
-            .output()
-            .expect("kubectl");
-        String::from_utf8_lossy(&tried.stderr).contains("no Redis on Fridays")
+            .finish();
+        tried.stderr.contains("no Redis on Fridays")
     });
-    let (code, words) = run(cluster, &set(cluster, "policy", |redis| redis));
+    let Finished { code, output: words, .. } = run(cluster, &set(cluster, "policy", |redis| redis));
     cluster.kubectl(["delete", "--filename", policy]);
     assert_eq!(code, Some(3), "{words}");
     assert!(
@@ -57,7 +52,7 @@ pub(crate) fn are_told(cluster: &Cluster) {
         "how to try again: {words}"
     );
 
-    let (code, words) = run(
+    let Finished { code, output: words, .. } = run(
         cluster,
         &set(cluster, "image", |redis| {
             redis.replace("redis:7-alpine", "registry.invalid/bitnami/redis:6")
@@ -98,9 +93,7 @@ pub(crate) fn an_interrupt_leaves_nothing(cluster: &Cluster) {
     });
     let told = Command::new("kill").args(["-INT", &run.id().to_string()]).status().expect("kill");
     assert!(told.success());
-    let output = run.wait_with_output().expect("ended");
-    let words = String::from_utf8_lossy(&output.stderr).into_owned()
-        + &String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(130), "{words}");
+    let Finished { code, output: words, .. } = Finished::of(run);
+    assert_eq!(code, Some(130), "{words}");
     assert_eq!((cluster.left().as_str(), cluster.journals().len()), ("", 0), "{words}");
 }

@@ -1,9 +1,7 @@
 //! What a scenario or a run finds on a cluster that others have used.
 
-use crate::{
-    cluster::{Cluster, report, succeeds},
-    report::outcomes,
-};
+use crate::{cluster::Cluster, report::outcomes};
+use redis_conformance_testing::Finish as _;
 use std::{fs, process::Command};
 
 /// Each example expects a new deployment, and leaves a key, a setting and a demoted master.
@@ -42,9 +40,8 @@ pub(crate) fn inherits_nothing(cluster: &Cluster) {
     let output = cluster
         .run(&["left", "--jobs", "1", "--format", "json"])
         .current_dir(folder.path())
-        .output()
-        .expect("the program");
-    let scenarios = &outcomes(&report(&output))["LEFT-1"];
+        .finish();
+    let scenarios = &outcomes(&output.json())["LEFT-1"];
     assert_eq!(
         scenarios.iter().filter(|(outcome, _)| outcome == "passed").count(),
         2,
@@ -56,20 +53,14 @@ pub(crate) fn loads_no_image_twice(cluster: &Cluster) {
     // The containerd of a node logs each image that it gets.
     let loaded = || {
         let node = format!("{}-worker", cluster.name);
-        let log = succeeds(Command::new("docker").args([
-            "exec",
-            &node,
-            "journalctl",
-            "--unit",
-            "containerd",
-        ]))
-        .stdout;
-        String::from_utf8_lossy(&log)
-            .lines()
+        let log = Command::new("docker")
+            .args(["exec", &node, "journalctl", "--unit", "containerd"])
+            .succeeds();
+        log.lines()
             .filter(|line| line.contains("ImageCreate") || line.contains("ImageUpdate"))
             .count()
     };
-    let run = || succeeds(&mut cluster.run(&["agentsmith", "--guarantee", "BUS-10"]));
+    let run = || cluster.run(&["agentsmith", "--guarantee", "BUS-10"]).succeeds();
     run();
     let first = loaded();
     assert!(first > 0, "containerd logs no image");

@@ -1,6 +1,7 @@
 //! A cluster that a run creates for itself has the workers that its scenarios need.
 
-use crate::{cluster::report, executable};
+use crate::executable;
+use redis_conformance_testing::Finish as _;
 use serde_json::Value;
 use std::{fs, path::Path};
 
@@ -21,8 +22,7 @@ fn workers(guarantees: &str) -> Vec<(String, usize)> {
         "--format",
         "json",
     ]);
-    let report =
-        report(&command.arg("--evidence").arg(evidence.path()).output().expect("the program"));
+    let report = command.arg("--evidence").arg(evidence.path()).finish().json();
     assert_eq!(report["exit"]["code"], 0, "{}", report["exit"]);
     let all = report["guarantees"].as_array().expect("guarantees").iter();
     let scenarios = all.flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"));

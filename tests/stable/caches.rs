@@ -11,8 +11,8 @@ fn a_cached_image_is_still_listed_unpacked_and_removed() {
     let folder = shop::folder();
     let run = |line: &str| {
         let output = shop::run(folder.path(), &format!("XDG_CACHE_HOME=$PWD/cache {line}"));
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        assert_eq!(output.code, Some(0), "{line}: {}", output.stderr);
+        output.stdout
     };
     run(&format!("cp -R '{}' .", shop::files().with_file_name("cache").display()));
     assert!(run("redis-conformance images ls").contains(IMAGE));

@@ -14,11 +14,10 @@ fn all_end_as_listed(lines: impl Iterator<Item = (String, String)>) {
     let mut others = Vec::new();
     for (code, line) in lines {
         let output = shop::run(folder.path(), &line);
-        if output.status.code().map(|code| code.to_string()).as_ref() != Some(&code) {
+        if output.code.map(|code| code.to_string()).as_ref() != Some(&code) {
             others.push(format!(
-                "{line}\nended with {}, not with {code}: {}",
-                output.status,
-                String::from_utf8_lossy(&output.stderr)
+                "{line}\nended with {:?}, not with {code}: {}",
+                output.code, output.stderr
             ));
         }
     }
@@ -94,10 +93,5 @@ fn every_exit_code_still_means_the_same() {
 #[test]
 fn a_removed_redis_may_still_be_accepted() {
     let output = shop::run(shop::folder().path(), include_str!("removal.sh"));
-    assert_eq!(
-        String::from_utf8_lossy(&output.stdout),
-        "4\n0\n",
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert_eq!(output.stdout, "4\n0\n", "{}", output.stderr);
 }

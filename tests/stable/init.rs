@@ -2,7 +2,7 @@
 
 use crate::shop;
 use redis_conformance_plan::config_file::{Config, Use};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{fs, path::PathBuf};
 
 fn config_file() -> PathBuf {
@@ -15,9 +15,7 @@ fn its_guarantees_still_hold() {
         "redis-conformance verify my-redis --format json --config '{}'",
         config_file().display()
     );
-    let output = shop::run(shop::folder().path(), &line);
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
+    let report = shop::run(shop::folder().path(), &line).json();
     let standings: Vec<_> = report["guarantees"]
         .as_array()
         .expect("guarantees")
@@ -42,11 +40,11 @@ fn its_uses_are_still_read_also_if_all_are_commented_out() {
 #[test]
 fn the_keys_of_a_system_and_its_variants_still_choose_the_manifests() {
     let file = shop::files().with_file_name("systems").join("redis-conformance.yaml");
-    let output = shop::run(
+    shop::run(
         shop::folder().path(),
         &format!("redis-conformance verify shop --config '{}' 2>&1", file.display()),
-    );
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    )
+    .passes();
 }
 
 #[test]

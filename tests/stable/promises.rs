@@ -1,7 +1,6 @@
 //! Promises keep their verdicts. One that loses its verdict no longer guards anything.
 
 use crate::shop;
-use serde_json::Value;
 use std::fs;
 
 fn rule(number: usize, requests: &str, check: &str) -> String {
@@ -42,9 +41,7 @@ fn every_promise_has_its_verdict() {
         "redis-conformance.yaml",
         "systems: {shop: {features: shop.feature, manifests: shop.yaml}}",
     );
-    let output = shop::run(folder.path(), "redis-conformance verify shop --format json");
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    let report = shop::run(folder.path(), "redis-conformance verify shop --format json").json();
 
     let guarantees = report["guarantees"].as_array().expect("a list");
     for ([verdict, words, requests, check], number) in rows.into_iter().zip(1..) {

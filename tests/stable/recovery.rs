@@ -1,7 +1,6 @@
 //! The clock of `Redis is ready within` keeps its start.
 
 use crate::shop;
-use serde_json::Value;
 use std::fs;
 
 /// The liveness probe needs more than 12 s to restart a frozen Redis.
@@ -45,9 +44,7 @@ fn time_that_a_check_has_bounded_does_not_count_until_redis_is_ready() {
         "redis-conformance.yaml",
         "systems: {shop: {features: shop.feature, manifests: shop.yaml}}",
     );
-    let output = shop::run(folder.path(), "redis-conformance verify shop --format json");
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    let report = shop::run(folder.path(), "redis-conformance verify shop --format json").json();
 
     let [bounded, waited] = [0, 1].map(|index| &report["guarantees"][index]);
     assert_eq!(bounded["standing"], "holds", "{bounded}");

@@ -96,38 +96,32 @@ fn the_json_report_of_mutate_still_has_every_field() {
 fn mutate_still_reports_the_mistakes_in_a_team_s_system() {
     let output =
         shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("mistakes.sh"));
-    assert_eq!(output.status.code(), Some(5), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(include_str!("mistakes.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+    output.is(5, &[]);
+    are_as_listed(include_str!("mistakes.tsv"), &[output.json()]);
 }
 
 #[test]
 fn the_gate_of_a_built_in_system_can_still_end_early() {
     let output =
         shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("fail-fast.sh"));
-    assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(include_str!("fail-fast.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+    output.is(1, &[]);
+    are_as_listed(include_str!("fail-fast.tsv"), &[output.json()]);
 }
 
 #[test]
 fn a_guarantee_can_still_be_exempt() {
     let output =
         shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("exemptions.sh"));
-    assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(
-        include_str!("exemptions.tsv"),
-        &[json(&String::from_utf8_lossy(&output.stdout))],
-    );
+    output.passes();
+    are_as_listed(include_str!("exemptions.tsv"), &[output.json()]);
 }
 
 #[test]
 fn a_tick_still_has_its_qualifiers() {
     let output =
         shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("qualifiers.sh"));
-    assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(
-        include_str!("qualifiers.tsv"),
-        &[json(&String::from_utf8_lossy(&output.stdout))],
-    );
+    output.is(1, &[]);
+    are_as_listed(include_str!("qualifiers.tsv"), &[output.json()]);
 }
 
 #[test]
@@ -159,16 +153,16 @@ fn the_junit_report_still_has_what_ci_systems_read() {
 #[test]
 fn a_run_still_leaves_the_same_report_and_evidence() {
     let folder = shop::folder();
-    let output = shop::run(
+    shop::run(
         folder.path(),
         "redis-conformance verify shop --tags @quick --report json=report.json",
-    );
-    assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
+    )
+    .passes();
     let evidence =
         folder.path().join(".redis-conformance/evidence/latest/SHOP-1-the-pod-is-deleted-1");
     let files =
         shop::run(&evidence, &format!("ls {}", include_str!("evidence.txt").replace('\n', " ")));
-    assert!(files.status.success(), "{}", String::from_utf8_lossy(&files.stderr));
+    files.passes();
     let read = |path: &Path| fs::read_to_string(path).expect("a file");
     let mut reports = reports();
     reports.push(json(&read(&folder.path().join("report.json"))));
@@ -188,7 +182,7 @@ fn gate_and_a_path_still_give_every_report() {
     let output = shop::run(folder.path(), include_str!("change.sh"));
     let out = folder.path().join("out");
     let read = |name: &str| fs::read_to_string(out.join(name)).expect(name);
-    assert_eq!(read("codes"), "1\n1\n1\n", "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(read("codes"), "1\n1\n1\n", "{}", output.stderr);
     are_as_listed(include_str!("gate.tsv"), &[json(&read("gate.json"))]);
     are_as_listed(include_str!("survival.tsv"), &[json(&read("verify.json"))]);
     are_as_listed(
@@ -242,7 +236,7 @@ fn check_and_fix_still_give_every_report() {
     let folder = shop::folder();
     let output = shop::run(folder.path(), include_str!("repair.sh"));
     let read = |name: &str| fs::read_to_string(folder.path().join("out").join(name)).expect(name);
-    assert_eq!(read("codes"), "1\n1\n0\n0\n", "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(read("codes"), "1\n1\n0\n0\n", "{}", output.stderr);
     are_as_listed(include_str!("check.tsv"), &[json(&read("check.json"))]);
     let of_its_rule = |list: &str| list.replace("\tsurvival", "\tdata-on-no-volume");
     are_as_listed(&of_its_rule(include_str!("sarif.tsv")), &[json(&read("check.sarif"))]);
@@ -275,7 +269,7 @@ fn fix_still_reports_preparations_and_what_it_did_not_fix() {
 #[test]
 fn hints_and_shared_faults_still_have_their_fields() {
     let output = shop::run(shop::folder().path(), include_str!("hints.sh"));
-    are_as_listed(include_str!("hints.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+    are_as_listed(include_str!("hints.tsv"), &[output.json()]);
     are_as_listed("hints\talways\t[] [object]", &reports());
     let mut result = survival();
     result["for_development"] = json!(true);
@@ -287,8 +281,8 @@ fn hints_and_shared_faults_still_have_their_fields() {
 #[test]
 fn the_json_report_of_list_still_has_every_field() {
     let output = shop::run(shop::folder().path(), include_str!("list.sh"));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(include_str!("list.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+    output.passes();
+    are_as_listed(include_str!("list.tsv"), &[output.json()]);
 }
 
 #[test]
@@ -321,7 +315,7 @@ fn every_rule_id_is_still_explained() {
         &shop::files(),
         "for id in $(cat ../rules.txt); do redis-conformance explain $id | grep -q $id || echo $id; done",
     );
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "");
+    assert_eq!(output.stdout, "");
     assert!(include_str!("rules.txt").lines().count() >= 79);
 }
 
@@ -444,11 +438,7 @@ fn fates_turns_and_optional_fields_still_have_their_names() {
 #[test]
 fn documents_citations_and_the_findings_of_mutants_still_have_their_fields() {
     let folder = tempfile::tempdir().expect("a folder");
-    let report = |line: &str| {
-        json(&String::from_utf8_lossy(
-            &shop::run(folder.path(), &format!("{line} --format json")).stdout,
-        ))
-    };
+    let report = |line: &str| shop::run(folder.path(), &format!("{line} --format json")).json();
     let by_config = report(&format!(
         "cp '{}'/fixtures/documents/* . && redis-conformance verify till",
         env!("CARGO_MANIFEST_DIR")
@@ -473,8 +463,8 @@ fn a_fix_keeps_its_values_and_steps() {
 #[test]
 fn a_side_check_still_leaves_its_guarantee_not_tested() {
     let output = shop::run(shop::folder().path(), include_str!("side-check.sh"));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let report = json(&String::from_utf8_lossy(&output.stdout));
+    output.passes();
+    let report = output.json();
     assert_eq!(
         [0, 1].map(|index| &report["guarantees"][index]["standing"]),
         ["not-proven", "holds-in-part"]

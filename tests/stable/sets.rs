@@ -1,7 +1,7 @@
 //! The JSON report has an entry under `survival` for each member of a set.
 
 use crate::{fields::are_as_listed, shop};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs;
 
 const PROJECT: &str = "volumes: {one: {}, two: {}}
@@ -23,9 +23,7 @@ fn a_member_without_a_run_has_an_entry_that_names_the_one_that_ran() {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("compose.yaml"), PROJECT).expect("written");
     let line = "redis-conformance verify . --event container-terminated --format json";
-    let output = shop::run(folder.path(), line);
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    let report = shop::run(folder.path(), line).json();
     are_as_listed(include_str!("sets.tsv"), std::slice::from_ref(&report));
 
     let entries = report["survival"].as_array().expect("a list");

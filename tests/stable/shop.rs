@@ -1,10 +1,11 @@
 //! The folder of a user: a config file, features and manifests.
 
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{
     env, fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
 };
 use tempfile::TempDir;
 
@@ -24,7 +25,7 @@ pub(crate) fn folder() -> TempDir {
 }
 
 /// Runs a command line as a shell does, with the program on its PATH.
-pub(crate) fn run(folder: &Path, line: &str) -> Output {
+pub(crate) fn run(folder: &Path, line: &str) -> Finished {
     let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance")).parent().expect("a folder");
     let others = env::var_os("PATH").expect("a PATH");
     let path = env::join_paths([program.to_owned()].into_iter().chain(env::split_paths(&others)))
@@ -34,6 +35,5 @@ pub(crate) fn run(folder: &Path, line: &str) -> Output {
         .current_dir(folder)
         .env("PATH", path)
         .stdin(Stdio::null())
-        .output()
-        .expect("a shell")
+        .finish()
 }

@@ -2,13 +2,14 @@
 //! loopback. Also the CI jobs of the manual.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use serde_json::{Value, json};
 use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
     path::Path,
-    process::{Command, Output},
+    process::Command,
     sync::{Arc, Mutex},
     thread,
 };
@@ -103,7 +104,7 @@ impl Job {
         Self { folder, github, api }
     }
 
-    fn run(&self, base: &str) -> Output {
+    fn run(&self, base: &str) -> Finished {
         let folder = self.folder.path().display();
         let settings = [
             ("RELEASES", format!("file://{folder}")),
@@ -127,7 +128,7 @@ impl Job {
         ];
         let mut action = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/action"));
         action.envs(settings).env_remove("NO_PROXY").env_remove("no_proxy");
-        action.current_dir(self.folder.path().join("repository")).output().expect("it runs")
+        action.current_dir(self.folder.path().join("repository")).finish()
     }
 
     fn comments(&self) -> Vec<String> {
@@ -149,15 +150,7 @@ fn release(folder: &Path, program: &str) {
 }
 
 fn shell(folder: &Path, line: &str) {
-    assert!(
-        Command::new("sh")
-            .args(["-c", line])
-            .current_dir(folder)
-            .status()
-            .expect("it runs")
-            .success(),
-        "{line}"
-    );
+    Command::new("sh").args(["-c", line]).current_dir(folder).succeeds();
 }
 
 #[test]
@@ -170,8 +163,8 @@ fn a_pull_request_gets_notes_a_summary_and_one_comment() {
         .comments
         .push(json!({"id": 0, "user": {"login": "ann"}, "body": MARK}));
     let output = job.run("HEAD~");
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let log = String::from_utf8_lossy(&output.stdout);
+    output.is(1, &[]);
+    let log = &output.stdout;
     let token = log
         .lines()
         .next()
@@ -191,7 +184,7 @@ fn a_pull_request_gets_notes_a_summary_and_one_comment() {
 
     // A run without a report replaces the comment of its job, and no other.
     release(job.folder.path(), "/bin/false");
-    assert_eq!(job.run("HEAD~").status.code(), Some(1));
+    assert_eq!(job.run("HEAD~").code, Some(1));
     let comments = job.comments();
     assert!(
         matches!(&comments[..], [other, ours] if other == MARK && ours.contains("not tested (exit 1)")),
@@ -210,9 +203,9 @@ fn a_comment_that_is_refused_leaves_the_result_and_says_why(
     let job = Job::new();
     job.github.lock().unwrap().refusal = Some((status, message));
     let output = job.run("no-such-revision");
-    let log = String::from_utf8_lossy(&output.stdout);
+    let log = &output.stdout;
     assert!(
-        output.status.code() == Some(3)
+        output.code == Some(3)
             && log.contains(&format!("::notice::The comment could not be written. {why}")),
         "{output:?}"
     );
@@ -223,11 +216,7 @@ fn a_release_that_was_changed_on_its_way_is_not_run() {
     let job = Job::new();
     shell(job.folder.path(), "sed -i 's/[123]/0/g' SHA256SUMS");
     let output = job.run("HEAD~");
-    assert!(
-        !output.status.success()
-            && !String::from_utf8_lossy(&output.stdout).contains("::stop-commands::"),
-        "{output:?}"
-    );
+    assert!(output.code != Some(0) && !output.stdout.contains("::stop-commands::"), "{output:?}");
 }
 
 #[test]
@@ -255,12 +244,7 @@ fn documented_job(heading: &str) -> serde_json::Value {
 fn the_workflow_of_the_manual_passes_actionlint() {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yml"), documented_text("## GitHub")).expect("written");
-    let output = Command::new("actionlint")
-        .arg("redis.yml")
-        .current_dir(folder.path())
-        .output()
-        .expect("actionlint is installed");
-    assert!(output.status.success(), "{output:?}");
+    Command::new("actionlint").arg("redis.yml").current_dir(folder.path()).finish().passes();
 }
 
 #[test]
@@ -310,10 +294,7 @@ fn on_github_new_verdicts_are_saved_under_a_new_key(#[case] text: &str) {
     let key = || {
         let mut step = Command::new("bash");
         step.args(["-ec", learned["run"].as_str().expect("commands")]).env("HOME", home.path());
-        let output =
-            step.env("KEY", "verdicts").env("GITHUB_OUTPUT", "/dev/stdout").output().expect("bash");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).expect("text")
+        step.env("KEY", "verdicts").env("GITHUB_OUTPUT", "/dev/stdout").succeeds()
     };
     assert_eq!(key(), "");
 

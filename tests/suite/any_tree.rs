@@ -1,6 +1,7 @@
 //! `verify SYSTEM` on trees that depend on their owner's cluster, or that have one fault.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use serde_json::Value;
 use std::fs;
 use tempfile::TempDir;
@@ -64,13 +65,11 @@ impl Report {
             .args(arguments.split(' '))
             .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
             .current_dir(folder.path())
-            .output()
-            .expect("the program");
+            .finish();
         let json =
             serde_json::from_slice(&fs::read(folder.path().join("report.json")).expect("a report"));
-        let json = json
-            .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
-        Self { json, text: String::from_utf8_lossy(&output.stdout).into_owned() }
+        let json = json.unwrap_or_else(|error| panic!("{error}: {}", output.stderr));
+        Self { json, text: output.stdout }
     }
 
     #[track_caller]
@@ -243,22 +242,17 @@ fn exempting(entry: &str) -> String {
     format!("systems:\n  agentsmith:\n    exempt:\n      {entry}\n")
 }
 
-/// The exit code and all output of `verify agentsmith` with one exemption.
-fn verify_with_exemption(entry: &str, arguments: &str) -> (Option<i32>, String) {
+/// Runs `verify agentsmith` with one exemption.
+fn verify_with_exemption(entry: &str, arguments: &str) -> Finished {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("bus.yaml"), BUS).expect("written");
     fs::write(folder.path().join("redis-conformance.yaml"), exempting(entry)).expect("written");
-    let output = executable::command()
+    executable::command()
         .args(["verify", "agentsmith", "--manifests", "bus.yaml"])
         .args(arguments.split(' '))
         .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
         .current_dir(folder.path())
-        .output()
-        .expect("the program");
-    (
-        output.status.code(),
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
-    )
+        .finish()
 }
 
 #[rstest::rstest]
@@ -266,7 +260,7 @@ fn an_exempt_guarantee_fails_no_run_and_is_in_every_report(
     #[values("text", "json", "junit", "html", "messages", "github", "gitlab", "sarif")]
     format: &str,
 ) {
-    let (code, output) = verify_with_exemption(
+    let Finished { code, output, .. } = verify_with_exemption(
         "BUS-9: behind the VPN",
         &format!("--guarantee BUS-2 --guarantee BUS-9 --format {format}"),
     );
@@ -291,8 +285,7 @@ fn an_exemption_alone_passes_nothing(
     #[case] expected: i32,
     #[case] words: &str,
 ) {
-    let (code, output) = verify_with_exemption(entry, "--guarantee BUS-9");
-    assert!(code == Some(expected) && output.contains(words), "{output}");
+    verify_with_exemption(entry, "--guarantee BUS-9").is(expected, &[words]);
 }
 
 const DISPATCHER: &str = "image: agentsmith-dispatcher";

@@ -2,13 +2,13 @@
 //! message that names place and remedy.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
-use serde_json::Value;
 use std::{
     env,
     fs::{self, File},
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Command,
     sync::LazyLock,
     time::{Duration, Instant},
 };
@@ -51,15 +51,11 @@ fn command(evidence: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-fn verify(evidence: &Path, arguments: &[&str]) -> Output {
+fn verify(evidence: &Path, arguments: &[&str]) -> Finished {
     let began = Instant::now();
-    let output = command(evidence, arguments).output().expect("the program");
+    let output = command(evidence, arguments).finish();
     assert!(began.elapsed() < SOON, "{arguments:?} took {:?}", began.elapsed());
     output
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Eleven levels of nine aliases each: thirty thousand million values.
@@ -98,9 +94,8 @@ fn manifests_that_cannot_be_read_end_the_run_with_one_message(
 fn a_refusal_is_never_followed_by_a_panic() {
     let tree = folder(&[("empty.yaml", "")]);
     for _ in 0..30 {
-        let told = text(
-            &verify(tree.path(), &[&tree.path().join("empty.yaml").display().to_string()]).stderr,
-        );
+        let told =
+            verify(tree.path(), &[&tree.path().join("empty.yaml").display().to_string()]).stderr;
         assert!(told.contains("holds no Kubernetes object") && !told.contains("bug"), "{told}");
     }
 }
@@ -109,9 +104,9 @@ fn ends_with_one_message(manifests: &Path, expected: &[&str]) {
     let evidence = folder(&[]);
     let output =
         verify(evidence.path(), &["agentsmith", "--manifests", &manifests.display().to_string()]);
-    let told = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{told}");
-    assert!(output.stdout.is_empty(), "{}", text(&output.stdout));
+    let told = &output.stderr;
+    assert_eq!(output.code, Some(3), "{told}");
+    assert!(output.stdout.is_empty(), "{}", output.stdout);
     assert_eq!(told.matches("error: ").count(), 1, "{told}");
     for words in expected {
         assert!(told.contains(words), "{words:?} is not in {told:?}");
@@ -149,8 +144,8 @@ fn manifests_that_cannot_be_deployed_break_each_guarantee(
     let mut arguments = vec!["agentsmith", "--manifests", &path, "--format", "json"];
     arguments.extend(guarantees.iter().flat_map(|guarantee| ["--guarantee", guarantee]));
     let output = verify(evidence.path(), &arguments);
-    assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
-    let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
+    output.is(1, &[]);
+    let report = output.json();
     let judged = report["guarantees"].as_array().expect("guarantees");
     assert_eq!(judged.len(), guarantees.len());
     for scenario in
@@ -171,8 +166,8 @@ fn manifests_that_cannot_be_deployed_break_each_guarantee(
 fn a_path_that_is_not_there_is_wrong_usage(#[case] arguments: &[&str]) {
     let evidence = folder(&[]);
     let output = verify(evidence.path(), arguments);
-    assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output.stderr).contains("no/such/path"), "{}", text(&output.stderr));
+    output.is(2, &[]);
+    assert!(output.stderr.contains("no/such/path"), "{}", output.stderr);
     assert!(output.stdout.is_empty());
 }
 
@@ -180,9 +175,7 @@ fn a_path_that_is_not_there_is_wrong_usage(#[case] arguments: &[&str]) {
 fn one_file_is_a_tree() {
     let evidence = folder(&[]);
     let file = "fixtures/trees/kind-list-right/all.json";
-    let output =
-        verify(evidence.path(), &["agentsmith", "--manifests", file, "--guarantee", "BUS-2"]);
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
+    verify(evidence.path(), &["agentsmith", "--manifests", file, "--guarantee", "BUS-2"]).passes();
 }
 
 #[test]
@@ -192,12 +185,10 @@ fn manifests_come_by_standard_input_as_well() {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json"),
     )
     .expect("a file");
-    let output =
-        command(evidence.path(), &["agentsmith", "--manifests", "-", "--guarantee", "BUS-2"])
-            .stdin(file)
-            .output();
-    let output = output.expect("the program");
-    assert_eq!(output.status.code(), Some(0), "{}{}", text(&output.stdout), text(&output.stderr));
+    command(evidence.path(), &["agentsmith", "--manifests", "-", "--guarantee", "BUS-2"])
+        .stdin(file)
+        .finish()
+        .passes();
 }
 
 #[test]
@@ -221,23 +212,22 @@ fn a_chart_is_rendered_by_helm_with_the_given_values() {
             ["agentsmith", "--manifests", &path, "--guarantee", "BUS-2", "--values", &values];
         command(evidence.path(), &arguments)
             .env("PATH", env::join_paths(folders).expect("a PATH"))
-            .output()
-            .expect("the program")
+            .finish()
     };
     let without = run(&folders
         .iter()
         .filter(|folder| !folder.join("helm").exists())
         .cloned()
         .collect::<Vec<_>>());
-    assert_eq!(without.status.code(), Some(3));
-    let told = text(&without.stderr);
+    without.is(3, &[]);
+    let told = &without.stderr;
     assert!(
         told.contains("templates/all.yaml:1:1: a template of the Helm chart")
             && told.contains("install it"),
         "{told}"
     );
     let with = run(&folders);
-    assert_eq!(with.status.code(), Some(0), "{}{}", text(&with.stdout), text(&with.stderr));
+    with.passes();
 }
 
 #[test]
@@ -245,7 +235,7 @@ fn an_object_of_an_unknown_kind_stands_in_nobody_s_way() {
     let unknown = "apiVersion: example.com/v1\nkind: Flux\nmetadata: {name: capacitor, namespace: agentsmith}\n";
     let (tree, evidence) = (folder(&[("redis.yaml", REDIS), ("flux.yaml", unknown)]), folder(&[]));
     let path = tree.path().display().to_string();
-    let output = verify(
+    let report = verify(
         evidence.path(),
         &[
             "agentsmith",
@@ -258,8 +248,8 @@ fn an_object_of_an_unknown_kind_stands_in_nobody_s_way() {
             "--format",
             "json",
         ],
-    );
-    let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
+    )
+    .json();
     for guarantee in report["guarantees"].as_array().expect("guarantees") {
         assert_eq!(guarantee["scenarios"][0]["outcome"], "passed", "{guarantee}");
     }

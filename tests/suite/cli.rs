@@ -1,12 +1,12 @@
 //! The command line as a user meets it: arguments, streams, exit codes.
 
 use crate::executable;
-use redis_conformance_testing::same_as_file;
+use redis_conformance_testing::{Finish as _, Finished, same_as_file};
 use rstest::rstest;
 use std::{
     fs,
     path::Path,
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
 };
 
 fn program(arguments: &[&str]) -> Command {
@@ -16,12 +16,8 @@ fn program(arguments: &[&str]) -> Command {
     command
 }
 
-fn run(arguments: &[&str]) -> Output {
-    program(arguments).output().expect("the program starts")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+fn run(arguments: &[&str]) -> Finished {
+    program(arguments).finish()
 }
 
 #[rstest]
@@ -38,13 +34,13 @@ fn text(bytes: &[u8]) -> String {
 #[case::completions(&["completions", "--help"], "completions")]
 fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
     let output = run(arguments);
-    assert_eq!(output.status.code(), Some(0));
-    same_as_file(&format!("tests/snapshots/{name}.help"), &text(&output.stdout));
+    output.passes();
+    same_as_file(&format!("tests/snapshots/{name}.help"), &output.stdout);
 }
 
 #[test]
 fn the_short_help_of_verify_has_one_line_for_each_option() {
-    let help = text(&run(&["verify", "-h"]).stdout);
+    let help = run(&["verify", "-h"]).stdout;
     let continued: Vec<&str> = help.lines().filter(|line| line.starts_with("       ")).collect();
     assert!(
         continued.is_empty(),
@@ -88,8 +84,8 @@ fn the_short_help_of_verify_has_one_line_for_each_option() {
 #[case::color(&["doctor", "--color", "sometimes"], "--color")]
 fn wrong_usage_is_told_with_what_to_do(#[case] arguments: &[&str], #[case] expected: &str) {
     let output = run(arguments);
-    let told = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{told}");
+    let told = &output.stderr;
+    assert_eq!(output.code, Some(2), "{told}");
     assert!(told.contains(expected), "{told}");
     assert!(output.stdout.is_empty(), "nothing goes to standard output");
 }
@@ -102,13 +98,9 @@ fn an_unknown_key_in_the_config_is_named_with_its_line() {
         "systems:\n  shop:\n    features: .\n    manifest: .\n",
     )
     .expect("written");
-    let output = program(&["verify", "shop"]).current_dir(folder.path()).output().expect("starts");
-    assert_eq!(output.status.code(), Some(2));
-    assert!(
-        text(&output.stderr).contains("redis-conformance.yaml:4:5"),
-        "{}",
-        text(&output.stderr)
-    );
+    let output = program(&["verify", "shop"]).current_dir(folder.path()).finish();
+    output.is(2, &[]);
+    assert!(output.stderr.contains("redis-conformance.yaml:4:5"), "{}", output.stderr);
 }
 
 #[rstest]
@@ -120,27 +112,27 @@ fn an_unknown_key_in_the_config_is_named_with_its_line() {
 fn a_closed_pipe_is_no_error(#[case] arguments: &[&str]) {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let output = program(arguments).stdout(writer).stderr(Stdio::piped()).output().expect("starts");
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-    assert!(output.stderr.is_empty(), "{}", text(&output.stderr));
+    let output = program(arguments).stdout(writer).stderr(Stdio::piped()).finish();
+    output.passes();
+    assert!(output.stderr.is_empty(), "{}", output.stderr);
 }
 
 #[test]
 fn colour_is_for_terminals_and_for_those_who_ask() {
-    let escape = |output: &Output| output.stdout.contains(&0x1b);
+    let escape = |output: &Finished| output.stdout.contains('\x1b');
     assert!(!escape(&run(&["steps"])), "a pipe gets none");
     assert!(escape(&run(&["steps", "--color", "always"])));
-    assert!(!escape(&program(&["steps"]).env("NO_COLOR", "1").output().expect("starts")));
+    assert!(!escape(&program(&["steps"]).env("NO_COLOR", "1").finish()));
 }
 
 #[test]
 fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
-    let listed = text(&run(&["steps"]).stdout);
+    let listed = run(&["steps"]).stdout;
     let first: Vec<&str> = listed.lines().take(3).collect();
     assert_eq!(first[..2], ["Start", "  Given Redis runs"], "{listed}");
     assert!(first[2].starts_with("      Applies the manifests"), "{listed}");
     assert!(!listed.contains(".rs:"), "{listed}");
-    let places = text(&run(&["steps", "--places"]).stdout);
+    let places = run(&["steps", "--places"]).stdout;
     assert!(
         places
             .lines()
@@ -151,20 +143,20 @@ fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
 
 #[test]
 fn phrases_are_found_by_words_in_any_order_and_case() {
-    let found = text(&run(&["steps", "DELETED", "pod"]).stdout);
+    let found = run(&["steps", "DELETED", "pod"]).stdout;
     assert!(found.contains("When all Redis pods are deleted\n"), "{found}");
     assert!(!found.contains("Given Redis runs"), "{found}");
 }
 
 #[test]
 fn special_steps_are_listed_on_request_and_the_export_has_every_form() {
-    let has_tenants = |arguments: &[&str]| text(&run(arguments).stdout).contains("tenant");
+    let has_tenants = |arguments: &[&str]| run(arguments).stdout.contains("tenant");
     assert!(
         !has_tenants(&["steps"])
             && has_tenants(&["steps", "--all"])
             && has_tenants(&["steps", "--all", "--format", "json"])
     );
-    let export = text(&run(&["steps", "--format", "cucumber"]).stdout);
+    let export = run(&["steps", "--format", "cucumber"]).stdout;
     for line in [
         "defineParameterType({ name: 'addressee', regexp: /the master|",
         "Given(\"{string} is sent to each Sentinel\", () => {});",
@@ -188,14 +180,9 @@ fn a_set_with_policies_never_runs_without_them() {
     fs::write(&set, format!("{redis}---\n{policy}")).expect("written");
     let path = format!("{}:{}", folder.path().display(), std::env::var("PATH").expect("a PATH"));
     let mut verify = program(&["verify", "--guarantee", "GEN-1", "--evidence"]);
-    let output = verify
-        .arg(folder.path().join("evidence"))
-        .arg(&set)
-        .env("PATH", path)
-        .output()
-        .expect("the program starts");
-    let told = text(&output.stdout);
-    assert_eq!(output.status.code(), Some(4), "{told}");
+    let output = verify.arg(folder.path().join("evidence")).arg(&set).env("PATH", path).finish();
+    let told = &output.stdout;
+    assert_eq!(output.code, Some(4), "{told}");
     assert!(
         told.contains(
             "network-policies: connections cannot be filtered: nft refuses the rules: not supported"
@@ -208,8 +195,8 @@ fn a_set_with_policies_never_runs_without_them() {
 fn evidence_that_cannot_be_written_ends_the_run_before_it_starts() {
     // Not even root makes folders there.
     let output = run(&["verify", "mcp", "--evidence", "/proc/evidence"]);
-    let told = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{told}");
+    let told = &output.stderr;
+    assert_eq!(output.code, Some(3), "{told}");
     assert!(
         told.contains("/proc/evidence")
             && told.contains("--evidence DIR")
@@ -221,8 +208,8 @@ fn evidence_that_cannot_be_written_ends_the_run_before_it_starts() {
 #[test]
 fn a_report_that_cannot_be_written_is_told_before_the_run() {
     let output = run(&["verify", "mcp", "--report", "junit=/proc/report.xml"]);
-    let told = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{told}");
+    let told = &output.stderr;
+    assert_eq!(output.code, Some(3), "{told}");
     assert!(told.contains("/proc/report.xml cannot be written"), "{told}");
 }
 
@@ -247,12 +234,10 @@ fn an_image_that_is_not_written_is_told_with_the_reason(
     #[case] expected: &str,
 ) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = program(&["image", reference, "--output", file])
-        .current_dir(folder.path())
-        .output()
-        .expect("starts");
-    let told = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{told}");
+    let output =
+        program(&["image", reference, "--output", file]).current_dir(folder.path()).finish();
+    let told = &output.stderr;
+    assert_eq!(output.code, Some(code), "{told}");
     assert!(told.contains(expected), "{told}");
     assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 0, "nothing is left");
 }
@@ -262,10 +247,9 @@ fn an_image_is_written_and_its_readers_are_named() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let output = program(&["image", "redis-conformance-client", "--output", "client.tar"])
         .current_dir(folder.path())
-        .output()
-        .expect("starts");
-    let told = text(&output.stdout);
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+        .finish();
+    let told = &output.stdout;
+    output.passes();
     assert!(
         told.starts_with("docker.io/library/redis-conformance-client:latest: client.tar, "),
         "{told}"
@@ -285,10 +269,9 @@ fn verify_manifests(folder: &Path, more: &[&str]) -> Command {
 #[test]
 fn json_on_standard_output_is_free_of_prose() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = verify_manifests(folder.path(), &["--format", "json"]).output().expect("starts");
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-    let report: serde_json::Value =
-        serde_json::from_slice(&output.stdout).expect("JSON and nothing else");
+    let output = verify_manifests(folder.path(), &["--format", "json"]).finish();
+    output.passes();
+    let report = output.json();
     assert_eq!(report["schema"], 1);
     assert_eq!(report["exit"]["code"], 0);
     assert_eq!(report["guarantees"][0]["id"], "MCP-P1");
@@ -301,15 +284,14 @@ fn reports_and_evidence_are_written_and_progress_has_no_escapes_without_a_termin
     let reports = [format!("junit={}", junit.display()), format!("json={}", json.display())];
     let output =
         verify_manifests(folder.path(), &["--report", &reports[0], "--report", &reports[1]])
-            .output()
-            .expect("starts");
-    let progress = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(0), "{progress}");
+            .finish();
+    let progress = &output.stderr;
+    assert_eq!(output.code, Some(0), "{progress}");
     assert!(progress.contains("✓ MCP-P1") && !progress.contains('\x1b'), "{progress}");
     assert!(
-        text(&output.stdout).contains("conformant (exit 0): the one guarantee holds"),
+        output.stdout.contains("conformant (exit 0): the one guarantee holds"),
         "{}",
-        text(&output.stdout)
+        output.stdout
     );
     assert!(fs::read_to_string(junit).expect("written").starts_with("<?xml"));
     assert!(fs::read_to_string(json).expect("written").contains("\"schema\": 1"));
@@ -336,38 +318,33 @@ fn a_reader_who_goes_away_does_not_change_the_exit_code() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let output = verify_manifests(folder.path(), &[]).stdout(writer).output().expect("starts");
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    verify_manifests(folder.path(), &[]).stdout(writer).finish().passes();
 }
 
 #[test]
 fn a_run_that_runs_nothing_fails() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output =
-        verify_manifests(folder.path(), &["--tags", "@no-such-tag"]).output().expect("starts");
-    assert_eq!(output.status.code(), Some(4), "{}", text(&output.stderr));
-    assert!(text(&output.stdout).contains("nothing was selected"), "{}", text(&output.stdout));
+    let output = verify_manifests(folder.path(), &["--tags", "@no-such-tag"]).finish();
+    output.is(4, &[]);
+    assert!(output.stdout.contains("nothing was selected"), "{}", output.stdout);
 }
 
 #[test]
 fn an_unknown_guarantee_is_told_with_those_that_are_near() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output =
-        verify_manifests(folder.path(), &["--guarantee", "MCP-P99"]).output().expect("starts");
-    assert_eq!(output.status.code(), Some(2));
+    let output = verify_manifests(folder.path(), &["--guarantee", "MCP-P99"]).finish();
+    output.is(2, &[]);
     assert!(
-        text(&output.stderr).contains("mcp has no guarantee MCP-P99; did you mean"),
+        output.stderr.contains("mcp has no guarantee MCP-P99; did you mean"),
         "{}",
-        text(&output.stderr)
+        output.stderr
     );
 }
 
 #[test]
 fn an_installed_program_knows_its_systems_anywhere() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output =
-        verify_manifests(folder.path(), &[]).current_dir(folder.path()).output().expect("starts");
-    assert_eq!(output.status.code(), Some(0), "{}{}", text(&output.stdout), text(&output.stderr));
+    verify_manifests(folder.path(), &[]).current_dir(folder.path()).finish().passes();
 }
 
 #[test]
@@ -383,8 +360,7 @@ fn two_runs_at_once_do_not_meet() {
         })
         .collect();
     for child in children {
-        let output = child.wait_with_output().expect("ends");
-        assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+        Finished::of(child).passes();
     }
 }
 
@@ -392,9 +368,8 @@ const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), "-", env!("REDIS_CONFORMA
 
 #[test]
 fn the_version_and_the_reports_name_the_build() {
-    assert_eq!(text(&run(&["--version"]).stdout), format!("redis-conformance {BUILD}\n"));
-    let output = run(&["list", "fixtures/workers/shell", "--format", "json"]);
-    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(run(&["--version"]).stdout, format!("redis-conformance {BUILD}\n"));
+    let report = run(&["list", "fixtures/workers/shell", "--format", "json"]).json();
     assert_eq!(report["tool"]["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(report["tool"]["build"], env!("REDIS_CONFORMANCE_BUILD"));
 }
@@ -407,8 +382,7 @@ fn a_request_that_fails_gets_one_typed_reply(#[case] version: &str, #[case] word
     let request =
         serde_json::json!({ "redis-conformance": version, "body": { "Tests": { "Skip": [] } } });
     let output = run(&["verify", &format!("--request={request}"), "./absent"]);
-    let reply: serde_json::Value =
-        serde_json::from_slice(&output.stdout).expect("one line of JSON");
-    assert_eq!((output.status.code(), reply["redis-conformance"].as_str()), (Some(2), Some(BUILD)));
+    let reply = output.json();
+    assert_eq!((output.code, reply["redis-conformance"].as_str()), (Some(2), Some(BUILD)));
     assert!(reply["body"]["Failed"].as_str().is_some_and(|error| error.contains(words)), "{reply}");
 }

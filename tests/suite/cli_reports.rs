@@ -2,7 +2,7 @@
 
 use crate::executable;
 use redis_conformance_report::{FORMATS, Format, HTML, RunReport, Style};
-use redis_conformance_testing::same_as_file;
+use redis_conformance_testing::{Finish as _, same_as_file};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path, process::Command};
 
@@ -63,12 +63,11 @@ fn pages() -> Vec<(String, String)> {
 fn page_with_a_document() -> String {
     let (evidence, mut program) = (tempfile::tempdir().expect("a folder"), executable::command());
     program.args(["verify", "till", "--format", "html", "--evidence"]).arg(evidence.path());
-    let output = program
-        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/documents"))
-        .output()
-        .expect("the program");
-    assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
+    let output =
+        program.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/documents")).finish();
+    output.is(1, &[]);
+    assert!(output.is_utf8);
+    output.stdout
 }
 
 /// The recorded runs with markup in every name, message and log.

@@ -3,9 +3,10 @@
 
 use crate::executable;
 use redis_conformance_manifest::{ManifestSet, Object};
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, fs, path::Path, process::Output};
+use std::{collections::BTreeSet, fs, path::Path};
 use tempfile::TempDir;
 
 fn folder(files: &[(&str, &str)]) -> TempDir {
@@ -16,18 +17,12 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
     folder
 }
 
-fn verify(folder: &Path, arguments: &[&str]) -> Output {
+fn verify(folder: &Path, arguments: &[&str]) -> Finished {
     executable::command()
         .args(["verify", "--format", "json"])
         .args(arguments)
         .current_dir(folder)
-        .output()
-        .expect("the program")
-}
-
-fn report(output: &Output) -> Value {
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
+        .finish()
 }
 
 const SHOP: &str = r#"services:
@@ -124,7 +119,7 @@ fn a_container_has_its_hostname_in_its_hosts_file(#[case] hostname: &str) {
     let folder = folder(&[("compose.yaml", &format!("services: {{redis: {{{service}}}}}"))]);
 
     let output = verify(folder.path(), &["compose.yaml", "--event", "container-killed"]);
-    assert_eq!(output.status.code(), Some(0), "{}", report(&output));
+    assert_eq!(output.code, Some(0), "{}", output.json());
 }
 
 /// A folder with data stays, a volume in memory does not, and a container keeps its own files until
@@ -202,7 +197,7 @@ async fn a_sentinel_can_write_to_its_configuration() {
 fn the_table_has_the_events_that_users_of_docker_compose_know() {
     let service = "services:\n  redis:\n    image: redis:7\n    command: --appendonly yes\n    restart: always\n    ports: ['6379:6379']\n";
     let folder = folder(&[("compose.yaml", service)]);
-    let report = report(&verify(folder.path(), &["compose.yaml"]));
+    let report = verify(folder.path(), &["compose.yaml"]).json();
     let redis = &report["survival"][0];
     let results = redis["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
     let seen: Vec<_> = results
@@ -237,10 +232,9 @@ fn the_place_of_the_data_decides_which_commands_keep_it(
         ("compose.yaml", &service),
         ("redis.conf", "appendonly yes\nrequirepass hunter2\n"),
     ]);
-    let report = report(&verify(
-        folder.path(),
-        &["compose.yaml", "--event", "container-terminated,pod-deleted"],
-    ));
+    let report =
+        verify(folder.path(), &["compose.yaml", "--event", "container-terminated,pod-deleted"])
+            .json();
     let results =
         report["survival"][0]["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
     let seen: Vec<_> = results
@@ -299,7 +293,7 @@ async fn merged_files_make_one_deployment() {
 fn an_unset_variable_is_named_once() {
     let service = "services:\n  redis:\n    image: redis:7\n    command: --requirepass ${PW:?}\n    environment: ['REDISCLI_AUTH=${PW}']\n";
     let folder = folder(&[("compose.yaml", service)]);
-    let report = report(&verify(folder.path(), &["--event", "container-terminated"]));
+    let report = verify(folder.path(), &["--event", "container-terminated"]).json();
     assert_eq!(
         report["survival"][0]["results"]["container-terminated"]["fate"], "keeps",
         "{report:#}"
@@ -323,10 +317,5 @@ fn what_cannot_be_run_is_named_with_its_line(
     #[case] expected: &[&str],
 ) {
     let folder = folder(&[("compose.yaml", &format!("services:\n  redis:\n{service}"))]);
-    let output = verify(folder.path(), &["."]);
-    let told = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{told}");
-    for words in expected {
-        assert!(told.contains(words), "{words:?} is not in {told:?}");
-    }
+    verify(folder.path(), &["."]).is(code, expected);
 }

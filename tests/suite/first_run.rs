@@ -1,6 +1,7 @@
 //! A machine that lacks something runs what it can, and names the command that gets the rest.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use std::{env, fs, os::unix::fs::symlink, process::Command};
 use tempfile::TempDir;
@@ -46,11 +47,9 @@ impl Machine {
     fn run(&self, line: &str, code: i32) -> String {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("{line} 2>&1"), executable::PATH]);
-        let output =
-            shell.current_dir(&self.folder).env("PATH", self.programs.path()).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert_eq!(output.status.code(), Some(code), "{line}\n{text}");
-        text
+        let answer = shell.current_dir(&self.folder).env("PATH", self.programs.path()).finish();
+        assert_eq!(answer.code, Some(code), "{line}\n{}", answer.output);
+        answer.stdout
     }
 }
 
@@ -167,8 +166,8 @@ fn a_kernel_without_user_namespaces_stops_each_entry_with_one_remedy(
     );
     let mut shell = Command::new("unshare");
     shell.args(["--map-root-user", "sh", "-c", &line, executable::PATH]);
-    let output = shell.current_dir(&folder).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    let output = shell.current_dir(&folder).finish();
+    let text = &output.stdout;
+    output.is(code, &[]);
     assert!(text.contains("sudo sysctl -w user.max_user_namespaces=15000"), "{text}");
 }

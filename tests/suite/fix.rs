@@ -1,6 +1,7 @@
 //! `fix`, `check` and `explain` as a user runs them.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
@@ -35,25 +36,15 @@ fn folder(manifests: &str) -> TempDir {
     folder
 }
 
-/// The exit code, and all that it printed.
-fn run(folder: &Path, arguments: &str) -> (i32, String, String) {
-    let output = executable::command()
-        .args(arguments.split(' '))
-        .current_dir(folder)
-        .output()
-        .expect("the program");
-    let [stdout, stderr] =
-        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    assert!(
-        !stdout.contains("not-to-be-shown") && !stderr.contains("not-to-be-shown"),
-        "{stdout}{stderr}"
-    );
-    (output.status.code().expect("an exit code"), stdout, stderr)
+fn run(folder: &Path, arguments: &str) -> Finished {
+    let answer = executable::command().args(arguments.split(' ')).current_dir(folder).finish();
+    assert!(!answer.output.contains("not-to-be-shown"), "{}", answer.output);
+    answer
 }
 
 fn report(folder: &Path, arguments: &str) -> (i32, Value) {
-    let (exit, stdout, stderr) = run(folder, &format!("{arguments} --format json"));
-    (exit, serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stderr}")))
+    let answer = run(folder, &format!("{arguments} --format json"));
+    (answer.code.expect("an exit code"), answer.json())
 }
 
 fn read(folder: &TempDir) -> String {
@@ -92,8 +83,9 @@ fn faults_behind_one_another_are_fixed_and_nothing_else_changes() {
 fn a_typing_error_that_decides_which_file_is_loaded_is_not_written() {
     let misspelt = REDIS.replace("--appendonly", "--apendonly");
     let folder = folder(&misspelt);
-    let (exit, text, _) = run(folder.path(), "fix redis.yaml --event container-killed --write");
-    assert!(exit == 1 && text.contains("snapshot") && read(&folder) == misspelt, "{text}");
+    let Finished { code: exit, stdout: text, .. } =
+        run(folder.path(), "fix redis.yaml --event container-killed --write");
+    assert!(exit == Some(1) && text.contains("snapshot") && read(&folder) == misspelt, "{text}");
 }
 
 #[test]
@@ -101,9 +93,9 @@ fn a_fix_that_endangers_existing_data_is_shown_but_not_written() {
     let snapshots = REDIS.replace("'yes'", "'no'");
     let (folder, fix) =
         (folder(&snapshots), "fix redis.yaml --event container-killed --require container-killed");
-    let (exit, text, _) = run(folder.path(), fix);
+    let Finished { code: exit, stdout: text, .. } = run(folder.path(), fix);
     assert!(
-        exit == 0
+        exit == Some(0)
             && ["UNSAFE", "CONFIG SET appendonly yes", "+        args: [--appendonly, 'yes'"]
                 .iter()
                 .all(|part| text.contains(part)),
@@ -281,11 +273,11 @@ fn the_snapshot_is_kept_when_the_append_only_file_is_turned_on(
         "{fixed:#}"
     );
     fs::write(folder.path().join(format!("{name}.old.yaml")), before).expect("written");
-    let (exit, text, _) = run(
+    let Finished { code: exit, stdout: text, .. } = run(
         folder.path(),
         &format!("verify {name}.yaml --from {name}.old.yaml --event upgrade --require upgrade"),
     );
-    assert!(exit == 0 && text.contains("keeps all 300 writes"), "{text}");
+    assert!(exit == Some(0) && text.contains("keeps all 300 writes"), "{text}");
 }
 
 #[test]
@@ -316,9 +308,12 @@ fn a_change_that_does_not_help_is_dropped() {
         volumeMounts: [{name: data, mountPath: /data}]}]\n      containers:";
     let manifests = REDIS.replace("containers:", init);
     let folder = folder(&manifests);
-    let (exit, _, stderr) =
+    let Finished { code: exit, stderr, .. } =
         run(folder.path(), "fix redis.yaml --event pod-deleted --write --unsafe");
-    assert!(exit == 1 && stderr.contains("is dropped: the finding is still there"), "{stderr}");
+    assert!(
+        exit == Some(1) && stderr.contains("is dropped: the finding is still there"),
+        "{stderr}"
+    );
     assert_eq!(read(&folder), manifests);
 
     for name in ["report.txt", "report.html"] {
@@ -357,10 +352,10 @@ fn an_interrupted_fix_prints_what_it_has_proven_and_writes_nothing() {
             .expect("kill")
             .success()
     );
-    let output = fix.wait_with_output().expect("an end");
-    let text = String::from_utf8_lossy(&output.stdout);
+    let output = Finished::of(fix);
+    let text = &output.stdout;
     assert!(
-        output.status.code() == Some(130)
+        output.code == Some(130)
             && text.contains("fixed, UNSAFE for existing data: misspelt-setting")
             && text.contains("+        args: [--appendonly"),
         "{text}"
@@ -397,9 +392,12 @@ fn a_waiver_passes_and_every_format_has_its_reason() {
     )
     .expect("written");
     for format in ["text", "json", "junit", "html", "github", "gitlab", "sarif"] {
-        let (exit, report, _) = run(folder.path(), &format!("check redis.yaml --format {format}"));
+        let Finished { code: exit, stdout: report, .. } =
+            run(folder.path(), &format!("check redis.yaml --format {format}"));
         assert!(
-            exit == 0 && report.contains("data-on-no-volume") && report.contains("only a cache"),
+            exit == Some(0)
+                && report.contains("data-on-no-volume")
+                && report.contains("only a cache"),
             "{report}"
         );
     }
@@ -416,8 +414,7 @@ fn a_command_line_gets_a_clear_answer(
     #[case] code: i32,
     #[case] says: &str,
 ) {
-    let (exit, stdout, stderr) = run(folder(REDIS).path(), arguments);
-    assert!(exit == code && (stdout + &stderr).contains(says), "{exit}: {stderr}");
+    run(folder(REDIS).path(), arguments).is(code, &[says]);
 }
 
 #[test]
@@ -432,7 +429,7 @@ kind: Pod
 metadata: {name: web, namespace: app}
 spec: {containers: [{name: w, image: w, env: [{name: REDIS_HOST, value: redis.default}, {name: REDIS_PASSWORD, value: hunter22xyz}]}]}",
     );
-    let (_, report, _) = run(folder.path(), "check redis.yaml --format json");
+    let report = run(folder.path(), "check redis.yaml --format json").stdout;
     assert!(
         report.contains("name: X, value: [redacted]") && !report.contains("hunter22xyz"),
         "{report}"

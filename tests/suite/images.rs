@@ -3,7 +3,10 @@
 
 use crate::{executable, hub::Hub, official};
 use redis_conformance_base::wait::{Look, TimedOut, Until};
-use redis_conformance_testing::registry::{LOGIN, Registry};
+use redis_conformance_testing::{
+    Finish as _, Finished,
+    registry::{LOGIN, Registry},
+};
 use rstest::rstest;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -14,7 +17,7 @@ use std::{
     net::{TcpListener, TcpStream},
     os::unix::fs::MetadataExt as _,
     path::Path,
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
     sync::{Arc, Condvar, Mutex},
     thread,
     time::Duration,
@@ -132,14 +135,8 @@ fn within(folder: &Path, mut command: Command) -> Command {
     command
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn run(folder: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
-    let Output { status, stdout, stderr } =
-        program(folder, arguments).output().expect("the program");
-    (status.code(), text(&stdout), text(&stderr))
+fn run(folder: &Path, arguments: &[&str]) -> Finished {
+    program(folder, arguments).finish()
 }
 
 /// What lies in a part of the cache.
@@ -157,7 +154,7 @@ fn folder_with_pod(image: &str) -> TempDir {
 }
 
 fn is_not_tested(folder: &Path, reason: &str) {
-    let (code, report, told) = run(folder, &["verify", "pod.yaml"]);
+    let Finished { code, stdout: report, stderr: told, .. } = run(folder, &["verify", "pod.yaml"]);
     assert_eq!(code, Some(4), "{report}{told}");
     assert_eq!(report.matches(reason).count(), 1, "{report}{told}");
     assert_eq!((kept(folder, "partial"), kept(folder, "references")), (0, 0));
@@ -206,9 +203,9 @@ for file in passwd subuid subgid; do mount --bind $file /etc/$file; done
 mount --bind "$0" bin/redis-conformance
 HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups sh -ec "$1" "$PWD/bin/redis-conformance""#;
 
-/// Runs a script, in which `$0` is the program, as a user who is not root. Returns the exit code
-/// and the output in one line.
-fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
+/// Runs a script, in which `$0` is the program, as a user who is not root. The output is on
+/// one line.
+fn as_ordinary_user(folder: &Path, script: &str) -> Finished {
     let program = executable::PATH;
     let is_root = folder.metadata().expect("its owner").uid() == 0;
     let words: &[&str] = if is_root {
@@ -216,10 +213,7 @@ fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
     } else {
         &["sh", "-ec", script, program]
     };
-    let output =
-        within(folder, Command::new(words[0])).args(&words[1..]).output().expect("the shell");
-    let text = text(&output.stdout) + &text(&output.stderr);
-    (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
+    within(folder, Command::new(words[0])).args(&words[1..]).finish().on_one_line()
 }
 
 /// A layer with a directory that only another user may enter, as PostgreSQL's image has one.
@@ -279,7 +273,7 @@ tar -x -f cache.tar
 verify
 rm -r redis-conformance"#;
 
-    let (code, output) = as_ordinary_user(folder.path(), script);
+    let Finished { code, output, .. } = as_ordinary_user(folder.path(), script);
     assert!(code == Some(0) && !output.contains("in its place"), "{output}");
     assert_eq!(
         output.matches("conformant (exit 0): no acknowledged write is lost").count(),
@@ -311,7 +305,8 @@ fn folder_with_mirror(hub: &Hub, images: &[(&str, &str)]) -> TempDir {
 fn a_download_that_keeps_breaking_takes_no_other_image_with_it() {
     let hub = Hub::start(|path, _| path.contains("/a/a/"));
     let folder = folder_with_mirror(&hub, &[("a/a", "1"), ("b/b", "1")]);
-    let (code, pulled, told) = run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
+    let Finished { code, stdout: pulled, stderr: told, .. } =
+        run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
     assert!(code == Some(3) && pulled.contains("docker.io/b/b:1@sha256:"), "{pulled}{told}");
     assert!(
         told.contains("error: a/a:1 cannot be pulled") && told.contains("broke several times"),
@@ -338,7 +333,8 @@ fn images_come_side_by_side() {
         false
     });
     let folder = folder_with_mirror(&hub, &[("a/a", "1"), ("b/b", "1")]);
-    let (code, pulled, told) = run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
+    let Finished { code, stdout: pulled, stderr: told, .. } =
+        run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
     assert_eq!(
         (code, *downloads.2.lock().expect("no thread panics")),
         (Some(0), false),
@@ -353,7 +349,8 @@ fn the_images_of_a_system_include_those_that_its_steps_start() {
         &hub,
         &[("library/redis", "7-alpine"), ("library/postgres", "15-alpine")],
     );
-    let (code, pulled, told) = run(folder.path(), &["images", "pull", "mcp"]);
+    let Finished { code, stdout: pulled, stderr: told, .. } =
+        run(folder.path(), &["images", "pull", "mcp"]);
     assert_eq!(code, Some(0), "{pulled}{told}");
     assert!(
         pulled.contains("library/redis:7-alpine@sha256:")
@@ -376,7 +373,7 @@ fn an_ordinary_user_verifies_a_sentinel_set_with_the_image_of_a_private_registry
         .replace(r#"exec redis-server "$@""#, r#"exec docker-entrypoint.sh redis-server "$@""#);
     assert_ne!(manifests, through_entrypoint);
     fs::write(folder.path().join("redis.yaml"), through_entrypoint).expect("written");
-    let (code, report) =
+    let Finished { code, output: report, .. } =
         as_ordinary_user(folder.path(), r#""$0" verify redis.yaml --event pod-deleted -v"#);
     assert_eq!(code, Some(0), "{report}");
     assert!(
@@ -422,9 +419,7 @@ fn a_stand_in_replaces_an_image_only_during_an_outage(
     let config = format!("registries: {{mirrors: {{docker.io: 'https://127.0.0.1:{port}'}}}}");
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
     let arguments = ["verify", "pod.yaml", "--event", "container-killed"];
-    let output = program(folder.path(), &arguments).output().expect("the program");
-    let report = text(&output.stdout) + &text(&output.stderr);
-    assert!(output.status.code() == Some(code) && report.contains(expected), "{report}");
+    run(folder.path(), &arguments).is(code, &[expected]);
 }
 
 #[rstest]
@@ -434,7 +429,8 @@ fn the_stand_in_for_a_backend_is_named_beside_that_for_redis(
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis-conformance.yaml"), "registries: {offline: true}")
         .expect("written");
-    let (code, report, told) = run(folder.path(), &[command, "mcp", "--guarantee", "MCP-S1"]);
+    let Finished { code, stdout: report, stderr: told, .. } =
+        run(folder.path(), &[command, "mcp", "--guarantee", "MCP-S1"]);
     assert_eq!(code, Some(0), "{report}{told}");
     for stand_in in [
         "redis:7-alpine: Redis ",
@@ -450,21 +446,22 @@ fn images_are_pulled_listed_and_removed() {
     let image = format!("{}/x/y:1.1", registry.host);
     let folder = folder_with_pod(&image);
     log_in(folder.path(), &registry, LOGIN);
-    let (code, pulled, told) = run(folder.path(), &["images", "pull", "pod.yaml"]);
+    let Finished { code, stdout: pulled, stderr: told, .. } =
+        run(folder.path(), &["images", "pull", "pod.yaml"]);
     assert_eq!(
         (code, told.lines().next()),
         (Some(0), Some(format!("pulling {image}, 2.1 kB").as_str())),
         "{pulled}{told}"
     );
     assert!(pulled.starts_with(&format!("{image}@sha256:")), "{pulled}");
-    let (code, listed, _) = run(folder.path(), &["images", "ls"]);
+    let Finished { code, stdout: listed, .. } = run(folder.path(), &["images", "ls"]);
     assert!(
         code == Some(0) && listed.contains(&image) && listed.contains("1 image in "),
         "{listed}"
     );
-    assert_eq!(run(folder.path(), &["images", "rm", &image]).0, Some(0));
+    run(folder.path(), &["images", "rm", &image]).passes();
     assert_eq!((kept(folder.path(), "blobs"), kept(folder.path(), "trees")), (0, 0));
-    let (code, told, _) = run(folder.path(), &["images", "rm", &image]);
+    let Finished { code, stdout: told, .. } = run(folder.path(), &["images", "rm", &image]);
     assert!(code == Some(3) && told.contains("is not in the cache"), "{told}");
 }
 
@@ -490,10 +487,10 @@ echo "exit $?" && find redis-conformance/images/partial redis-conformance/images
             &image,
             pages,
         ]);
-        let output = within(folder.path(), pull).output().expect("unshare");
-        let told = text(&output.stderr);
+        let output = within(folder.path(), pull).finish();
+        let told = &output.stderr;
         assert!(told.contains("no space is left for") && told.contains("images rm"), "{told}");
-        assert_eq!(text(&output.stdout), "exit 3\n", "{told}");
+        assert_eq!(output.stdout, "exit 3\n", "{told}");
     }
 }
 
@@ -511,7 +508,7 @@ fn the_redis_of_this_machine_stands_in_only_without_a_registry(
     fs::write(folder.path().join("compose.yaml"), compose).expect("written");
     let config = json!({ "registries": { "mirrors": { "docker.io": format!("http://{host}") } } });
     fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
-    let (code, report, told) =
+    let Finished { code, stdout: report, stderr: told, .. } =
         run(folder.path(), &["verify", "compose.yaml", "--event", "container-terminated"]);
     assert!(code == Some(exit) && report.contains(expected), "{report}{told}");
 }
@@ -549,7 +546,7 @@ fn a_mistake_in_the_address_of_a_mirror_ends_the_run_before_anything_starts() {
         "registries: { mirrors: { docker.io: 127.0.0.1:1 } }\n",
     )
     .expect("written");
-    let (code, _, told) = run(folder.path(), &["verify", "pod.yaml"]);
+    let Finished { code, stderr: told, .. } = run(folder.path(), &["verify", "pod.yaml"]);
     assert_eq!(code, Some(2), "{told}");
     assert!(
         told.contains(

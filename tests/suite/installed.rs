@@ -2,12 +2,8 @@
 //! manifests.
 
 use crate::executable;
-use std::{
-    fs,
-    os::unix::fs::symlink,
-    path::Path,
-    process::{Command, Output},
-};
+use redis_conformance_testing::Finish as _;
+use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
 const REDIS: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec: {containers: [{name: redis, image: redis}]}\n";
 
@@ -15,13 +11,10 @@ const REDIS: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec: {
 fn verified(program: &mut Command) {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yaml"), REDIS).expect("written");
-    let Output { status, stdout, stderr } =
-        program.current_dir(folder.path()).output().expect("the program starts");
-    let told = format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-    assert!(
-        status.success() && told.contains("container killed      LOSES all 300 writes"),
-        "{told}"
-    );
+    program
+        .current_dir(folder.path())
+        .finish()
+        .is(0, &["container killed      LOSES all 300 writes"]);
 }
 
 /// Copies the program by another process: a file that this one writes could not be started while

@@ -3,6 +3,7 @@
 
 use crate::executable;
 use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_testing::Finished;
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
@@ -144,10 +145,9 @@ fn paste(line: &str, input: &str) -> String {
         .spawn()
         .expect("a shell");
     shell.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
-    let output = shell.wait_with_output().expect("it ends");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert!(output.status.success(), "{line}: {}{}", text(&output.stdout), text(&output.stderr));
-    text(&output.stdout)
+    let answer = Finished::of(shell);
+    assert_eq!(answer.code, Some(0), "{line}: {}", answer.output);
+    answer.stdout
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //! logins from the config file.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -76,24 +77,18 @@ fn verify(
     {
         fs::write(folder.path().join(name), text).expect("written");
     }
-    let output = executable::command()
+    let answer = executable::command()
         .args("verify redis.yaml --format json --evidence evidence --event container-killed --require container-killed".split(' '))
         .env("LOGIN_PASSWORD", PASSWORD)
         .current_dir(folder.path())
-        .output()
-        .expect("the program");
-    let text = format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    let report: Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {text}"));
+        .finish();
+    let text = &answer.output;
+    let report = answer.json();
     assert_eq!(report["survival"][0]["results"]["container-killed"]["fate"], fate, "{text}");
-    assert_eq!(output.status.code(), Some(code), "{text}");
+    assert_eq!(answer.code, Some(code), "{text}");
     assert!(!text.contains(PASSWORD), "{text}");
     assert_no_password(&folder.path().join("evidence"));
-    text
+    answer.output
 }
 
 const KEEPS: (&str, i32) = ("keeps", 0);

@@ -2,8 +2,8 @@
 //! after a break.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
-use serde_json::Value;
 use std::fs;
 
 /// A Redis with a claim and without `CONFIG`, a CronJob and alerts.
@@ -74,13 +74,8 @@ fn verify(manifests: &str, steps: &str, (standing, text): (&str, &str)) {
         fs::write(folder.path().join(name), text).expect("written");
     }
     let mut program = executable::command();
-    let output = program
-        .args(["verify", "own", "--format", "json"])
-        .current_dir(&folder)
-        .output()
-        .expect("the program");
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
+    let report =
+        program.args(["verify", "own", "--format", "json"]).current_dir(&folder).finish().json();
     let guarantee = &report["guarantees"][0];
     assert!(
         guarantee["standing"] == standing && guarantee.to_string().contains(text),

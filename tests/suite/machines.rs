@@ -1,6 +1,7 @@
 //! A limit of the machine is never the fault of the manifests, and never a pass.
 
 use crate::{executable, trace::Trace};
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use std::{fs, process::Command};
 
@@ -50,10 +51,9 @@ fn run(machine: &str, files: &[(&str, &str)], arguments: &str, exit: i32) -> Str
     }
     let mut command = Command::new("sh");
     command.args(["-c", machine, "sh", executable::PATH]).args(arguments.split(' '));
-    let output = command.current_dir(folder.path()).output().expect("sh starts");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert_eq!(output.status.code(), Some(exit), "{text}");
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    let answer = command.current_dir(folder.path()).finish().on_one_line();
+    answer.is(exit, &[]);
+    answer.output
 }
 
 #[rstest]

@@ -1,6 +1,7 @@
 //! `verify --shard`: the shards together say what the whole run says.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use serde_json::Value;
 use std::{fs, path::Path};
 use tempfile::TempDir;
@@ -8,19 +9,8 @@ use tempfile::TempDir;
 const REDIS: &str = include_str!("../../ci/bench/redis.yaml");
 const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
 
-/// The exit code and standard output.
-fn verify(folder: &Path, arguments: &str) -> (i32, String) {
-    let mut command = executable::command();
-    let output = command
-        .arg("verify")
-        .args(arguments.split(' '))
-        .current_dir(folder)
-        .output()
-        .expect("the program starts");
-    (
-        output.status.code().expect("an exit code"),
-        String::from_utf8_lossy(&output.stdout).into_owned(),
-    )
+fn verify(folder: &Path, arguments: &str) -> Finished {
+    executable::command().arg("verify").args(arguments.split(' ')).current_dir(folder).finish()
 }
 
 /// The exit code and the JSON report of each shard.
@@ -28,7 +18,7 @@ fn shards(folder: &Path, arguments: &str, count: usize) -> Vec<(i32, Value)> {
     let runs = (1..=count).map(|number| {
         verify(folder, &format!("{arguments} --format json --shard {number}/{count}"))
     });
-    runs.map(|(code, report)| (code, serde_json::from_str(&report).expect("JSON"))).collect()
+    runs.map(|run| (run.code.expect("an exit code"), run.json())).collect()
 }
 
 fn folder_with(files: &[(&str, &str)]) -> TempDir {
@@ -42,9 +32,9 @@ fn folder_with(files: &[(&str, &str)]) -> TempDir {
 #[test]
 fn a_dry_run_counts_each_scenario_in_one_shard() {
     let count = |flag: &str| -> usize {
-        let (code, text) =
+        let Finished { code, stdout: text, .. } =
             verify(Path::new(env!("CARGO_MANIFEST_DIR")), &format!("mcp --dry-run{flag}"));
-        assert_eq!(code, 0, "{text}");
+        assert_eq!(code, Some(0), "{text}");
         text.split(' ').find_map(|word| word.parse().ok()).expect("a number")
     };
     let parts = [" --shard=1/2", " --shard=2/2"].map(count);
@@ -95,10 +85,10 @@ fn an_error_that_only_check_finds_fails_a_shard() {
         ),
     ]);
     assert_eq!(
-        verify(folder.path(), "shop --guarantee SHOP-1").0,
-        0,
+        verify(folder.path(), "shop --guarantee SHOP-1").code,
+        Some(0),
         "another narrowed run only warns"
     );
-    let (code, text) = verify(folder.path(), "shop --shard 1/2");
-    assert!(code == 1 && text.contains("the manifests have errors"), "{text}");
+    let Finished { code, stdout: text, .. } = verify(folder.path(), "shop --shard 1/2");
+    assert!(code == Some(1) && text.contains("the manifests have errors"), "{text}");
 }

@@ -1,6 +1,7 @@
 //! What could not be tried breaks no promise, and the report says why.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use serde_json::Value;
 use std::fs;
 
@@ -37,14 +38,12 @@ fn verify(manifests: &str, feature: Option<&str>, arguments: &[&str]) -> Value {
         );
     }
     let subject = if feature.is_some() { "own" } else { "redis.yaml" };
-    let output = executable::command()
+    executable::command()
         .args(["verify", subject, "--format", "json"])
         .args(arguments)
         .current_dir(folder.path())
-        .output()
-        .expect("the program");
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
+        .finish()
+        .json()
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Advice from a variant is no edit of the system's own manifests.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use std::fs;
 
 const REDIS: &str = "apiVersion: apps/v1
@@ -49,10 +50,7 @@ fn advice_names_the_manifests_that_it_is_for(#[case] given: &str, #[case] expect
     write("redis-conformance.yaml", CONFIG);
 
     let mut verify = executable::command();
-    let output = verify
-        .args(["verify", "shop", "--format", "json"])
-        .current_dir(folder.path())
-        .output()
-        .expect("the program");
-    assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    let output =
+        verify.args(["verify", "shop", "--format", "json"]).current_dir(folder.path()).finish();
+    assert!(output.stdout.contains(expected), "{output:?}");
 }

@@ -5,6 +5,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use redis_conformance_testing::Finished;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -53,9 +54,7 @@ fn start(folder: TempDir, arguments: &str) -> (Child, TempDir) {
 }
 
 fn report((child, _folder): (Child, TempDir)) -> Value {
-    let output = child.wait_with_output().expect("it ends");
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
+    Finished::of(child).json()
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `--run-applications` with real queue libraries, and with applications that cannot be tested.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
@@ -18,12 +19,10 @@ const LOOPS: &str = "while :; do redis-cli -u $$REDIS_URL blpop jobs 0; sleep 1;
 const ONCE: &str =
     "until redis-cli -u $$REDIS_URL ping; do sleep 1; done; redis-cli -u $$REDIS_URL blpop jobs 0";
 
-fn run(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    let output =
-        executable::command().args(arguments).current_dir(folder).output().expect("it starts");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    println!("{text}");
-    (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
+fn run(folder: &Path, arguments: &[&str]) -> Finished {
+    let answer = executable::command().args(arguments).current_dir(folder).finish();
+    println!("{}", answer.output);
+    answer.on_one_line()
 }
 
 fn read(path: PathBuf) -> Value {
@@ -72,7 +71,7 @@ fn each_verdict_agrees_with_a_real_job(
     let config = json!({"images": {"registry.example/workers:1": format!("{LIBRARIES}/run")}, "run-applications": true});
     fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
     let manifests = format!("{ROOT}/fixtures/workers/{set}");
-    let (code, _) = run(
+    let code = run(
         folder.path(),
         &[
             "verify",
@@ -82,7 +81,8 @@ fn each_verdict_agrees_with_a_real_job(
             "--guarantee=GEN-21",
             "--report=json=report.json",
         ],
-    );
+    )
+    .code;
     let report = read(folder.path().join("report.json"));
     let scenario = &report["guarantees"][0]["scenarios"][0];
     assert_eq!(code, Some(1));
@@ -142,7 +142,7 @@ fn project(options: &str, services: Value) -> TempDir {
 }
 
 fn verify(options: &str, services: Value, code: i32, expected: &[&str]) -> String {
-    let (exit, text) = run(
+    let Finished { code: exit, output: text, .. } = run(
         project(options, services).path(),
         &["verify", "--run-applications", ".", "--event", "pod-deleted"],
     );
@@ -179,7 +179,7 @@ fn applications_run_only_as_asked(
     #[case] expected: &str,
 ) {
     let folder = project("", json!({"worker": service(LOOPS)}));
-    let (exit, text) =
+    let Finished { code: exit, output: text, .. } =
         run(folder.path(), &[&["verify", ".", "--event", "pod-deleted"], arguments].concat());
     assert!(exit == Some(code) && text.contains(expected) && !text.contains("listen"));
 }
@@ -196,7 +196,7 @@ fn one_that_crashes_polls_or_is_behind_a_proxy_is_not_tested() {
         "relay": {"image": "busybox", "expose": [6379], "command": ["sh", "-c", format!("printf '{config}' >/tmp/a; exec haproxy -f /tmp/a")]},
     });
     let folder = project("", services);
-    let (code, text) = run(
+    let Finished { code, output: text, .. } = run(
         folder.path(),
         &["verify", ".", "--run-applications=crashes,polls,hidden", "--event", "pod-deleted"],
     );
@@ -275,15 +275,7 @@ fn gate_tests_the_new_image_of_a_worker(
             json!({"worker": {"image": format!("worker:{tag}"), "environment": service("")["environment"]}}),
         );
         let commit = "chmod +x good stuck && git init -q && git add . && git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
-        assert!(
-            Command::new("sh")
-                .args(["-c", commit])
-                .current_dir(shop)
-                .status()
-                .expect("it starts")
-                .success()
-        );
+        Command::new("sh").args(["-c", commit]).current_dir(shop).succeeds();
     }
-    let (exit, text) = run(shop, &["gate", "--base", "HEAD~", "--event", "pod-deleted"]);
-    assert!(exit == Some(code) && text.contains(expected));
+    run(shop, &["gate", "--base", "HEAD~", "--event", "pod-deleted"]).is(code, &[expected]);
 }

@@ -1,6 +1,7 @@
 //! Images that `docker build` makes, and that no registry has.
 
 use crate::official;
+use redis_conformance_testing::Finish as _;
 use std::{fs, path::Path, process::Command};
 
 /// An image of Docker, which is removed when this is dropped.
@@ -12,16 +13,8 @@ impl Built {
     pub(crate) fn new(name: &str, dockerfile: &str, folder: &Path) -> Self {
         let image = format!("127.0.0.1:1/shop/{name}:latest");
         fs::write(folder.join("Dockerfile"), dockerfile).expect("written");
-        let output = Command::new("docker")
-            .args(["build", "--tag", &image])
-            .arg(folder)
-            .output()
-            .expect("docker starts");
-        assert!(
-            output.status.success(),
-            "docker build: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        let output = Command::new("docker").args(["build", "--tag", &image]).arg(folder).finish();
+        assert_eq!(output.code, Some(0), "docker build: {}", output.stderr);
         Self(image)
     }
 

@@ -1,6 +1,7 @@
 //! Runs the examples of a page of the manual. `tests/suite/manual.rs` says how they are marked.
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{env, fs, path::Path, process::Command};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -42,7 +43,7 @@ pub(crate) fn read(path: impl AsRef<Path>) -> String {
 
 /// Runs the commands of a block under the built program; standard error is part of the output, as
 /// on a terminal.
-fn run(commands: &str, folder: &Path, like: Option<&Command>) -> (Option<i32>, String) {
+fn run(commands: &str, folder: &Path, like: Option<&Command>) -> Finished {
     let program = Path::new(executable::PATH).parent().expect("a folder").to_path_buf();
     let path = env::join_paths(
         [program].into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default())),
@@ -58,9 +59,8 @@ fn run(commands: &str, folder: &Path, like: Option<&Command>) -> (Option<i32>, S
     bash.args(["-c", &format!("exec 2>&1\n{commands}")])
         .current_dir(folder)
         .env("PATH", path)
-        .env("CHECKOUT", ROOT);
-    let output = bash.output().expect("bash is installed");
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+        .env("CHECKOUT", ROOT)
+        .finish()
 }
 
 /// The line with single spaces and without its times.
@@ -98,7 +98,7 @@ fn try_example(
     let (commands, expected): (Vec<&str>, Vec<&str>) =
         block.text.lines().partition(|line| line.starts_with("$ "));
     let commands: String = commands.iter().map(|line| format!("{}\n", &line[2..])).collect();
-    let (code, output) = run(&commands, folder, like);
+    let Finished { code, stdout: output, .. } = run(&commands, folder, like);
     if code.map(|code| code.to_string()).as_deref() != Some(exit) {
         return Err(format!("ends with {code:?} and not with {exit}:\n{output}"));
     }

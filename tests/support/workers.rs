@@ -1,16 +1,16 @@
 //! One bad and one good worker, for any target.
 
-use std::process::Output;
+use redis_conformance_testing::Finished;
 
 /// The arguments of `verify`.
 pub(crate) const ARGUMENTS: [&str; 3] =
     ["fixtures/workers/shell", "--run-applications=good,stuck", "--event=pod-deleted"];
 
-pub(crate) fn are_told_apart(output: &Output) {
-    let text = String::from_utf8_lossy(&output.stdout);
-    println!("{text}{}", String::from_utf8_lossy(&output.stderr));
+pub(crate) fn are_told_apart(output: &Finished) {
+    let text = &output.stdout;
+    println!("{text}{}", output.stderr);
     assert!(
         text.contains("good  listens again after") && text.contains("stuck  NEVER LISTENS AGAIN")
     );
-    assert_eq!(output.status.code(), Some(1));
+    output.is(1, &[]);
 }

@@ -9,6 +9,7 @@ use nix::{
 use redis::{AsyncConnectionConfig, AsyncTypedCommands as _, aio::MultiplexedConnection};
 use redis_conformance::{Deployment, Scenario, Steps};
 use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_testing::Finish as _;
 use std::{
     collections::BTreeSet,
     env, fs,
@@ -178,9 +179,8 @@ fn has_no_password(team: &Team, output: &str) {
     let found = Command::new("grep")
         .args(["-rl", "sesame", ".redis-conformance"])
         .current_dir(team.0.path())
-        .output()
-        .expect("grep");
-    assert_eq!(found.status.code(), Some(1), "{found:?}");
+        .finish();
+    found.is(1, &[]);
 }
 
 pub(super) fn a_step_in_rust_holds_with_a_claim_and_fails_with_its_line_without() {

@@ -1,7 +1,8 @@
 //! Compose files under real Docker Compose: it keeps and loses what our pods keep and lose.
 
-use super::{docker, left, load, mcp::call, program, ready, succeeds, told, until};
+use super::{docker, left, load, mcp::call, program, ready, until};
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
@@ -50,14 +51,13 @@ impl Project {
     }
 
     fn run(&self, words: &str) -> String {
-        succeeds(&mut self.command(words)).trim().to_owned()
+        self.command(words).succeeds().trim().to_owned()
     }
 
     /// The answer of Redis, once it has loaded its data.
     fn redis(&self, words: &str) -> String {
         until("Redis to answer", || {
-            self.command("exec -T redis redis-cli ping").output().expect("it starts").stdout
-                == b"PONG\n"
+            self.command("exec -T redis redis-cli ping").finish().stdout == "PONG\n"
         });
         self.run(&format!("exec -T redis redis-cli {words}"))
     }
@@ -130,9 +130,7 @@ fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Va
         "--event",
         "container-killed,container-terminated,pod-deleted",
     ]);
-    let output = verify.current_dir(project.folder.path()).output().expect("the program starts");
-    let report: Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", told(&output)));
+    let report = verify.current_dir(project.folder.path()).finish().json();
     let rows = report["survival"][0]["results"].as_object().expect("a table");
     project.run("up -d");
     for (key, command) in ["kill", "restart", "up --force-recreate", "down"]
@@ -293,9 +291,7 @@ fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() 
             "#
         );
         fs::write(folder.join("till.feature"), feature).expect("written");
-        let output =
-            program(&["verify", "till"]).current_dir(folder).output().expect("the program starts");
-        assert!(output.status.success(), "{}", told(&output));
+        program(&["verify", "till"]).current_dir(folder).finish().passes();
         assert_eq!(project.redis("GET order"), "1", "{exec}");
     }
 }
@@ -305,6 +301,5 @@ fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() 
 fn in_docker_compose_projects_give_the_recorded_answers() {
     let _alone = crate::alone();
     let mut compare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/compose"));
-    let output = compare.args(["docker", executable::PATH]).output().expect("it starts");
-    assert!(output.status.success(), "{}", told(&output));
+    compare.args(["docker", executable::PATH]).finish().passes();
 }

@@ -1,8 +1,8 @@
 //! Images that are taken from Docker, through its real client. Only a daemon that fails is a mock.
 
-use super::{built::Built, docker, load, program, ready, told, workers};
+use super::{built::Built, docker, load, program, ready, workers};
 use crate::{alone, hub::Hub, official};
-use redis_conformance_testing::registry::Registry;
+use redis_conformance_testing::{Finish as _, Finished, registry::Registry};
 use rstest::rstest;
 use serde_json::json;
 use std::{
@@ -22,12 +22,6 @@ fn within(folder: &Path, arguments: &[&str]) -> Command {
         .env("XDG_CACHE_HOME", folder)
         .env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
     command
-}
-
-/// The exit code and the output, in one line.
-fn run(command: &mut Command) -> (Option<i32>, String) {
-    let output = command.output().expect("the program starts");
-    (output.status.code(), told(&output).split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 fn write_pod(folder: &Path, image: &str) {
@@ -65,8 +59,8 @@ fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] i
         let image =
             Built::new("small", &format!("FROM scratch\nCOPY file /\n{label}\n"), source.path());
         let id = docker(&["image", "inspect", "--format", "{{.ID}}", &image.0]);
-        let pull = || run(&mut within(cache.path(), &["images", "pull", &image.0]));
-        let (code, output) = pull();
+        let pull = || within(cache.path(), &["images", "pull", &image.0]).finish().on_one_line();
+        let Finished { code, output, .. } = pull();
         assert_eq!(
             (code == Some(0), output.contains(&format!("{}@{}, from Docker", image.0, id.trim()))),
             (is_taken, is_taken),
@@ -94,18 +88,18 @@ fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] i
 fn in_docker_a_build_goes_before_the_cached_image_of_the_registry() {
     let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
     let _registry = mirror(folder.path());
-    assert_eq!(run(&mut within(folder.path(), &["images", "pull", "pod.yaml"])).0, Some(0));
+    within(folder.path(), &["images", "pull", "pod.yaml"]).finish().on_one_line().passes();
     let built = Built::redis(
         "redis",
         r#"CMD ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]"#,
     );
     let tagged = Built("redis:7-of-the-registry".to_owned());
     docker(&["tag", &built.0, &tagged.0]);
-    let (code, output) = run(within(folder.path(), &VERIFY).arg("-v"));
-    assert!(
-        code == Some(0) && output.contains("keeps all 300") && output.contains(", from Docker"),
-        "{output}"
-    );
+    within(folder.path(), &VERIFY)
+        .arg("-v")
+        .finish()
+        .on_one_line()
+        .is(0, &["keeps all 300", ", from Docker"]);
 }
 
 #[rstest]
@@ -143,15 +137,11 @@ fn in_docker_an_error_of_the_daemon_is_reported_and_no_other_image_runs(
             .expect("the client listens");
         }
     });
-    let (code, output) =
-        run(within(folder.path(), &VERIFY)
-            .env("DOCKER_HOST", format!("unix://{}", socket.display())));
-    assert!(
-        code == Some(4)
-            && output.contains("Docker fails to give docker.io/library/redis:")
-            && output.contains(expected),
-        "{output}"
-    );
+    within(folder.path(), &VERIFY)
+        .env("DOCKER_HOST", format!("unix://{}", socket.display()))
+        .finish()
+        .on_one_line()
+        .is(4, &["Docker fails to give docker.io/library/redis:", expected]);
     assert_eq!(registry.requests(), Vec::<String>::new());
 }
 
@@ -160,11 +150,11 @@ fn in_docker_a_daemon_that_cannot_be_reached_is_named_beside_the_image_that_ran(
     let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
     let (_registry, host) =
         (mirror(folder.path()), format!("unix://{}/socket", folder.path().display()));
-    let (code, output) = run(within(folder.path(), &VERIFY).env("DOCKER_HOST", &host));
-    assert!(
-        code == Some(0) && output.contains("; Docker was skipped: ") && output.contains(&host),
-        "{output}"
-    );
+    within(folder.path(), &VERIFY)
+        .env("DOCKER_HOST", &host)
+        .finish()
+        .on_one_line()
+        .is(0, &["; Docker was skipped: ", &host]);
 }
 
 #[test]
@@ -193,8 +183,10 @@ fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
             folder.path(),
             &["verify", manifests, "--event", "container-killed", "--target", "docker"],
         );
-        let (code, output) =
-            run(verify.stdin(fs::File::open(folder.path().join("pod.yaml")).expect("a file")));
+        let Finished { code, output, .. } = verify
+            .stdin(fs::File::open(folder.path().join("pod.yaml")).expect("a file"))
+            .finish()
+            .on_one_line();
         assert!(code == Some(0) && output.contains(expected), "not {expected}: {output}");
     }
 }
@@ -220,9 +212,11 @@ fn in_docker_an_image_is_pulled_once_with_the_trust_of_this_machine(
     write_pod(folder.path(), &image);
 
     for downloads in [2, 0] {
-        let (code, output) = run(within(folder.path(), &VERIFY)
+        let Finished { code, output, .. } = within(folder.path(), &VERIFY)
             .args(["--target=docker", "-v"])
-            .env("SSL_CERT_FILE", "ca.pem"));
+            .env("SSL_CERT_FILE", "ca.pem")
+            .finish()
+            .on_one_line();
         assert!(
             code == Some(0)
                 && output.contains(&format!("{image} is "))
@@ -245,12 +239,12 @@ fn in_docker_no_stand_in_replaces_a_tag_that_the_mirror_lacks() {
         (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
     hub.mirror_in(folder.path());
     write_pod(folder.path(), "redis:7-of-no-registry");
-    let (code, output) =
-        run(within(folder.path(), &VERIFY).arg("--target=docker").env("SSL_CERT_FILE", "ca.pem"));
-    assert!(
-        code == Some(4) && output.contains("has no image docker.io/library/redis:7-of-no-registry"),
-        "{output}"
-    );
+    within(folder.path(), &VERIFY)
+        .arg("--target=docker")
+        .env("SSL_CERT_FILE", "ca.pem")
+        .finish()
+        .on_one_line()
+        .is(4, &["has no image docker.io/library/redis:7-of-no-registry"]);
 }
 
 #[rstest]
@@ -265,8 +259,8 @@ fn in_docker_an_application_that_was_built_here_runs(
     let _images = Built::workers(&folder.path().join("shop.yaml"));
     let output = within(folder.path(), &["verify", "shop.yaml", "-v", target])
         .args(&workers::ARGUMENTS[1..])
-        .output();
-    workers::are_told_apart(&output.expect("the program starts"));
+        .finish();
+    workers::are_told_apart(&output);
 }
 
 #[test]
@@ -306,23 +300,20 @@ services:
         fs::write(folder.path().join(name), text).expect("written");
     }
     let cache = tempfile::tempdir().expect("a folder");
-    let verify =
-        || run(within(folder.path(), &["verify", "shop"]).env("XDG_CACHE_HOME", cache.path()));
+    let verify = || {
+        within(folder.path(), &["verify", "shop"])
+            .env("XDG_CACHE_HOME", cache.path())
+            .finish()
+            .on_one_line()
+    };
 
-    let (code, output) = verify();
-    assert!(
-        code == Some(4)
-            && output.contains(
-                "Docker has no image conformance-shop-web; run `docker compose build web`"
-            ),
-        "{output}"
-    );
+    verify().is(4, &["Docker has no image conformance-shop-web; run `docker compose build web`"]);
 
     // Its name is the one that `docker compose build` gives.
     let built = Built::new("web", &dockerfile, folder.path());
     docker(&["tag", &built.0, "conformance-shop-web"]);
     let _named = Built("conformance-shop-web".into());
-    let (code, output) = verify();
+    let Finished { code, output, .. } = verify();
     assert!(code == Some(0) && output.contains("with the image's own /app"), "{output}");
     assert!(
         output
@@ -337,9 +328,5 @@ services:
         .replace("BASE", &base.0)
         .replace("build: .", &format!("build: .\n    image: '{}'", built.0));
     fs::write(folder.path().join("compose.yaml"), with_image).expect("written");
-    let (code, output) = verify();
-    assert!(
-        code == Some(0) && output.contains(&format!("with {} as last built", built.0)),
-        "{output}"
-    );
+    verify().is(0, &[&format!("with {} as last built", built.0)]);
 }

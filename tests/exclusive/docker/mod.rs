@@ -16,11 +16,12 @@ mod workers;
 
 use crate::{alone, documents, examples::try_page, executable, report};
 use redis_conformance_base::wait::{Look, TimedOut, Until};
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{
     fs,
     os::unix::fs::MetadataExt as _,
     path::Path,
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
     sync::{MutexGuard, Once},
     time::Duration,
 };
@@ -46,9 +47,7 @@ fn ready() -> MutexGuard<'static, ()> {
             docker(&["image", "rm", "--force", image]);
         }
         let evidence = tempfile::tempdir().expect("a folder");
-        succeeds(
-            program(&["verify", "k8s/mcp/base", "--target", "docker", "--event", "container-killed", "--evidence"]).arg(evidence.path()),
-        );
+        program(&["verify", "k8s/mcp/base", "--target", "docker", "--event", "container-killed", "--evidence"]).arg(evidence.path()).succeeds();
     });
     alone
 }
@@ -58,18 +57,12 @@ fn load(image: &str) {
     let folder = tempfile::tempdir().expect("a folder");
     let mut images = Command::new("ci/images");
     images.arg(folder.path()).arg(image).env("REDIS_CONFORMANCE", executable::PATH);
-    let archive = succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR")));
+    let archive = images.current_dir(env!("CARGO_MANIFEST_DIR")).succeeds();
     docker(&["load", "--input", archive.trim()]);
 }
 
-fn succeeds(command: &mut Command) -> String {
-    let output = command.output().expect("the program starts");
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 fn docker(arguments: &[&str]) -> String {
-    succeeds(Command::new("docker").args(arguments))
+    Command::new("docker").args(arguments).succeeds()
 }
 
 /// Our containers, and the volumes and networks that no container uses.
@@ -109,15 +102,6 @@ fn container_with_redis() -> String {
     container()
 }
 
-fn told(output: &Output) -> String {
-    format!(
-        "{:?}\n{}{}",
-        output.status,
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    )
-}
-
 #[test]
 #[ignore = "slow: runs in Docker"]
 fn in_docker_the_documents_give_the_same_warnings_and_leave_nothing() {
@@ -147,14 +131,14 @@ fn in_docker_the_verdicts_are_those_of_this_machine() {
                     "--evidence",
                 ])
                 .arg(&evidence);
-            let output = run.output().expect("the program starts");
+            let answer = run.finish();
             let owner = |path: &Path| fs::metadata(path).expect("it came back").uid();
             assert_eq!(owner(&file), owner(folder.path()), "the report belongs to the user");
             let runs: Vec<_> = fs::read_dir(&evidence)
                 .expect("evidence came back")
                 .map(|entry| entry.expect("an entry").path())
                 .collect();
-            assert!(!runs.is_empty(), "no evidence came back: {}", told(&output));
+            assert!(!runs.is_empty(), "no evidence came back: {}", answer.output);
             let report =
                 serde_json::from_str(&fs::read_to_string(&file).expect("a report")).expect("JSON");
             let outcomes = report::outcomes(&report).into_iter();
@@ -163,7 +147,7 @@ fn in_docker_the_verdicts_are_those_of_this_machine() {
                     (id, all.into_iter().map(|(outcome, _)| outcome).collect::<Vec<_>>())
                 })
                 .collect();
-            (output.status.code(), outcomes)
+            (answer.code, outcomes)
         });
         assert!(!here.1.is_empty(), "{words:?} ran nothing");
         assert_eq!(here, there, "{words:?}: on this machine (left) and in Docker (right)");
@@ -186,7 +170,7 @@ fn in_docker_a_killed_or_interrupted_run_leaves_nothing() {
             .spawn()
             .expect("the program starts");
         container_with_redis();
-        succeeds(Command::new("kill").args(["-s", signal, &run.id().to_string()]));
+        Command::new("kill").args(["-s", signal, &run.id().to_string()]).succeeds();
         assert_eq!(run.wait().expect("it ends").code(), code);
         until("the container to be gone", || left() == before);
     }
@@ -209,13 +193,8 @@ fn in_docker_manifests_come_by_standard_input() {
         "docker",
         "--evidence",
     ]);
-    let output = run
-        .arg(folder.path())
-        .stdin(fs::File::open(&file).expect("a file"))
-        .output()
-        .expect("the program starts");
-    assert_eq!(output.status.code(), Some(0), "{}", told(&output));
-    assert!(told(&output).contains("container killed"), "{}", told(&output));
+    let answer = run.arg(folder.path()).stdin(fs::File::open(&file).expect("a file")).finish();
+    answer.is(0, &["container killed"]);
 }
 
 #[test]
@@ -232,9 +211,7 @@ fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
         .spawn()
         .expect("the program starts");
     docker(&["kill", &container_with_redis()]);
-    let output = run.wait_with_output().expect("it ends");
-    assert_eq!(output.status.code(), Some(3), "{}", told(&output));
-    assert!(told(&output).contains("the container ended before the run did"), "{}", told(&output));
+    Finished::of(run).is(3, &["the container ended before the run did"]);
     until("the container to be gone", || left() == before);
 }
 
@@ -243,7 +220,7 @@ fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
 fn in_docker_clean_removes_a_container_that_no_run_holds() {
     let _alone = ready();
     let id = docker(&["create", "--label", LABEL, IMAGE]);
-    until("clean to remove it", || succeeds(&mut program(&["clean"])).contains(&id[..12]));
+    until("clean to remove it", || program(&["clean"]).succeeds().contains(&id[..12]));
     assert_eq!(left()[0], "");
 }
 
@@ -259,10 +236,9 @@ fn a_docker_that_is_not_there_is_named_with_the_remedy() {
     ] {
         let folder = tempfile::tempdir().expect("a folder");
         let mut run = program(&["verify", "k8s/mcp", "--target", "docker", "--evidence"]);
-        let output =
-            run.arg(folder.path()).env("DOCKER_HOST", host).output().expect("the program starts");
-        assert_eq!(output.status.code(), Some(3), "{}", told(&output));
-        let words = String::from_utf8_lossy(&output.stderr);
+        let output = run.arg(folder.path()).env("DOCKER_HOST", host).finish();
+        output.is(3, &[]);
+        let words = &output.stderr;
         assert!(
             words.contains(&format!("Docker does not answer at {host}")) && words.contains(remedy),
             "{words}"
@@ -277,8 +253,8 @@ fn in_docker_a_stuck_worker_is_found() {
     let output = program(&["verify", "--target=docker", "--evidence"])
         .arg(evidence.path())
         .args(workers::ARGUMENTS)
-        .output();
-    workers::are_told_apart(&output.expect("the program"));
+        .finish();
+    workers::are_told_apart(&output);
 }
 
 #[test]

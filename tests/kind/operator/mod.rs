@@ -2,7 +2,8 @@
 
 pub(crate) mod controller;
 
-use crate::cluster::{Cluster, report, succeeds, until};
+use crate::cluster::{Cluster, until};
+use redis_conformance_testing::Finish as _;
 use serde_json::{Value, json};
 use std::{
     env, fs,
@@ -61,8 +62,8 @@ fn nothing_is_left(cluster: &Cluster) {
 
 /// The report, if it has exactly these errors, each at the resource's line.
 fn finds(cluster: &Cluster, fault: &str, arguments: &str, ids: &[&str]) -> Value {
-    let output = verify(cluster, ("none", fault), arguments).output().expect("the program");
-    let report = report(&output);
+    let output = verify(cluster, ("none", fault), arguments).finish();
+    let report = output.json();
     let errors = report["findings"]
         .as_array()
         .into_iter()
@@ -72,7 +73,7 @@ fn finds(cluster: &Cluster, fault: &str, arguments: &str, ids: &[&str]) -> Value
         errors.map(|finding| json!([finding["id"], finding["file"], finding["line"]])).collect();
     let expected: Vec<Value> = ids.iter().map(|id| json!([id, "shop/redis.yaml", 2])).collect();
     assert_eq!(
-        (errors, output.status.code()),
+        (errors, output.code),
         (expected, Some(i32::from(!ids.is_empty()))),
         "{}\n{:#}",
         report["exit"],
@@ -107,13 +108,11 @@ pub(crate) fn leaves_a_stale_label(cluster: &Cluster) {
 }
 
 pub(crate) fn labels_no_master(cluster: &Cluster) {
-    let output = verify(cluster, ("none", "no-label"), &format!("{WITH} --event pod-deleted"))
-        .output()
-        .expect("the program");
-    let report = report(&output);
+    let output =
+        verify(cluster, ("none", "no-label"), &format!("{WITH} --event pod-deleted")).finish();
+    let report = output.json();
     assert!(
-        output.status.code() == Some(1)
-            && report["findings"].to_string().contains("Service baskets"),
+        output.code == Some(1) && report["findings"].to_string().contains("Service baskets"),
         "{report:#}"
     );
     nothing_is_left(cluster);
@@ -134,14 +133,9 @@ pub(crate) fn does_not_work(cluster: &Cluster) {
         (("value: runs", "value: crashes"), WITH, "unknown mode crashes"),
         (("none", "refuses"), WITH, "baskets: this resource is refused"),
     ] {
-        let output = verify(cluster, change, &format!("{paths} --event pod-deleted"))
-            .output()
-            .expect("the program");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(
-            matches!(output.status.code(), Some(3 | 4)) && text.contains(words),
-            "{words}: {text}"
-        );
+        let answer = verify(cluster, change, &format!("{paths} --event pod-deleted")).finish();
+        let text = &answer.output;
+        assert!(matches!(answer.code, Some(3 | 4)) && text.contains(words), "{words}: {text}");
         nothing_is_left(cluster);
     }
 }
@@ -156,19 +150,18 @@ pub(crate) fn is_cleaned_up(cluster: &Cluster) {
         !cluster.objects(&["pods", "--all-namespaces", "--selector", "app=baskets"]).is_empty()
     });
     run.kill().and_then(|()| run.wait()).expect("killed");
-    succeeds(&mut cluster.program(&["clean"]));
+    cluster.program(&["clean"]).succeeds();
     nothing_is_left(cluster);
 }
 
 pub(crate) fn is_gated(cluster: &Cluster) {
     let folder = repository(cluster, "none", "none");
     let git = |line: &str| {
-        succeeds(
-            Command::new("git")
-                .args(["-c", "user.name=test", "-c", "user.email=test@example.org"])
-                .args(line.split(' '))
-                .current_dir(&folder),
-        )
+        Command::new("git")
+            .args(["-c", "user.name=test", "-c", "user.email=test@example.org"])
+            .args(line.split(' '))
+            .current_dir(&folder)
+            .succeeds()
     };
     for line in ["init --quiet", "add --all", "commit --quiet --message before"] {
         git(line);
@@ -191,11 +184,10 @@ pub(crate) fn is_gated(cluster: &Cluster) {
         .args(["--format", "json"])
         .current_dir(&folder)
         .env("XDG_CACHE_HOME", cluster.folder.path())
-        .output()
-        .expect("the program");
-    let report = report(&output);
+        .finish();
+    let report = output.json();
     assert!(
-        output.status.success() && report["changes"].to_string().contains("upgrade"),
+        output.code == Some(0) && report["changes"].to_string().contains("upgrade"),
         "{report:#}"
     );
     nothing_is_left(cluster);

@@ -1,6 +1,7 @@
 //! The steps for any application pass, fail and refuse as `steps.feature` says.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use serde_json::Value;
 use std::{path::Path, process::Command};
 
@@ -10,13 +11,7 @@ fn verify(folder: &str, system: &str, evidence: &Path) -> Value {
     program.current_dir(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/application").join(folder),
     );
-    let output = program
-        .args(["verify", system, "--format", "json", "--evidence"])
-        .arg(evidence)
-        .output()
-        .expect("the program");
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
+    program.args(["verify", system, "--format", "json", "--evidence"]).arg(evidence).finish().json()
 }
 
 #[test]

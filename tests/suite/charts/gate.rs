@@ -1,6 +1,6 @@
 //! `gate` on changes to releases.
 
-use super::{FLUX, REPOSITORY, Scene};
+use super::{FLUX, REPOSITORY, Scene, finding};
 use rstest::rstest;
 
 const GATE: &str = "gate --base HEAD~ --event pod-deleted,upgrade";
@@ -20,8 +20,8 @@ fn turning_persistence_off_is_stopped_at_its_line_and_then_needs_no_request(
     scene.commit(&[("apps/jobs.yaml", &FLUX.replace("true", "false"))]);
     for is_first in [true, false] {
         let answer = scene.run(GATE);
-        answer.expect(1, "worse than before");
-        assert_eq!(scene.line(answer.finding("data-on-temporary-volume")), "enabled: false");
+        answer.is(1, &["worse than before"]);
+        assert_eq!(scene.line(&finding(&answer, "data-on-temporary-volume")), "enabled: false");
         assert_eq!(scene.server.requests() > 0, is_first);
     }
 }
@@ -34,14 +34,14 @@ fn turning_persistence_off_is_stopped_at_its_line_and_then_needs_no_request(
 fn a_new_chart_version(#[case] version: &str, #[case] code: i32, #[case] words: &str) {
     let scene = flux();
     scene.commit(&[("apps/jobs.yaml", &FLUX.replace("1.0.0", version))]);
-    scene.run(GATE).expect(code, words);
+    scene.run(GATE).is(code, &[words]);
 }
 
 #[test]
 fn only_the_releases_that_changed_are_pulled() {
     let scene = flux();
     scene.commit(&[("apps/web.yaml", "apiVersion: v1\nkind: Service\nmetadata: {name: web}\n")]);
-    scene.run(GATE).expect(0, "nothing that Redis needs has changed");
+    scene.run(GATE).is(0, &["nothing that Redis needs has changed"]);
     assert_eq!(scene.server.requests(), 0);
 }
 
@@ -55,8 +55,8 @@ fn a_change_to_a_chart_is_tested_with_the_values_of_its_release() {
     scene.shell("sed -i 's/\"yes\"/\"no\"/' charts/store/values.yaml");
     scene.commit(&[]);
     let answer = scene.run("gate --base HEAD~ --event container-killed");
-    answer.expect(1, "worse than before: StatefulSet shop/jobs\"");
-    assert_eq!(scene.line(answer.finding("snapshot-only")), "appendonly: \"no\"");
+    answer.is(1, &["worse than before: StatefulSet shop/jobs\""]);
+    assert_eq!(scene.line(&finding(&answer, "snapshot-only")), "appendonly: \"no\"");
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn a_repository_that_the_change_adds_is_not_asked() {
     let scene = flux();
     let other = super::Server::start();
     scene.commit(&[("sources/charts.yaml", &REPOSITORY.replace("HOST", &other.host))]);
-    scene.run(GATE).expect(4, "--trust-change");
+    scene.run(GATE).is(4, &["--trust-change"]);
     assert_eq!(other.requests(), 0);
-    scene.run(&format!("{GATE} --trust-change")).expect(0, "nothing that Redis needs has changed");
+    scene.run(&format!("{GATE} --trust-change")).is(0, &["nothing that Redis needs has changed"]);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn values_outside_the_repository_are_not_read() {
     std::fs::write(&outside, "appendonly: not-to-be-shown\n").expect("written");
     scene
         .commit(&[("helmfile.yaml", &helmfile.replace("[]", &format!("[{}]", outside.display())))]);
-    scene.run(GATE).expect(4, "may be outside the repository");
+    scene.run(GATE).is(4, &["may be outside the repository"]);
 }
 
 #[rstest]
@@ -106,7 +106,7 @@ fn values_that_a_release_reads_indirectly_are_not_passed_over(
         ("sources/charts.yaml", REPOSITORY),
     ]);
     scene.commit(&[("env/prod.yaml", "persistence: {enabled: false}\n")]);
-    scene.run(GATE).expect(code, words);
+    scene.run(GATE).is(code, &[words]);
 }
 
 #[test]
@@ -119,5 +119,5 @@ fn a_patch_that_only_flux_applies_is_tested() {
     ]);
     let patch = "  patches:\n  - target: {kind: HelmRelease}\n    patch: '- {op: add, path: /spec/values/persistence/enabled, value: false}'\n";
     scene.commit(&[("clusters/apps.yaml", &format!("{flux}{patch}"))]);
-    scene.run(GATE).expect(1, "data-on-temporary-volume");
+    scene.run(GATE).is(1, &["data-on-temporary-volume"]);
 }

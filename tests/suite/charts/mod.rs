@@ -7,6 +7,7 @@ mod values;
 mod verify;
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use serde_json::Value;
 use server::{STORE, Server};
 use std::{fs, path::PathBuf, process::Command};
@@ -32,13 +33,6 @@ const REPOSITORY: &str = "apiVersion: source.toolkit.fluxcd.io/v1\nkind: HelmRep
 struct Scene {
     folder: TempDir,
     server: Server,
-}
-
-struct Answer {
-    code: Option<i32>,
-    report: Value,
-    /// Standard output and standard error.
-    output: String,
 }
 
 impl Scene {
@@ -75,17 +69,11 @@ impl Scene {
     }
 
     fn shell(&self, script: &str) -> String {
-        let output = self
-            .command("sh")
-            .args(["-c", &script.replace("HOST", &self.server.host)])
-            .output()
-            .expect("a shell");
-        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        self.command("sh").args(["-c", &script.replace("HOST", &self.server.host)]).succeeds()
     }
 
     /// Runs the program, and checks that it shows no secret and leaves the files as they are.
-    fn run(&self, line: &str) -> Answer {
+    fn run(&self, line: &str) -> Finished {
         let (line, evidence) =
             (line.replace("HOST", &self.server.host), self.folder.path().join("evidence"));
         let mut program = self.command(executable::PATH);
@@ -93,14 +81,8 @@ impl Scene {
             .args(line.split(' '))
             .args(["--format", "json", "--evidence"])
             .arg(&evidence)
-            .output()
-            .expect("the program");
-        let output = format!(
-            "{}{}",
-            String::from_utf8_lossy(&done.stdout),
-            String::from_utf8_lossy(&done.stderr)
-        );
-        assert!(!output.contains(SECRET), "{output}");
+            .finish();
+        assert!(!done.output.contains(SECRET), "{}", done.output);
         assert_eq!(
             self.shell(&format!(
                 "git status --porcelain; grep -rls {SECRET} '{}' || true",
@@ -108,11 +90,7 @@ impl Scene {
             )),
             ""
         );
-        Answer {
-            code: done.status.code(),
-            report: serde_json::from_slice(&done.stdout).unwrap_or_default(),
-            output,
-        }
+        done
     }
 
     /// The text of the line that a finding points at.
@@ -124,31 +102,9 @@ impl Scene {
     }
 }
 
-impl Answer {
-    #[track_caller]
-    fn expect(&self, code: i32, words: &str) {
-        assert!(
-            self.code == Some(code) && self.output.contains(words),
-            "exit {:?}, expected {code} and {words:?}\n{:#}\n{}",
-            self.code,
-            self.report["findings"],
-            self.end()
-        );
-    }
-
-    #[track_caller]
-    fn finding(&self, id: &str) -> &Value {
-        let found = self.report["findings"]
-            .as_array()
-            .and_then(|all| all.iter().find(|finding| finding["id"] == id));
-        found.unwrap_or_else(|| panic!("no {id} in {:#}\n{}", self.report["findings"], self.end()))
-    }
-
-    fn end(&self) -> String {
-        if self.report.is_null() {
-            self.output.clone()
-        } else {
-            format!("{} {}", self.report["exit"], self.report["remarks"])
-        }
-    }
+#[track_caller]
+fn finding(answer: &Finished, id: &str) -> Value {
+    let findings = answer.json()["findings"].take();
+    let found = findings.as_array().and_then(|all| all.iter().find(|finding| finding["id"] == id));
+    found.unwrap_or_else(|| panic!("no {id} in {}", answer.output)).clone()
 }

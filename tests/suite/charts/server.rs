@@ -1,5 +1,6 @@
 //! Serves the chart `store` on loopback, as a Helm repository and as an OCI registry.
 
+use redis_conformance_testing::Finish as _;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -26,12 +27,7 @@ pub(crate) fn package(version: &str) -> Vec<u8> {
     let rename =
         if version == "2.0.0" { "sed -i 's/: data/: files/' store/values.yaml" } else { ":" };
     let script = format!("cp -R '{STORE}' . && {rename} && helm package store --version {version}");
-    let output = Command::new("sh")
-        .args(["-c", &script])
-        .current_dir(folder.path())
-        .output()
-        .expect("a shell");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Command::new("sh").args(["-c", &script]).current_dir(folder.path()).succeeds();
     fs::read(folder.path().join(format!("store-{version}.tgz"))).expect("an archive")
 }
 

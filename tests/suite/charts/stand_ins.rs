@@ -1,8 +1,9 @@
 //! What a checkout lacks for rendering: required values, dependencies that are switched off, and
 //! files of secrets.
 
-use super::{Answer, REPOSITORY, Scene};
+use super::{REPOSITORY, Scene};
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 
 /// Its `maxmemory` is above its limit, which shows that it was judged.
@@ -33,29 +34,17 @@ impl Scene {
         Self::with(&[&own[..], &[("post/templates/secret.yaml", secret.as_str())], files].concat())
     }
 
-    fn check(&self, arguments: &str) -> Answer {
-        let done = self
-            .command(executable::PATH)
-            .arg("check")
-            .args(arguments.split(' '))
-            .output()
-            .expect("the program");
+    fn check(&self, arguments: &str) -> Finished {
+        let done = self.command(executable::PATH).arg("check").args(arguments.split(' ')).finish();
         assert_eq!(self.shell("git status --porcelain --ignored"), "");
-        let output = format!(
-            "{}{}",
-            String::from_utf8_lossy(&done.stdout),
-            String::from_utf8_lossy(&done.stderr)
-        );
-        Answer { code: done.status.code(), report: serde_json::Value::Null, output }
+        done
     }
 }
 
-impl Answer {
-    #[track_caller]
-    fn is_judged_with(&self, stand_in: &str) {
-        self.expect(0, JUDGED);
-        assert_eq!(self.output.matches(stand_in).count(), 1, "{}", self.output);
-    }
+#[track_caller]
+fn is_judged_with(answer: &Finished, stand_in: &str) {
+    answer.is(0, &[JUDGED]);
+    assert_eq!(answer.output.matches(stand_in).count(), 1, "{}", answer.output);
 }
 
 #[rstest]
@@ -87,7 +76,10 @@ fn a_value_that_a_chart_requires_gets_a_stand_in(
     #[case] files: &[(&str, &str)],
     #[case] keys: &str,
 ) {
-    Scene::with_chart(lines, files).check("post").is_judged_with(&format!("stand-in for {keys},"));
+    is_judged_with(
+        &Scene::with_chart(lines, files).check("post"),
+        &format!("stand-in for {keys},"),
+    );
 }
 
 #[rstest]
@@ -114,7 +106,7 @@ fn no_stand_in_decides_what_redis_does(#[case] old: &str, #[case] new: &str) {
         ],
     );
     let answer = scene.check("post");
-    answer.expect(3, "the chart post needs the value size, which may decide what Redis does; set it with --values");
+    answer.is(3, &["the chart post needs the value size, which may decide what Redis does; set it with --values"]);
     assert!(!answer.output.contains(JUDGED), "{}", answer.output);
 }
 
@@ -126,7 +118,7 @@ fn a_value_that_names_the_key_of_a_password_is_no_password() {
     let redis = redis.replace("KEY", "{{ required `which?` .Values.auth }}");
     Scene::with_chart("", &[("post/templates/redis.yaml", &redis)])
         .check("post")
-        .expect(3, "needs the value auth");
+        .is(3, &["needs the value auth"]);
 }
 
 #[test]
@@ -134,9 +126,10 @@ fn a_label_and_the_name_of_a_secret_decide_nothing() {
     let redis = REDIS
         .replace("name: mail", "name: mail, labels: {team: {{ required `who?` .Values.team }} }")
         + "      env: [{name: WORD, valueFrom: {secretKeyRef: {key: word, name: {{ required `which?` .Values.existingSecret }} }}}]\n";
-    Scene::with_chart("", &[("post/templates/redis.yaml", &redis)])
-        .check("post")
-        .is_judged_with("stand-in for existingSecret, team,");
+    is_judged_with(
+        &Scene::with_chart("", &[("post/templates/redis.yaml", &redis)]).check("post"),
+        "stand-in for existingSecret, team,",
+    );
 }
 
 #[test]
@@ -144,12 +137,12 @@ fn a_client_with_a_stand_in_is_unknown() {
     let client = "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec:\n  containers:\n    - {name: web, image: web, env: [{name: REDIS_URL, value: 'redis://{{ required `where?` .Values.host }}'}]}\n";
     Scene::with_chart("", &[("post/templates/web.yaml", client)])
         .check("post")
-        .expect(0, "REDIS_URL of Pod default/web: its host is filled in");
+        .is(0, &["REDIS_URL of Pod default/web: its host is filled in"]);
 }
 
 #[test]
 fn a_mistake_in_a_template_gets_no_stand_in() {
-    Scene::with_chart("  c: {{ .Values.stmp.relay }}", &[]).check("post").expect(3, "nil pointer");
+    Scene::with_chart("  c: {{ .Values.stmp.relay }}", &[]).check("post").is(3, &["nil pointer"]);
 }
 
 #[rstest]
@@ -171,8 +164,8 @@ fn a_release_that_lacks_a_value_is_judged(
         "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {{name: post}}\nspec: {spec}\n"
     );
     let answer = Scene::with_chart(REQUIRED, &[("apps/post.yaml", &release)]).check("apps");
-    answer.expect(code, words);
-    answer.expect(code, JUDGED);
+    answer.is(code, &[words]);
+    answer.is(code, &[JUDGED]);
 }
 
 #[rstest]
@@ -201,9 +194,9 @@ fn a_dependency_that_is_switched_off_is_not_pulled(
         Scene::with_chart("", &[("post/Chart.yaml", &about), ("post/values.yaml", values)])
             .check("post");
     if is_off {
-        answer.is_judged_with("switched off: index");
+        is_judged_with(&answer, "switched off: index");
     } else {
-        answer.expect(3, "Helm cannot pull the chart index");
+        answer.is(3, &["Helm cannot pull the chart index"]);
     }
 }
 
@@ -231,7 +224,7 @@ fn a_chart_that_cannot_be_pulled_is_untested_if_it_runs_a_redis(
     );
     Scene::with(&[("apps/all.yaml", &[REDIS, REPOSITORY, &release].join("---\n"))])
         .check("apps -v")
-        .expect(code, "Helm cannot pull");
+        .is(code, &["Helm cannot pull"]);
 }
 
 #[rstest]
@@ -243,7 +236,7 @@ fn values_among_the_examples_are_named(#[values("post", ".")] path: &str) {
     ];
     Scene::with_chart("", &examples)
         .check(path)
-        .expect(0, "in the place of post/examples/values-prod.yaml and 1 more");
+        .is(0, &["in the place of post/examples/values-prod.yaml and 1 more"]);
 }
 
 fn with_overlay(lines: &str) -> Scene {
@@ -267,7 +260,7 @@ fn with_overlay(lines: &str) -> Scene {
 #[case::a_file("secretGenerator: [{name: smtp, files: [word=local.yaml]}]", "local.yaml")]
 fn an_ignored_file_of_secrets_is_left_out(#[case] lines: &str, #[case] file: &str) {
     let answer = with_overlay(lines).check("live");
-    answer.is_judged_with(file);
+    is_judged_with(&answer, file);
     assert!(!answer.output.contains("smtp "), "{}", answer.output);
 }
 
@@ -285,7 +278,7 @@ fn an_ignored_values_file_is_left_out(#[case] is_on: &str, #[case] code: i32, #[
         ("post/values.yaml", &values),
         ("post/templates/redis.yaml", &redis),
     ];
-    Scene::with_chart("", &files).check("helmfile.yaml -v").expect(code, words);
+    Scene::with_chart("", &files).check("helmfile.yaml -v").is(code, &[words]);
 }
 
 #[rstest]
@@ -300,16 +293,16 @@ fn an_ignored_values_file_is_left_out(#[case] is_on: &str, #[case] code: i32, #[
     "it needs passwords.yaml: no such file or directory; create it"
 )]
 fn any_other_missing_file_is_named(#[case] file: &str, #[case] code: i32, #[case] words: &str) {
-    with_overlay(&format!("  - {file}")).check("live").expect(code, words);
+    with_overlay(&format!("  - {file}")).check("live").is(code, &[words]);
 }
 
 #[test]
 fn gate_gives_no_stand_in_for_a_value_that_the_change_drops() {
     let scene = Scene::with_chart(REQUIRED, &[("post/values.yaml", "smtp: {password: example}")]);
     scene.commit(&[("post/values.yaml", "smtp: {}")]);
-    scene.run("gate --base HEAD~ post").expect(4, "lacks the value smtp.password");
+    scene.run("gate --base HEAD~ post").is(4, &["lacks the value smtp.password"]);
     scene.commit(&[("post/values.yaml", "smtp: {relay: a}")]);
-    scene.run("gate --base HEAD~ post").expect(0, "nothing that Redis needs has changed");
+    scene.run("gate --base HEAD~ post").is(0, &["nothing that Redis needs has changed"]);
 }
 
 #[test]
@@ -319,7 +312,7 @@ fn gate_gives_no_stand_in_for_a_file_that_the_change_deletes() {
     scene.commit(&[]);
     scene.shell("rm live/secrets.yaml");
     scene.commit(&[]);
-    scene.run("gate --base HEAD~ live").expect(4, "lacks the file secrets.yaml");
+    scene.run("gate --base HEAD~ live").is(4, &["lacks the file secrets.yaml"]);
     scene.commit(&[("live/kustomization.yaml", "resources: [secrets.yaml, ../base]")]);
-    scene.run("gate --base HEAD~ live").expect(0, "nothing that Redis needs has changed");
+    scene.run("gate --base HEAD~ live").is(0, &["nothing that Redis needs has changed"]);
 }

@@ -37,5 +37,5 @@ fn gate_names_a_value_that_moves_into_a_second_document() {
     scene.commit(&[("prod.yaml", "appendonly: 'no'\n---\npersistence: {size: 2Gi}\n")]);
     scene
         .run("gate --base HEAD~ charts/store --values prod.yaml")
-        .expect(0, "prod.yaml:3:1: Helm 3 ignores");
+        .is(0, &["prod.yaml:3:1: Helm 3 ignores"]);
 }

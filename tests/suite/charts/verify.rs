@@ -1,6 +1,6 @@
 //! Each way to name a chart or declare a release, and each reason why one cannot run.
 
-use super::{FLUX, REPOSITORY, Scene, server::package};
+use super::{FLUX, REPOSITORY, Scene, finding, server::package};
 use rstest::rstest;
 
 const REQUIRE: &str = "--event pod-deleted --require pod-deleted";
@@ -63,15 +63,15 @@ fn a_finding_points_at_the_value(#[case] arguments: &str, #[case] release: &str)
         scene.shell("helm repo add shop http://HOST/charts");
     }
     let answer = scene.run(&format!("verify {arguments} {REQUIRE}"));
-    answer.expect(1, "StatefulSet shop/jobs");
-    let finding = answer.finding("data-on-temporary-volume");
+    answer.is(1, &["StatefulSet shop/jobs"]);
+    let finding = &finding(&answer, "data-on-temporary-volume");
     assert_eq!(
         (finding["values_key"].as_str(), scene.line(finding).as_str()),
         (Some("persistence.enabled"), "enabled: false"),
         "{finding:#}"
     );
     assert_eq!(
-        answer.report["survival"].as_array().map(Vec::len),
+        answer.json()["survival"].as_array().map(Vec::len),
         Some(1),
         "the test hook is not installed"
     );
@@ -84,11 +84,11 @@ fn a_default_that_decides_is_named_as_the_key_to_add() {
     scene.shell("sed -i 's/enabled: true/enabled: false/' charts/store/values.yaml && helm package charts/store --destination shop/charts");
     scene.commit(&[]);
     let answer = scene.run(&format!("verify shop --values prod.yaml {REQUIRE}"));
-    answer.expect(
+    answer.is(
         1,
-        r"# Merge into the values in prod.yaml.\nqueue:\n  persistence:\n    enabled: true\n",
+        &[r"# Merge into the values in prod.yaml.\nqueue:\n  persistence:\n    enabled: true\n"],
     );
-    assert_eq!(answer.finding("data-on-temporary-volume")["file"], "prod.yaml");
+    assert_eq!(finding(&answer, "data-on-temporary-volume")["file"], "prod.yaml");
 }
 
 #[test]
@@ -99,12 +99,12 @@ fn dependencies_are_fetched_and_cached_for_offline_use() {
         ("offline.yaml", "registries: {offline: true}\n"),
     ]);
     let offline = "verify shop --config offline.yaml --set store.appendonly=no,store.auth.password=not-to-be-shown --event container-killed";
-    scene.run(offline).expect(3, "is not in the cache");
+    scene.run(offline).is(3, &["is not in the cache"]);
     assert_eq!(scene.server.requests(), 0);
-    scene.run(&format!("verify shop {REQUIRE}")).expect(0, "keeps");
+    scene.run(&format!("verify shop {REQUIRE}")).is(0, &["keeps"]);
     assert_ne!(scene.server.requests(), 0);
     assert_eq!(
-        scene.run(&format!("{offline} --all-findings")).finding("snapshot-only")["values_key"],
+        finding(&scene.run(&format!("{offline} --all-findings")), "snapshot-only")["values_key"],
         "store.appendonly"
     );
     assert_eq!(scene.server.requests(), 0);
@@ -116,7 +116,7 @@ fn an_application_may_name_a_folder_of_manifests() {
         ("apps/a.yaml", &application("  source: {repoURL: x, path: k8s}\n")),
         ("k8s/r.yaml", PLAIN),
     ]);
-    scene.run("verify apps --event container-killed").expect(0, "Pod shop/plain");
+    scene.run("verify apps --event container-killed").is(0, &["Pod shop/plain"]);
 }
 
 #[rstest]
@@ -136,7 +136,7 @@ fn an_application_may_name_a_folder_of_manifests() {
 fn a_chart_that_cannot_be_rendered_is_no_violation(#[case] arguments: &str, #[case] words: &str) {
     Scene::with(&[("sops.yaml", "auth: {password: 'ENC[AES256_GCM,data:eA==]'}\n")])
         .run(&format!("verify {arguments}"))
-        .expect(3, words);
+        .is(3, &[words]);
 }
 
 #[rstest]
@@ -158,8 +158,8 @@ fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] other: &str, #[cas
         ("sources/charts.yaml", REPOSITORY),
     ]);
     let answer = scene.run("verify apps --event container-killed");
-    answer.expect(4, words);
-    assert_eq!(answer.finding("not-tested")["file"], "apps/other.yaml");
+    answer.is(4, &[words]);
+    assert_eq!(finding(&answer, "not-tested")["file"], "apps/other.yaml");
 }
 
 #[rstest]
@@ -189,8 +189,8 @@ fn advice_for_a_variant_goes_into_its_values(
     ]);
 
     let answer = scene.run("verify shop");
-    answer.expect(1, "# Merge into the values in small.yaml.");
-    answer.expect(1, advice);
+    answer.is(1, &["# Merge into the values in small.yaml."]);
+    answer.is(1, &[advice]);
     assert!(!answer.output.contains("shares this file"), "{}", answer.output);
 }
 
@@ -212,8 +212,8 @@ fn objects_without_effect_for_one_reason_get_one_remark() {
     ]);
 
     let answer = scene.run("verify shop");
-    answer.expect(0, " and 2 more: nothing scrapes");
-    let remarks = answer.report["remarks"].to_string();
+    answer.is(0, &[" and 2 more: nothing scrapes"]);
+    let remarks = answer.json()["remarks"].to_string();
     assert_eq!(remarks.matches("nothing scrapes").count(), 1, "{remarks}");
 }
 

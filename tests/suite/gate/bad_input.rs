@@ -2,7 +2,7 @@
 //! touches it.
 
 use super::{
-    CLAIM, between, change, expect, forgetful, gate, git,
+    CLAIM, between, change, forgetful, gate, git,
     layers::{NOTHING, REDIS, flux},
     shop,
 };
@@ -33,7 +33,7 @@ fn a_chart_that_cannot_be_pulled(
         ("h/helmfile.yaml", RELEASES),
         ("h/v.yaml", "keep: true\n"),
     ];
-    expect(&between(&before, &[(file, text)], &[]), exit, words);
+    between(&before, &[(file, text)], &[]).is(exit, &[words]);
 }
 
 #[rstest]
@@ -47,28 +47,22 @@ fn the_base_accepts_an_untested_release(#[case] chart: &str, #[case] exit: i32) 
         ("h/helmfile.yaml", &RELEASES.replace("store", chart)),
         ("h/v.yaml", "a: 1\n"),
     ];
-    expect(&between(&before, &[("h/v.yaml", "a: 2\n")], &[]), exit, "release jobs");
+    between(&before, &[("h/v.yaml", "a: 2\n")], &[]).is(exit, &["release jobs"]);
 }
 
 #[test]
 fn a_comment_in_terraform_passes() {
     let text = "resource \"helm_release\" \"jobs\" {\n  chart = \"redis\"\n}\n";
-    expect(
-        &between(&[("main.tf", text)], &[("main.tf", &format!("// Orders\n{text}"))], &[]),
-        0,
-        NOTHING,
-    );
+    between(&[("main.tf", text)], &[("main.tf", &format!("// Orders\n{text}"))], &[])
+        .is(0, &[NOTHING]);
 }
 
 #[test]
 fn a_patch_that_does_not_apply_is_named() {
     let patch = "patches: [{target: {kind: Deployment}, patch: '[{\"op\": \"remove\", \"path\": \"/spec/absent/field\"}]'}]";
     let before = [("a/r.yaml", REDIS), ("flux/a.yaml", &flux("a", "a", ""))];
-    expect(
-        &between(&before, &[("flux/a.yaml", &flux("a", "a", patch))], &[]),
-        4,
-        "/spec/absent/field",
-    );
+    between(&before, &[("flux/a.yaml", &flux("a", "a", patch))], &[])
+        .is(4, &["/spec/absent/field"]);
 }
 
 #[rstest]
@@ -76,28 +70,18 @@ fn a_patch_that_does_not_apply_is_named() {
 #[case::that_flux_still_names("old", 4, "Kustomization a was not tested")]
 fn a_renamed_folder(#[case] path: &str, #[case] exit: i32, #[case] words: &str) {
     let before = [("old/r.yaml", CLAIM), ("flux/a.yaml", &flux("a", "old", ""))];
-    expect(
-        &between(
-            &before,
-            &[("old/r.yaml", ""), ("new/r.yaml", CLAIM), ("flux/a.yaml", &flux("a", path, ""))],
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(
+        &before,
+        &[("old/r.yaml", ""), ("new/r.yaml", CLAIM), ("flux/a.yaml", &flux("a", path, ""))],
+        &[],
+    )
+    .is(exit, &[words]);
 }
 
 #[rstest]
 fn a_named_folder_is_followed_when_it_is_renamed(#[values("old", "new")] name: &str) {
-    expect(
-        &between(
-            &[("old/r.yaml", CLAIM)],
-            &[("old/r.yaml", ""), ("new/r.yaml", &forgetful())],
-            &[name],
-        ),
-        1,
-        "→ LOSES writes",
-    );
+    between(&[("old/r.yaml", CLAIM)], &[("old/r.yaml", ""), ("new/r.yaml", &forgetful())], &[name])
+        .is(1, &["→ LOSES writes"]);
 }
 
 #[rstest]
@@ -117,18 +101,18 @@ fn a_redis_whose_files_are_no_longer_applied_is_gone(
         ("k/c.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n"),
         (file, old),
     ];
-    expect(&between(&before, &[(file, new)], &[]), 4, "no longer in the manifests");
+    between(&before, &[(file, new)], &[]).is(4, &["no longer in the manifests"]);
 }
 
 #[test]
 fn a_broken_redis_beside_the_changed_one_does_not_decide() {
     let broken = CLAIM.replace("jobs", "mails").replace("--appendonly", "--no-such-setting");
-    let output = between(
+    between(
         &[("a/r.yaml", CLAIM), ("a/s.yaml", &broken)],
         &[("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '20'"))],
         &[],
-    );
-    expect(&output, 0, "nothing got worse");
+    )
+    .is(0, &["nothing got worse"]);
 }
 
 #[test]
@@ -147,5 +131,5 @@ fn a_clone_without_the_merge_base_never_passes() {
             ".",
         ],
     );
-    expect(&gate(clone.path(), &["--base", "origin/main"]), 4, "git fetch --unshallow");
+    gate(clone.path(), &["--base", "origin/main"]).is(4, &["git fetch --unshallow"]);
 }

@@ -1,6 +1,6 @@
 //! A certificate that is outside git in both versions gets a stand-in.
 
-use super::{CLAIM, between, expect, provides::at_upgrade};
+use super::{CLAIM, between, provides::at_upgrade};
 use rstest::rstest;
 
 fn with_tls() -> String {
@@ -31,29 +31,22 @@ fn a_redis_with_tls_is_tested(
     #[case] exit: i32,
     #[case] words: &str,
 ) {
-    expect(
-        &between(&[("a/r.yaml", &with_tls())], &[("a/r.yaml", &with_tls().replace(from, to))], &[]),
-        exit,
-        words,
-    );
+    between(&[("a/r.yaml", &with_tls())], &[("a/r.yaml", &with_tls().replace(from, to))], &[])
+        .is(exit, &[words]);
 }
 
 #[test]
 fn one_file_may_hold_the_certificate_and_its_key() {
     let redis = with_tls().replace("tls.crt", "both.pem").replace("tls.key", "both.pem");
-    expect(
-        &at_upgrade(&[("a/r.yaml", &redis)], &[("a/r.yaml", &redis.replace("'10'", "'20'"))]),
-        0,
-        "nothing got worse",
-    );
+    at_upgrade(&[("a/r.yaml", &redis)], &[("a/r.yaml", &redis.replace("'10'", "'20'"))])
+        .is(0, &["nothing got worse"]);
 }
 
 #[test]
 fn a_probe_that_trusts_only_the_image_leaves_it_untested() {
     let redis = with_tls().replace("--cacert, /t/ca.crt, ", "");
-    let output =
-        between(&[("a/r.yaml", &redis)], &[("a/r.yaml", &redis.replace("'10'", "'20'"))], &[]);
-    expect(&output, 4, "Secret default/identity is in no file");
+    between(&[("a/r.yaml", &redis)], &[("a/r.yaml", &redis.replace("'10'", "'20'"))], &[])
+        .is(4, &["Secret default/identity is in no file"]);
 }
 
 #[rstest]
@@ -64,8 +57,8 @@ fn a_probe_that_trusts_only_the_image_leaves_it_untested() {
     "apiVersion: cert-manager.io/v1\nkind: Certificate\nmetadata: {name: jobs}\nspec: {secretName: identity}\n"
 )]
 fn a_certificate_that_the_change_removes_gets_no_stand_in(#[case] secret: &str) {
-    let output =
+    let answer =
         between(&[("a/r.yaml", &with_tls()), ("a/s.yaml", secret)], &[("a/s.yaml", "")], &[]);
-    expect(&output, 4, "reference-missing");
-    assert!(!output.1.contains("made for this run"), "{}", output.1);
+    answer.is(4, &["reference-missing"]);
+    assert!(!answer.output.contains("made for this run"), "{}", answer.output);
 }

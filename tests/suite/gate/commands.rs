@@ -1,6 +1,7 @@
 //! A command that names a Service of Redis is a client.
 
-use super::{CLAIM, between, expect, provides::SERVICE};
+use super::{CLAIM, between, provides::SERVICE};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const BACKUP: &str = "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: backup}
@@ -15,7 +16,7 @@ spec:\n  schedule: 0 3 1 1 *\n  jobTemplate:\n    spec:\n      template:\n      
 const CONNECTS: &str = "CronJob default/backup still connects to it";
 const NAMES: &str = "CronJob default/backup still names it";
 
-fn renamed(before: &str, after: &str) -> (Option<i32>, String) {
+fn renamed(before: &str, after: &str) -> Finished {
     let service = SERVICE.replace("name: jobs", "name: queue");
     between(
         &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/b.yaml", before)],
@@ -37,16 +38,13 @@ fn a_command_must_follow_a_renamed_service(
     #[case] words: &str,
 ) {
     let backup = BACKUP.replace(at, command);
-    expect(&renamed(&backup, &backup), exit, words);
-    expect(&renamed(&backup, &backup.replace("jobs", "queue")), 0, "nothing got worse");
+    renamed(&backup, &backup).is(exit, &[words]);
+    renamed(&backup, &backup.replace("jobs", "queue")).is(0, &["nothing got worse"]);
 }
 
 #[test]
 fn a_message_a_key_and_an_unused_script_are_no_clients() {
     let backup = BACKUP.replace("MAIN", "echo redis-cli -h jobs; redis-cli -h HOST llen jobs");
-    expect(
-        &renamed(&backup.replace("HOST", "jobs"), &backup.replace("HOST", "queue")),
-        0,
-        "nothing got worse",
-    );
+    renamed(&backup.replace("HOST", "jobs"), &backup.replace("HOST", "queue"))
+        .is(0, &["nothing got worse"]);
 }

@@ -1,10 +1,11 @@
 //! Each changed file that may concern a Redis is tested or named, and an unrelated change passes.
 
 use super::{
-    CLAIM, Files, answer, between, command, expect, forgetful, history,
+    CLAIM, Files, between, command, forgetful, history,
     layers::{NOTHING, REDIS, flux},
     quick,
 };
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use std::{
     io::{Read as _, Write as _},
@@ -17,11 +18,7 @@ const OFF: &str = "aof: 'no'\n";
 const LOSES: &str = "LOSES writes";
 
 /// Changes files beside a chart whose value `aof` decides whether Redis keeps anything.
-fn beside_a_chart(
-    before: Files<'_>,
-    after: Files<'_>,
-    arguments: &[&str],
-) -> (Option<i32>, String) {
+fn beside_a_chart(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> Finished {
     let template = CLAIM.replace("'yes'", "'{{ .Values.aof }}', --save, ''");
     let chart = [
         ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n"),
@@ -33,34 +30,31 @@ fn beside_a_chart(
 
 #[test]
 fn a_changed_values_file_touches_the_charts() {
-    expect(
-        &beside_a_chart(
-            &[("env/prod.yaml", ON)],
-            &[("env/prod.yaml", OFF)],
-            &["--values", "env/prod.yaml"],
-        ),
-        1,
-        LOSES,
-    );
+    beside_a_chart(
+        &[("env/prod.yaml", ON)],
+        &[("env/prod.yaml", OFF)],
+        &["--values", "env/prod.yaml"],
+    )
+    .is(1, &[LOSES]);
 }
 
 #[test]
 fn the_values_of_an_environment_are_tested() {
     let file = "chart/values-prod.yaml";
-    expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 1, "in chart/values-prod.yaml");
+    beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]).is(1, &["in chart/values-prod.yaml"]);
 }
 
 #[rstest]
 fn values_that_nothing_names_are_tested_with_the_chart_that_has_their_keys(
     #[values("chart/prod.yaml", "env/prod.yaml")] file: &str,
 ) {
-    expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 1, &format!("in {file}"));
+    beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]).is(1, &[&format!("in {file}")]);
 }
 
 #[test]
 fn values_that_change_no_object_pass_whatever_they_are_called() {
     let values = format!("{ON}redis: {{persistence: false}}\n");
-    expect(&beside_a_chart(&[], &[("chart/values.yaml", &values)], &[]), 0, NOTHING);
+    beside_a_chart(&[], &[("chart/values.yaml", &values)], &[]).is(0, &[NOTHING]);
 }
 
 #[test]
@@ -68,15 +62,12 @@ fn a_new_version_of_a_client_runs_nothing() {
     let client = "apiVersion: v1\nkind: Service\nmetadata: {name: jobs, labels: {app.kubernetes.io/version: r1}}
 spec: {selector: {app: jobs}, ports: [{port: 6379}]}\n---\napiVersion: v1\nkind: Pod\nmetadata: {name: web}
 spec: {containers: [{name: web, image: 'shop:r1', env: [{name: REDIS_URL, value: 'redis://jobs:6379'}]}]}\n";
-    expect(
-        &between(
-            &[("a/r.yaml", CLAIM), ("a/web.yaml", client)],
-            &[("a/web.yaml", &client.replace("r1", "r2"))],
-            &[],
-        ),
-        0,
-        NOTHING,
-    );
+    between(
+        &[("a/r.yaml", CLAIM), ("a/web.yaml", client)],
+        &[("a/web.yaml", &client.replace("r1", "r2"))],
+        &[],
+    )
+    .is(0, &[NOTHING]);
 }
 
 #[test]
@@ -89,11 +80,8 @@ fn a_claim_that_another_kustomization_makes_is_named() {
         ("b/kustomization.yaml", list),
         ("b/r.yaml", claim),
     ];
-    expect(
-        &between(&before, &[("b/r.yaml", &claim.replace("jobs", "other"))], &[]),
-        4,
-        "a uses PersistentVolumeClaim default/jobs",
-    );
+    between(&before, &[("b/r.yaml", &claim.replace("jobs", "other"))], &[])
+        .is(4, &["a uses PersistentVolumeClaim default/jobs"]);
 }
 
 const RESOURCE: &str = "apiVersion: dragonflydb.io/v1alpha1\nkind: Dragonfly\nmetadata: {name: a, namespace: a}\nspec: {replicas: 2, conf: b}\n";
@@ -117,12 +105,9 @@ fn a_change_that_cannot_run_is_untested_and_a_comment_passes(
         ("c/compose.yaml", "services:\n  kv: {image: 'redis:7', command: '--dir ${DIR:-/data}'}\n"),
         (file, text),
     ];
-    expect(
-        &between(&before, &[(file, &text.replace('2', "1"))], &["--format", "json"]),
-        4,
-        r#""severity": "untested""#,
-    );
-    expect(&between(&before, &[(file, &format!("# note\n{text}"))], &[]), 0, NOTHING);
+    between(&before, &[(file, &text.replace('2', "1"))], &["--format", "json"])
+        .is(4, &[r#""severity": "untested""#]);
+    between(&before, &[(file, &format!("# note\n{text}"))], &[]).is(0, &[NOTHING]);
 }
 
 #[test]
@@ -130,20 +115,14 @@ fn a_claim_in_another_release_is_compared_with_its_redis() {
     let (redis, claim) = REDIS.split_once("---\n").expect("two objects");
     let releases = [flux("a", "a", ""), flux("b", "b", "")].join("---\n");
     let before = [("flux/all.yaml", &*releases), ("a/r.yaml", redis), ("b/c.yaml", claim)];
-    expect(
-        &between(&before, &[("b/c.yaml", &claim.replace("jobs", "other"))], &[]),
-        4,
-        "would delete PersistentVolumeClaim default/jobs",
-    );
+    between(&before, &[("b/c.yaml", &claim.replace("jobs", "other"))], &[])
+        .is(4, &["would delete PersistentVolumeClaim default/jobs"]);
 }
 
 #[test]
 fn values_that_the_change_adds_are_not_used_for_the_base() {
-    expect(
-        &beside_a_chart(&[], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml", "chart"]),
-        1,
-        LOSES,
-    );
+    beside_a_chart(&[], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml", "chart"])
+        .is(1, &[LOSES]);
 }
 
 #[test]
@@ -155,9 +134,9 @@ fn an_overlay_that_another_builds_on_is_tested() {
         ("ov/prod/kustomization.yaml", "resources: [../base]\n"),
         ("ov/dev/kustomization.yaml", dev),
     ];
-    let output = between(&before, &[("ov/base/r.yaml", &forgetful())], &[]);
-    expect(&output, 1, "in ov/prod");
-    assert!(!output.1.contains("ov/dev"), "{}", output.1);
+    let answer = between(&before, &[("ov/base/r.yaml", &forgetful())], &[]);
+    answer.is(1, &["in ov/prod"]);
+    assert!(!answer.output.contains("ov/dev"), "{}", answer.output);
 }
 
 #[rstest]
@@ -169,21 +148,18 @@ fn a_redis_is_tested(#[case] file: &str) {
         ("app/c.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n"),
         (file, CLAIM),
     ];
-    expect(&between(&before, &[(file, &forgetful())], &[]), 1, LOSES);
+    between(&before, &[(file, &forgetful())], &[]).is(1, &[LOSES]);
 }
 
 #[test]
 fn a_release_that_cannot_run_here_is_named() {
     let release = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: jobs}\nspec:\n  chart: {spec: {chart: redis}}\n  values: {master: {persistence: {enabled: true}}}\n";
-    expect(
-        &between(
-            &[("flux/r.yaml", release)],
-            &[("flux/r.yaml", &release.replace("true", "false"))],
-            &[],
-        ),
-        4,
-        "flux/r.yaml",
-    );
+    between(
+        &[("flux/r.yaml", release)],
+        &[("flux/r.yaml", &release.replace("true", "false"))],
+        &[],
+    )
+    .is(4, &["flux/r.yaml"]);
 }
 
 #[rstest]
@@ -203,7 +179,7 @@ fn moved_sets_are_paired(
         ("f/staging/r.yaml", &staging),
         ("f/prod/r.yaml", &prod),
     ];
-    expect(&between(&before, &after, &[]), exit, words);
+    between(&before, &after, &[]).is(exit, &[words]);
 }
 
 #[rstest]
@@ -228,11 +204,8 @@ fn what_cannot_be_read_does_not_fail_an_unrelated_change(
     #[case] changed: &str,
 ) {
     let before = [("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"), (file, text)];
-    expect(
-        &between(&before, &[(changed, "title: Shop\n")], &[]),
-        0,
-        "nothing that Redis needs has changed",
-    );
+    between(&before, &[(changed, "title: Shop\n")], &[])
+        .is(0, &["nothing that Redis needs has changed"]);
 }
 
 #[test]
@@ -258,10 +231,10 @@ fn a_new_image_that_the_registry_withholds_is_untested_and_asked_for_again() {
     let shop =
         history(&[("redis-conformance.yaml", &config), ("a/r.yaml", &old)], &[("a/r.yaml", &new)]);
     for _ in 0..2 {
-        let output = answer(
-            command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"),
-        );
-        expect(&output, 4, "the new image was not tested: redis:7.0-alpnie");
+        command(shop.path(), &quick(&[]))
+            .env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY")
+            .finish()
+            .is(4, &["the new image was not tested: redis:7.0-alpnie"]);
         assert_ne!(requests.try_iter().filter(|request| request.contains("7.0-alpnie")).count(), 0);
     }
     let same_image = old.replace("'yes'", "'yes', --maxmemory, 9mb");
@@ -269,9 +242,10 @@ fn a_new_image_that_the_registry_withholds_is_untested_and_asked_for_again() {
         &[("redis-conformance.yaml", &config), ("a/r.yaml", &old)],
         &[("a/r.yaml", &same_image)],
     );
-    let output =
-        answer(command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"));
-    expect(&output, 0, " runs in its place: ");
+    command(shop.path(), &quick(&[]))
+        .env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY")
+        .finish()
+        .is(0, &[" runs in its place: "]);
 }
 
 const STORED: &str = "services:\n  redis:\n    image: redis:7\n    command: redis-server --appendonly yes\n    volumes: ['a_b:/data']\nvolumes: {a_b: {}}\n";
@@ -282,7 +256,7 @@ const STORED: &str = "services:\n  redis:\n    image: redis:7\n    command: redi
 #[case::another_project("c/.env", "COMPOSE_PROJECT_NAME=shop\n".to_owned())]
 #[ignore = "slow: runs both sides for each case"]
 fn a_compose_volume_that_becomes_another_is_named(#[case] file: &str, #[case] text: String) {
-    expect(&between(&[("c/compose.yaml", STORED)], &[(file, &text)], &[]), 4, "volume c_a_b");
+    between(&[("c/compose.yaml", STORED)], &[(file, &text)], &[]).is(4, &["volume c_a_b"]);
 }
 
 #[test]
@@ -295,7 +269,7 @@ fn a_compose_file_is_tested_with_its_override() {
             "services:\n  redis:\n    command: redis-server --appendonly yes\n",
         ),
     ];
-    expect(&between(&before, &[("compose.override.yaml", "")], &[]), 1, LOSES);
+    between(&before, &[("compose.override.yaml", "")], &[]).is(1, &[LOSES]);
 }
 
 const WITH_FIXED_ADDRESSES: &str = "services:
@@ -326,7 +300,7 @@ fn a_project_with_fixed_addresses_is_upgraded(
         &[("c/compose.yaml", WITH_FIXED_ADDRESSES)],
         &[("c/compose.yaml", &WITH_FIXED_ADDRESSES.replace(from, to))],
     );
-    let output = answer(&mut command(shop.path(), &["--base", "main", "--event", "upgrade"]));
-    expect(&output, 0, "as good as before: upgrade");
-    expect(&output, 0, edit);
+    let output = command(shop.path(), &["--base", "main", "--event", "upgrade"]).finish();
+    output.is(0, &["as good as before: upgrade"]);
+    output.is(0, &[edit]);
 }

@@ -1,6 +1,6 @@
 //! An exemption lets no change pass unseen.
 
-use super::{CLAIM, expect, gate, history};
+use super::{CLAIM, gate, history};
 
 const FEATURE: &str = r#"Feature: Own
   @OWN-1
@@ -34,5 +34,5 @@ fn a_new_exemption_is_a_removed_rule(
     ];
     let answer =
         gate(history(&before, &after).path(), &["own", "--base", "HEAD~", "--guarantee", "OWN-1"]);
-    expect(&answer, exit, "is exempt: only a cache");
+    answer.is(exit, &["is exempt: only a cache"]);
 }

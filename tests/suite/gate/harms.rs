@@ -1,13 +1,14 @@
 //! What counts as worse, what the gate cannot see, and which finding comes first.
 
-use super::{between, expect, gate, history, layers::REDIS};
+use super::{between, gate, history, layers::REDIS};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const APPEND_ONLY: &str = "--appendonly, 'yes'";
 const RECREATE: &str = "  strategy: {type: Recreate}\n";
 const SERVICE: &str = "{apiVersion: v1, kind: Service, metadata: {name: jobs}, spec: {selector: {app: jobs}, ports: [{port: 6379}]}}\n";
 
-fn edit(before: &str, after: &str, arguments: &[&str]) -> (Option<i32>, String) {
+fn edit(before: &str, after: &str, arguments: &[&str]) -> Finished {
     let shop = history(&[("a/r.yaml", before), ("a/s.yaml", SERVICE)], &[("a/r.yaml", after)]);
     gate(shop.path(), &[&["--base", "main"], arguments].concat())
 }
@@ -21,7 +22,7 @@ fn a_first_claim_is_no_regression(#[case] after: String, #[case] events: &str) {
         .replace(RECREATE, "")
         .replace(APPEND_ONLY, "")
         .replace("persistentVolumeClaim: {claimName: jobs}", "emptyDir: {}");
-    expect(&edit(&before, &after, &["--event", events]), 0, "nothing got worse");
+    edit(&before, &after, &["--event", events]).is(0, &["nothing got worse"]);
 }
 
 #[rstest]
@@ -33,20 +34,24 @@ fn a_store_that_starts_to_evict_does_not_pass(#[case] limit: &str) {
     let after =
         before.replace("'yes'", "'yes', --maxmemory, 32mb, --maxmemory-policy, allkeys-lru");
     let output = edit(&before, &after, &["--event", "pod-deleted,memory-full"]);
-    expect(&output, 4, "starts to lose keys");
-    expect(&output, 4, "finding: eviction-drops-data");
+    output.is(4, &["starts to lose keys"]);
+    output.is(4, &["finding: eviction-drops-data"]);
 }
 
 #[test]
 fn the_first_finding_names_the_edit_and_not_an_old_fault() {
     let before = REDIS.replace(RECREATE, "");
     let after = before.replace("'yes'", "'no'");
-    let output = edit(&before, &after, &["--event", "rollout,container-killed,upgrade"]);
-    expect(&output, 1, "LOSES writes");
+    let answer = edit(&before, &after, &["--event", "rollout,container-killed,upgrade"]);
+    answer.is(1, &["LOSES writes"]);
 
-    let from_first = output.1.split_once("\n[1] ").expect(&output.1).1;
+    let from_first = answer.output.split_once("\n[1] ").expect(&answer.output).1;
     let first = from_first.split("\n[2] ").next().unwrap_or_default();
-    assert!(first.contains("appendonly") && !output.1.contains("cause-unknown"), "{}", output.1);
+    assert!(
+        first.contains("appendonly") && !answer.output.contains("cause-unknown"),
+        "{}",
+        answer.output
+    );
 }
 
 const CLIENT: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: courier}\nspec:
@@ -73,9 +78,9 @@ fn a_password_beside_a_client_of_unknown_address(
     #[case] words: &str,
 ) {
     let [old, new] = [old, new].map(|more| REDIS.replace("'yes'", &format!("'yes'{more}")));
-    let output = between(&[("a/r.yaml", &old), ("a/c.yaml", CLIENT)], &[("a/r.yaml", &new)], &[]);
-    expect(&output, exit, words);
-    assert!(!output.1.contains("made-up"), "{}", output.1);
+    let answer = between(&[("a/r.yaml", &old), ("a/c.yaml", CLIENT)], &[("a/r.yaml", &new)], &[]);
+    answer.is(exit, &[words]);
+    assert!(!answer.output.contains("made-up"), "{}", answer.output);
 }
 
 #[test]
@@ -89,8 +94,8 @@ fn a_client_that_imports_a_whole_secret_need_not_use_its_new_password() {
     );
 
     let before = [("a/r.yaml", REDIS), ("a/c.yaml", &client), ("a/s.yaml", secret)];
-    let output = between(&before, &[("a/r.yaml", &with_password)], &[]);
-    expect(&output, 4, "its first password. No file holds the value of REDIS_URL");
+    between(&before, &[("a/r.yaml", &with_password)], &[])
+        .is(4, &["its first password. No file holds the value of REDIS_URL"]);
 }
 
 #[rstest]
@@ -101,8 +106,13 @@ fn a_config_file_that_is_written_once_is_named(#[case] guard: &str, #[case] is_n
         r#"command: [sh, -c, '{guard}printf "appendonly yes\nhz 10\n" > /data/r.conf; exec redis-server /data/r.conf']"#
     );
     let before = REDIS.replace("args: [--appendonly, 'yes']", &script);
-    let output =
+    let answer =
         between(&[("a/r.yaml", &before)], &[("a/r.yaml", &before.replace("hz 10", "hz 20"))], &[]);
-    expect(&output, 0, "nothing got worse");
-    assert_eq!(output.1.contains("the edit of hz has no effect"), is_named, "{}", output.1);
+    answer.is(0, &["nothing got worse"]);
+    assert_eq!(
+        answer.output.contains("the edit of hz has no effect"),
+        is_named,
+        "{}",
+        answer.output
+    );
 }

@@ -1,7 +1,8 @@
 //! `gate` upgrades a chart as Helm does. `ci/parity/helm-upgrade` checks the same answers with Helm
 //! on kind.
 
-use super::{gate, git, succeeds};
+use super::{gate, git};
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use std::{fs, process::Command};
 
@@ -9,23 +10,24 @@ const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/upgrades")
 
 /// Commits the chart twice, each time with these `KEY=VALUE,…` and one more comment, and runs
 /// `gate`.
-fn upgrade(installed: &str, changed: &str) -> (Option<i32>, String) {
+fn upgrade(installed: &str, changed: &str) -> Finished {
     let folder = tempfile::tempdir().expect("a folder");
-    succeeds(
-        Command::new("cp").arg("--recursive").arg(format!("{UPGRADES}/shop")).arg(folder.path()),
-    );
+    Command::new("cp")
+        .arg("--recursive")
+        .arg(format!("{UPGRADES}/shop"))
+        .arg(folder.path())
+        .succeeds();
     git(folder.path(), &["init", "--quiet"]);
     for values in [installed, changed] {
         let edits = values
             .split(',')
             .filter_map(|value| value.split_once('='))
             .map(|(key, value)| format!("-es/^{key}:.*/{key}: {value}/"));
-        succeeds(
-            Command::new("sed")
-                .args(["-i", "-e1i# A comment."])
-                .args(edits)
-                .arg(folder.path().join("shop/values.yaml")),
-        );
+        Command::new("sed")
+            .args(["-i", "-e1i# A comment."])
+            .args(edits)
+            .arg(folder.path().join("shop/values.yaml"))
+            .succeeds();
         git(folder.path(), &["add", "--all"]);
         git(folder.path(), &["commit", "--quiet", "--message", "Set values"]);
     }
@@ -46,7 +48,7 @@ fn each_upgrade_ends_as_with_helm(#[values(false, true)] of_jobs: bool) {
             "refused" => (1, "error[update-refused]"),
             other => panic!("unknown result {other}"),
         };
-        let (code, report) = upgrade(row[1], row[2]);
+        let Finished { code, output: report, .. } = upgrade(row[1], row[2]);
         assert!(
             code == Some(exit) && report.contains(words) && !report.contains("Dummy"),
             "{}: {report}",
@@ -59,16 +61,11 @@ fn each_upgrade_ends_as_with_helm(#[values(false, true)] of_jobs: bool) {
 #[case("source=random,jobName=time")]
 #[case("source=lookup,jobName=random")]
 fn a_comment_is_no_change_whatever_the_chart_generates(#[case] values: &str) {
-    let (code, report) = upgrade(values, "");
-    assert!(code == Some(0) && report.contains("nothing that Redis needs has changed"), "{report}");
+    upgrade(values, "").is(0, &["nothing that Redis needs has changed"]);
 }
 
 #[test]
 fn without_its_lookup_a_chart_locks_its_client_out_at_the_next_restart() {
-    let (code, report) = upgrade("source=lookup", "source=random");
-    assert!(
-        code == Some(1)
-            && report.contains("storefront is not restarted and keeps the old password"),
-        "{report}"
-    );
+    upgrade("source=lookup", "source=random")
+        .is(1, &["storefront is not restarted and keeps the old password"]);
 }

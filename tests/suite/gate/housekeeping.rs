@@ -1,6 +1,7 @@
 //! Changes that leave the objects of Redis as they are need no pod and no `accept`.
 
-use super::{CLAIM, CONFIG, Files, between, expect, gate, git, history, layers::NOTHING, quick};
+use super::{CLAIM, CONFIG, Files, between, gate, git, history, layers::NOTHING, quick};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const KUSTOMIZATION: &str = "resources: [r.yaml]\n";
@@ -13,9 +14,9 @@ const OVERLAYS: [(&str, &str); 4] = [
 ];
 
 #[track_caller]
-fn expect_no_run(output: &(Option<i32>, String)) {
-    expect(output, 0, NOTHING);
-    assert!(!output.1.contains("before and after the change"), "{}", output.1);
+fn expect_no_run(answer: &Finished) {
+    answer.is(0, &[NOTHING]);
+    assert!(!answer.output.contains("before and after the change"), "{}", answer.output);
 }
 
 #[rstest]
@@ -24,8 +25,7 @@ fn expect_no_run(output: &(Option<i32>, String)) {
 #[case::into_their_base(&[("k/base/r.yaml", CLAIM), ("k/base/kustomization.yaml", "{namespace: work, resources: [r.yaml]}")])]
 fn overlays_are_flattened(#[case] flat: Files<'_>) {
     let removed = OVERLAYS.map(|(name, _)| (name, ""));
-    let output = between(&OVERLAYS, &[&removed, flat].concat(), &[]);
-    expect(&output, 0, "conformant");
+    between(&OVERLAYS, &[&removed, flat].concat(), &[]).is(0, &["conformant"]);
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_kustomization_gives_way_to_its_folder() {
 #[case::one_of_two(&[("k/overlays/east/kustomization.yaml", "")])]
 #[case::with_their_namespace(&[("k/overlays/east/kustomization.yaml", ""), ("k/overlays/west/kustomization.yaml", "")])]
 fn a_removed_overlay_is_gone(#[case] after: Files<'_>) {
-    expect(&between(&OVERLAYS, after, &[]), 4, "no longer in the manifests");
+    between(&OVERLAYS, after, &[]).is(4, &["no longer in the manifests"]);
 }
 
 #[test]
@@ -74,5 +74,5 @@ fn a_submodule_that_is_not_checked_out(#[case] path: &str, #[case] exit: i32) {
     let entry = format!("160000,{},{path}", "1".repeat(40));
     git(shop.path(), &["update-index", "--add", "--cacheinfo", &entry]);
     git(shop.path(), &["commit", "--quiet", "--message", "Add a submodule"]);
-    expect(&gate(shop.path(), &quick(&[])), exit, "is a submodule that is not here");
+    gate(shop.path(), &quick(&[])).is(exit, &["is a submodule that is not here"]);
 }

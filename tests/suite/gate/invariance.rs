@@ -1,6 +1,7 @@
 //! Declaring the manifests as systems takes no test away.
 
 use super::{CHANGES, change, gate, git, shop};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 use std::fs;
 
@@ -35,7 +36,7 @@ fn each_change_has_the_same_answer_with_systems(#[case] table: &str, #[case] arg
         if lacks_folder || shop.path().join("redis-conformance.yaml").exists() {
             continue;
         }
-        let (code, output) = gate(
+        let Finished { code, output, .. } = gate(
             shop.path(),
             &[&["--base", "main", "--config", "systems.yaml"], arguments].concat(),
         );

@@ -1,7 +1,7 @@
 //! Whichever layer takes the claim from a Redis, the gate does not pass. A comment in the same
 //! place always does.
 
-use super::{expect, gate, history};
+use super::{gate, history};
 use rstest::rstest;
 
 pub(super) const REDIS: &str = "apiVersion: apps/v1
@@ -134,14 +134,10 @@ fn a_lost_claim_blocks_and_a_comment_passes(#[case] tree: Tree, #[case] edit: [&
             &["--base", "main", "--event", "pod-deleted"],
         )
     };
-    expect(
-        &after(format!("{text}\n# redis: appendonly no, and no persistent volume\n")),
-        0,
-        NOTHING,
-    );
-    let output = after(text.replace(edit[0], edit[1]));
-    expect(&output, 1, "keeps all writes → LOSES writes");
-    assert!(output.1.starts_with("\nWhat changed for Redis\n"), "{}", output.1);
+    after(format!("{text}\n# redis: appendonly no, and no persistent volume\n")).is(0, &[NOTHING]);
+    let answer = after(text.replace(edit[0], edit[1]));
+    answer.is(1, &["keeps all writes → LOSES writes"]);
+    assert!(answer.output.starts_with("\nWhat changed for Redis\n"), "{}", answer.output);
 }
 
 #[rstest]
@@ -165,5 +161,5 @@ fn a_first_overlay_is_compared_with_its_base(
             &format!("namespace: {namespace}\nresources: [../a]\n{patch}\n"),
         )],
     );
-    expect(&gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]), exit, words);
+    gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]).is(exit, &[words]);
 }

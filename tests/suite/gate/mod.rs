@@ -21,41 +21,33 @@ mod upgrade;
 mod uses;
 
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use regex::RegexBuilder;
 use rstest::rstest;
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, path::Path, process::Command};
 use tempfile::TempDir;
 
 const CHANGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/changes");
-
-fn succeeds(command: &mut Command) -> String {
-    let output = command.output().expect("the program starts");
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
 
 fn git(folder: &Path, arguments: &[&str]) -> String {
     let mut git = Command::new("git");
     // The user's own settings must not show in a test.
     git.env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_SYSTEM", "/dev/null");
-    succeeds(
-        git.arg("-C")
-            .arg(folder)
-            .args(["-c", "user.name=Shop", "-c", "user.email=shop@example.com"])
-            .args(arguments),
-    )
+    git.arg("-C")
+        .arg(folder)
+        .args(["-c", "user.name=Shop", "-c", "user.email=shop@example.com"])
+        .args(arguments)
+        .succeeds()
 }
 
 /// The shop's repository with one commit on `main`.
 fn shop() -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
-    succeeds(
-        Command::new("cp").arg("--recursive").arg(format!("{CHANGES}/shop/.")).arg(folder.path()),
-    );
+    Command::new("cp")
+        .arg("--recursive")
+        .arg(format!("{CHANGES}/shop/."))
+        .arg(folder.path())
+        .succeeds();
     git(folder.path(), &["init", "--quiet", "--initial-branch", "main"]);
     git(folder.path(), &["add", "--all"]);
     git(folder.path(), &["commit", "--quiet", "--message", "Open the shop"]);
@@ -69,8 +61,8 @@ fn change(shop: &Path, name: &str) {
     git(shop, &["commit", "--quiet", "--message", name]);
 }
 
-fn gate(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    answer(&mut command(folder, arguments))
+fn gate(folder: &Path, arguments: &[&str]) -> Finished {
+    command(folder, arguments).finish()
 }
 
 fn command(folder: &Path, arguments: &[&str]) -> Command {
@@ -79,14 +71,6 @@ fn command(folder: &Path, arguments: &[&str]) -> Command {
     gate.env("XDG_CACHE_HOME", concat!(env!("CARGO_TARGET_TMPDIR"), "/gate"));
     gate.current_dir(folder).arg("gate").args(arguments);
     gate
-}
-
-fn answer(gate: &mut Command) -> (Option<i32>, String) {
-    let Output { status, stdout, stderr } = gate.output().expect("the program starts");
-    (
-        status.code(),
-        format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr)),
-    )
 }
 
 #[rstest]
@@ -127,7 +111,8 @@ fn each_change_has_the_right_answer(
 fn wrong(name: &str, arguments: &[&str], exit: &str, words: &str) -> Option<String> {
     let shop = shop();
     change(shop.path(), name);
-    let (code, told) = gate(shop.path(), &[&["--base", "main"], arguments].concat());
+    let Finished { code, output: told, .. } =
+        gate(shop.path(), &[&["--base", "main"], arguments].concat());
     let words = RegexBuilder::new(words).case_insensitive(true).build().expect("an expression");
     let is_right =
         code == exit.parse().ok() && words.is_match(&told) && !told.contains("not-to-be-shown");
@@ -149,8 +134,7 @@ fn what_others_did_to_the_base_is_no_part_of_the_change() {
     git(shop.path(), &["apply", "--index", &format!("{CHANGES}/mended.diff")]);
     git(shop.path(), &["commit", "--quiet", "--message", "mended"]);
     git(shop.path(), &["switch", "--quiet", "comment"]);
-    let (code, told) = gate(shop.path(), &["--base", "main"]);
-    assert!(code == Some(0) && told.contains("nothing that Redis needs has changed"), "{told}");
+    gate(shop.path(), &["--base", "main"]).is(0, &["nothing that Redis needs has changed"]);
 }
 
 #[rstest]
@@ -161,15 +145,13 @@ fn what_others_did_to_the_base_is_no_part_of_the_change() {
 fn bad_input_is_named(#[case] arguments: &[&str], #[case] exit: i32, #[case] words: &str) {
     let shop = shop();
     change(shop.path(), "label");
-    let (code, told) = gate(shop.path(), arguments);
-    assert!(code == Some(exit) && told.contains(words), "{code:?} {told}");
+    gate(shop.path(), arguments).is(exit, &[words]);
 }
 
 #[test]
 fn outside_of_a_repository_it_says_so() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (code, told) = gate(folder.path(), &["--base", "main"]);
-    assert!(code == Some(3) && told.contains("is in no git repository"), "{told}");
+    gate(folder.path(), &["--base", "main"]).is(3, &["is in no git repository"]);
 }
 
 #[test]
@@ -179,7 +161,7 @@ fn a_hook_stops_a_commit_that_loses_data() {
     fs::create_dir_all(shop.path().join(".git/hooks")).expect("made");
     let gate = "gate --base HEAD --staged --event pod-deleted";
     fs::write(&hook, format!("#!/bin/sh\nexec {} {gate}\n", executable::PATH)).expect("written");
-    succeeds(Command::new("chmod").arg("+x").arg(&hook));
+    Command::new("chmod").arg("+x").arg(&hook).succeeds();
     git(shop.path(), &["apply", "--index", &format!("{CHANGES}/typing-error.diff")]);
     let commit = [
         "-C",
@@ -193,10 +175,8 @@ fn a_hook_stops_a_commit_that_loses_data() {
         "x",
     ]
     .map(str::to_owned);
-    let output = Command::new("git").args(commit).output().expect("git starts");
-    let told = String::from_utf8_lossy(&output.stderr).into_owned()
-        + &String::from_utf8_lossy(&output.stdout);
-    assert!(!output.status.success() && told.contains("NEVER STARTS"), "{told}");
+    let Finished { code, output: told, .. } = Command::new("git").args(commit).finish();
+    assert!(code != Some(0) && told.contains("NEVER STARTS"), "{told}");
     assert_eq!(git(shop.path(), &["rev-list", "--count", "HEAD"]).trim(), "1");
 }
 
@@ -218,11 +198,8 @@ fn a_promise_that_held_before_is_named() {
     let shop = shop();
     promise(shop.path());
     change(shop.path(), "volume");
-    let (code, told) = gate(shop.path(), &["--base", "main", "--report", "markdown=comment.md"]);
-    assert!(
-        code == Some(1) && told.contains("ORDER-1 Orders outlive their pod  holds → VIOLATED: "),
-        "{told}"
-    );
+    gate(shop.path(), &["--base", "main", "--report", "markdown=comment.md"])
+        .is(1, &["ORDER-1 Orders outlive their pod  holds → VIOLATED: "]);
     let comment = fs::read_to_string(shop.path().join("comment.md")).expect("a comment");
     assert!(
         comment.contains("| orders | ORDER-1 Orders outlive their pod | **holds → VIOLATED** |"),
@@ -237,17 +214,13 @@ fn a_shallow_clone_says_what_it_cannot_tell() {
     let clone = tempfile::tempdir().expect("a folder");
     let url = format!("file://{}", shop.path().display());
     git(clone.path(), &["clone", "--quiet", "--depth", "1", "--branch", "typing-error", &url, "."]);
-    let (code, told) = gate(clone.path(), &["--base", "origin/main"]);
-    assert!(code == Some(3) && told.contains("git fetch"), "{told}");
+    gate(clone.path(), &["--base", "origin/main"]).is(3, &["git fetch"]);
     git(
         clone.path(),
         &["fetch", "--quiet", "--depth", "1", "origin", "main:refs/remotes/origin/main"],
     );
-    let (code, told) = gate(clone.path(), &["--base", "origin/main", "--event", "pod-deleted"]);
-    assert!(
-        code == Some(1) && told.contains("NEVER STARTS") && told.contains("fetch-depth: 0"),
-        "{told}"
-    );
+    gate(clone.path(), &["--base", "origin/main", "--event", "pod-deleted"])
+        .is(1, &["NEVER STARTS", "fetch-depth: 0"]);
 }
 
 #[test]
@@ -266,13 +239,14 @@ fn a_submodule_is_tested_where_it_is_there_and_named_where_it_is_not() {
     );
     git(shop.path(), &["switch", "--quiet", "--create", "update"]);
     git(shop.path(), &["commit", "--quiet", "--all", "--message", "update"]);
-    let (code, told) = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
+    let Finished { code, output: told, .. } =
+        gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
     assert!(
         code == Some(1) && told.contains("NEVER STARTS") && told.contains("vendor/deploy/queue"),
         "{told}"
     );
     git(shop.path(), &["submodule", "--quiet", "deinit", "--force", "vendor"]);
-    let (_, told) = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
+    let told = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]).output;
     assert!(told.contains("vendor is a submodule that is not here"), "{told}");
 }
 
@@ -289,7 +263,7 @@ fn history(before: Files<'_>, after: Files<'_>) -> TempDir {
             if text.is_empty() { fs::remove_file(&path) } else { fs::write(&path, text) }
                 .expect("written");
             if text.starts_with("#!") {
-                succeeds(Command::new("chmod").arg("+x").arg(path));
+                Command::new("chmod").arg("+x").arg(path).succeeds();
             }
         }
         git(shop.path(), &["add", "--all"]);
@@ -306,16 +280,8 @@ fn quick<'a>(arguments: &[&'a str]) -> Vec<&'a str> {
     [&["--base", "main", "--event", "container-killed"], arguments].concat()
 }
 
-fn between(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i32>, String) {
+fn between(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> Finished {
     gate(history(before, after).path(), &quick(arguments))
-}
-
-#[track_caller]
-fn expect((code, told): &(Option<i32>, String), exit: i32, words: &str) {
-    assert!(
-        *code == Some(exit) && told.contains(words),
-        "exit {code:?} instead of {exit}, must say {words:?}\n{told}"
-    );
 }
 
 /// `CLAIM` without any persistence.
@@ -331,9 +297,8 @@ const CLAIM: &str = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: jo
 #[test]
 fn a_file_that_a_compose_file_mounts_belongs_to_it() {
     let files = |config| [("compose/docker-compose.yml", COMPOSE), ("conf/r.conf", config)];
-    let (code, told) =
-        between(&files("appendonly yes\n"), &files("appendonly no\nsave \"\"\n"), &[]);
-    assert!(code == Some(1) && told.contains("LOSES writes"), "{told}");
+    between(&files("appendonly yes\n"), &files("appendonly no\nsave \"\"\n"), &[])
+        .is(1, &["LOSES writes"]);
 }
 
 #[rstest]
@@ -344,8 +309,7 @@ fn what_no_test_shows_is_not_decided(
     #[case] after: (&str, String),
     #[case] words: &str,
 ) {
-    let (code, told) = between(before, &[(after.0, &after.1)], &[]);
-    assert!(code == Some(4) && told.contains(words), "{code:?} {told}");
+    between(before, &[(after.0, &after.1)], &[]).is(4, &[words]);
 }
 
 #[test]
@@ -361,7 +325,7 @@ fn two_redis_of_one_name_are_not_taken_for_one() {
     let [before, after] =
         [&before, &after].map(|files| files.each_ref().map(|(name, text)| (*name, text.as_str())));
     for named in [&["a"][..], &[]] {
-        expect(&between(&before, &after, named), 1, "in a/one");
+        between(&before, &after, named).is(1, &["in a/one"]);
     }
 }
 
@@ -374,21 +338,20 @@ fn an_object_in_another_folder_is_tested_with_its_redis() {
         "      containers:",
         "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:",
     );
-    let output = between(
+    between(
         &[("a/jobs.yaml", &redis), ("b/c.yaml", CONFIG)],
         &[("b/c.yaml", &CONFIG.replace("yes", "no"))],
         &[],
-    );
-    expect(&output, 1, "keeps all writes → LOSES writes");
+    )
+    .is(1, &["keeps all writes → LOSES writes"]);
 }
 
 #[test]
 fn the_whole_repository_is_meant_from_any_folder() {
     let shop = shop();
     change(shop.path(), "typing-error");
-    let (code, told) =
-        gate(&shop.path().join("deploy/website"), &["--base", "main", "--event", "pod-deleted"]);
-    assert!(code == Some(1) && told.contains("in deploy/queue"), "{told}");
+    gate(&shop.path().join("deploy/website"), &["--base", "main", "--event", "pod-deleted"])
+        .is(1, &["in deploy/queue"]);
 }
 
 #[test]
@@ -400,12 +363,8 @@ fn a_link_out_of_the_repository_is_not_followed() {
         .expect("a link");
     git(shop.path(), &["add", "--all"]);
     git(shop.path(), &["commit", "--quiet", "--message", "link"]);
-    let (code, told) = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
-    assert!(
-        code == Some(4)
-            && told.contains("deploy/r.yaml is a link that leads out of the repository"),
-        "{told}"
-    );
+    gate(shop.path(), &["--base", "main", "--event", "pod-deleted"])
+        .is(4, &["deploy/r.yaml is a link that leads out of the repository"]);
 }
 
 #[test]
@@ -415,6 +374,6 @@ fn a_compose_file_in_a_folder_nearby_is_not_tested_in_place_of_the_manifests() {
         ("ops/shared/namespace.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: a}}\n"),
         ("ops/prod/jobs.yaml", CLAIM),
     ];
-    let output = between(&before, &[("ops/prod/jobs.yaml", &forgetful())], &[]);
-    expect(&output, 1, "keeps all writes → LOSES writes");
+    between(&before, &[("ops/prod/jobs.yaml", &forgetful())], &[])
+        .is(1, &["keeps all writes → LOSES writes"]);
 }

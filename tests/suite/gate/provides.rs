@@ -2,9 +2,10 @@
 //! its own effect.
 
 use super::{
-    CLAIM, Files, between, expect, gate, history,
+    CLAIM, Files, between, gate, history,
     layers::{NOTHING, REDIS, flux},
 };
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const PASSES: &str = "nothing got worse";
@@ -38,7 +39,7 @@ fn worker_with_password() -> String {
     worker(&format!("{LOGIN}, {{name: REDIS_HOST, value: jobs}}"))
 }
 
-pub(super) fn at_upgrade(before: Files<'_>, after: Files<'_>) -> (Option<i32>, String) {
+pub(super) fn at_upgrade(before: Files<'_>, after: Files<'_>) -> Finished {
     gate(history(before, after).path(), &["--base", "main", "--event", "upgrade"])
 }
 
@@ -63,9 +64,9 @@ fn the_secret_of_redis_leaves_its_file(
     let (redis, release) = (with_password(), pruning.map(|field| flux("a", "a", field)));
     let mut before = vec![("a/r.yaml", redis.as_str()), ("a/s.yaml", SECRET)];
     before.extend(release.as_deref().map(|text| ("flux/a.yaml", text)));
-    let output = between(&before, &[("a/s.yaml", after)], &[]);
-    expect(&output, exit, words);
-    assert_eq!(output.1.contains("made for this run"), exit == 0, "{}", output.1);
+    let answer = between(&before, &[("a/s.yaml", after)], &[]);
+    answer.is(exit, &[words]);
+    assert_eq!(answer.output.contains("made for this run"), exit == 0, "{}", answer.output);
 }
 
 #[test]
@@ -75,11 +76,8 @@ fn an_example_does_not_replace_a_secret() {
         ("a/s.yaml", SECRET),
         ("flux/a.yaml", &flux("a", "a", "prune: true")),
     ];
-    expect(
-        &between(&before, &[("a/s.yaml", ""), ("examples/s.yaml", SECRET)], &[]),
-        1,
-        "error[reference-missing]",
-    );
+    between(&before, &[("a/s.yaml", ""), ("examples/s.yaml", SECRET)], &[])
+        .is(1, &["error[reference-missing]"]);
 }
 
 #[rstest]
@@ -87,21 +85,20 @@ fn an_example_does_not_replace_a_secret() {
 #[case::the_old_one_goes("", 0)]
 fn redis_refers_to_a_secret_that_no_file_has(#[case] secret: &str, #[case] exit: i32) {
     let redis = with_password();
-    let output = between(
+    let answer = between(
         &[("a/r.yaml", &redis), ("a/s.yaml", SECRET)],
         &[("a/r.yaml", &redis.replace("login", "vault")), ("a/s.yaml", secret)],
         &[],
     );
-    expect(
-        &output,
+    answer.is(
         exit,
-        "needs Secret default/vault, which is in no file, in the place of Secret default/login",
+        &["needs Secret default/vault, which is in no file, in the place of Secret default/login"],
     );
     assert_eq!(
-        output.1.contains("Secret default/login is removed"),
+        answer.output.contains("Secret default/login is removed"),
         secret.is_empty(),
         "{}",
-        output.1
+        answer.output
     );
 }
 
@@ -111,11 +108,8 @@ fn a_closed_load_balancer_is_a_warning() {
         ("a/r.yaml", CLAIM),
         ("a/v.yaml", &SERVICE.replace("spec: {", "spec: {type: LoadBalancer, ")),
     ];
-    expect(
-        &between(&before, &[("a/v.yaml", SERVICE)], &[]),
-        0,
-        "Service default/jobs loses its LoadBalancer address",
-    );
+    between(&before, &[("a/v.yaml", SERVICE)], &[])
+        .is(0, &["Service default/jobs loses its LoadBalancer address"]);
 }
 
 #[test]
@@ -129,8 +123,8 @@ fn an_accepted_removal_runs_with_a_stand_in() {
         &[("a/s.yaml", ""), config],
         &[],
     );
-    expect(&output, 0, "Terraform creates it");
-    expect(&output, 0, "made for this run");
+    output.is(0, &["Terraform creates it"]);
+    output.is(0, &["made for this run"]);
 }
 
 #[test]
@@ -138,9 +132,9 @@ fn a_secret_may_move_to_a_store() {
     let (redis, worker) = (with_password(), worker_with_password());
     let before =
         [("a/r.yaml", &*redis), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
-    let output = at_upgrade(&before, &[("a/s.yaml", EXTERNAL)]);
-    expect(&output, 0, "the upgrade assumes that they stay the same");
-    assert!(!output.1.contains("workload-not-restarted"), "{}", output.1);
+    let answer = at_upgrade(&before, &[("a/s.yaml", EXTERNAL)]);
+    answer.is(0, &["the upgrade assumes that they stay the same"]);
+    assert!(!answer.output.contains("workload-not-restarted"), "{}", answer.output);
 }
 
 #[rstest]
@@ -156,7 +150,7 @@ fn a_key_is_renamed(#[case] files: &[&str], #[case] exit: i32, #[case] words: &s
         .map(|(name, text)| (*name, text.replace("word}", "phrase}").replace("{word", "{phrase")))
         .collect();
     let after: Vec<_> = edited.iter().map(|(name, text)| (*name, text.as_str())).collect();
-    expect(&between(&before, &after, &[]), exit, words);
+    between(&before, &after, &[]).is(exit, &[words]);
 }
 
 #[test]
@@ -165,7 +159,7 @@ fn what_a_client_needs_for_something_else_decides_nothing() {
         worker(&format!("{}, {{name: REDIS_HOST, value: jobs}}", LOGIN.replace("REDIS", "MAIL")));
     let before =
         [("a/r.yaml", CLAIM), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
-    expect(&between(&before, &[("a/s.yaml", "")], &[]), 0, PASSES);
+    between(&before, &[("a/s.yaml", "")], &[]).is(0, &[PASSES]);
 }
 
 #[rstest]
@@ -189,15 +183,12 @@ fn a_way_closes_although_no_file_has_a_client(
     #[case] exit: i32,
     #[case] words: &str,
 ) {
-    expect(
-        &between(
-            &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)],
-            &[("a/v.yaml", &SERVICE.replace(from, to))],
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(
+        &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)],
+        &[("a/v.yaml", &SERVICE.replace(from, to))],
+        &[],
+    )
+    .is(exit, &[words]);
 }
 
 #[rstest]
@@ -215,7 +206,7 @@ fn a_service_is_renamed(
         ("a/v.yaml", &*SERVICE.replace("name: jobs", "name: queue")),
         ("a/w.yaml", &worker_at(host)),
     ];
-    expect(&between(&before, &after, &[]), exit, words);
+    between(&before, &after, &[]).is(exit, &[words]);
 }
 
 #[rstest]
@@ -223,15 +214,12 @@ fn a_service_is_renamed(
 #[case::some_clients("[{from: [{podSelector: {}}]}]", 0, "admits fewer clients")]
 fn a_policy_isolates_redis(#[case] ingress: &str, #[case] exit: i32, #[case] words: &str) {
     let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec:\n  podSelector: {}\n  ingress: ";
-    expect(
-        &between(
-            &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)],
-            &[("a/p.yaml", &format!("{policy}{ingress}\n"))],
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(
+        &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)],
+        &[("a/p.yaml", &format!("{policy}{ingress}\n"))],
+        &[],
+    )
+    .is(exit, &[words]);
 }
 
 #[rstest]
@@ -245,9 +233,9 @@ fn a_policy_is_compared_by_the_clients_that_it_admits(
     let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec:\n  podSelector: {}
   ingress: [{from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [web, job]}]}}]}]\n";
     let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/p.yaml", policy)];
-    let output = between(&before, &[("a/p.yaml", &policy.replace("web, job", values))], &[]);
-    expect(&output, 0, warning.unwrap_or(PASSES));
-    assert_eq!(output.1.contains("way-closed"), warning.is_some(), "{}", output.1);
+    let answer = between(&before, &[("a/p.yaml", &policy.replace("web, job", values))], &[]);
+    answer.is(0, &[warning.unwrap_or(PASSES)]);
+    assert_eq!(answer.output.contains("way-closed"), warning.is_some(), "{}", answer.output);
 }
 
 #[rstest]
@@ -276,18 +264,18 @@ fn a_client_leaves_its_data(
         ("a/w.yaml", &old),
         ("redis-conformance.yaml", &config),
     ];
-    expect(&between(&before, &[("a/w.yaml", &worker_at(url))], &[]), exit, words);
+    between(&before, &[("a/w.yaml", &worker_at(url))], &[]).is(exit, &[words]);
 }
 
 #[test]
 fn a_renamed_container_is_the_same_redis() {
-    let output = between(
+    let answer = between(
         &[("a/r.yaml", CLAIM)],
         &[("a/r.yaml", &CLAIM.replace("name: redis", "name: server"))],
         &[],
     );
-    expect(&output, 0, "as good as before: container killed");
-    assert!(output.1.lines().count() <= 24, "{}", output.1);
+    answer.is(0, &["as good as before: container killed"]);
+    assert!(answer.output.lines().count() <= 24, "{}", answer.output);
 }
 
 #[rstest]
@@ -311,13 +299,13 @@ fn a_changed_config_file_needs_a_restart(
         ("a/r.yaml", &*redis.replace("{labels:", &format!("{{{annotation}labels:"))),
         ("a/c.yaml", &format!("{config}    {line}\n")),
     ];
-    let output = between(&[("a/r.yaml", &redis), ("a/c.yaml", config)], &after, &[]);
-    expect(&output, 0, PASSES);
+    let answer = between(&[("a/r.yaml", &redis), ("a/c.yaml", config)], &after, &[]);
+    answer.is(0, &[PASSES]);
     assert_eq!(
-        output.1.contains("keeps the old /c/r.conf until its next restart"),
+        answer.output.contains("keeps the old /c/r.conf until its next restart"),
         is_said,
         "{}",
-        output.1
+        answer.output
     );
 }
 
@@ -335,7 +323,7 @@ fn a_flux_variable_is_added(#[case] reference: &str, #[case] words: &str) {
         ("a/c.yaml", &other("")),
         ("flux/a.yaml", &flux("a", "a", "postBuild: {substitute: {A: b}}")),
     ];
-    expect(&between(&before, &[("a/c.yaml", &other(reference))], &[]), 0, words);
+    between(&before, &[("a/c.yaml", &other(reference))], &[]).is(0, &[words]);
 }
 
 const COMPOSE: &str = "services:\n  kv:\n    image: redis:7\n    restart: always\n";
@@ -349,37 +337,30 @@ const COMPOSE: &str = "services:\n  kv:\n    image: redis:7\n    restart: always
 )]
 fn a_compose_redis_gets_another_port(#[case] client: &str, #[case] exit: i32, #[case] words: &str) {
     let before = format!("{COMPOSE}    command: --port 7000\n{client}");
-    expect(
-        &between(
-            &[("c/compose.yaml", &before)],
-            &[("c/compose.yaml", &before.replace("7000", "6379"))],
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(
+        &[("c/compose.yaml", &before)],
+        &[("c/compose.yaml", &before.replace("7000", "6379"))],
+        &[],
+    )
+    .is(exit, &[words]);
 }
 
 #[test]
 fn a_dropped_restart_policy_is_said() {
     let after = COMPOSE.replace("    restart: always\n", "");
-    expect(
-        &between(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &after)], &[]),
-        0,
-        "warning[compose-no-restart-policy]: The service stays down after a reboot\n    service kv",
-    );
+    between(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &after)], &[]).is(0, &["warning[compose-no-restart-policy]: The service stays down after a reboot\n    service kv"]);
 }
 
 #[rstest]
 #[case::a_named_volume("    volumes: ['kept:/data']\nvolumes: {kept: {}}\n")]
 #[case::an_append_only_file("    command: --appendonly yes\n")]
 fn an_anonymous_volume_promised_nothing(#[case] more: &str) {
-    let output = at_upgrade(
+    let answer = at_upgrade(
         &[("c/compose.yaml", COMPOSE)],
         &[("c/compose.yaml", &format!("{COMPOSE}{more}"))],
     );
-    expect(&output, 0, PASSES);
-    assert!(!output.1.contains("error["), "{}", output.1);
+    answer.is(0, &[PASSES]);
+    assert!(!answer.output.contains("error["), "{}", answer.output);
 }
 
 #[rstest]
@@ -400,7 +381,7 @@ fn no_change_passes_by_an_assumed_namespace(
     let [old, new] = [old, new].map(|[of_redis, of_service]| {
         format!("{}---\n{}", within(CLAIM, of_redis), within(service, of_service))
     });
-    let (code, output) = between(&[("a/r.yaml", &old)], &[("a/r.yaml", &new)], &[]);
+    let Finished { code, output, .. } = between(&[("a/r.yaml", &old)], &[("a/r.yaml", &new)], &[]);
     // A Redis that moves may also be blocked for its data.
     assert!(
         (code == Some(exit) || exit == 4 && code == Some(1)) && output.contains(words),

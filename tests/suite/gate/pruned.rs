@@ -1,7 +1,7 @@
 //! A deployment tool can delete the data of a Redis whose own files do not change.
 
 use super::{
-    CLAIM, CONFIG, between, expect,
+    CLAIM, CONFIG, between,
     layers::{NOTHING, REDIS, RELEASE, flux},
 };
 use rstest::rstest;
@@ -15,7 +15,7 @@ use rstest::rstest;
 #[case::without_pruning("prune: false", 0, NOTHING)]
 fn a_renamed_flux_kustomization(#[case] field: &str, #[case] exit: i32, #[case] words: &str) {
     let before = [("a/r.yaml", REDIS), ("flux/a.yaml", &flux("a", "a", field))];
-    expect(&between(&before, &[("flux/a.yaml", &flux("b", "a", field))], &[]), exit, words);
+    between(&before, &[("flux/a.yaml", &flux("b", "a", field))], &[]).is(exit, &[words]);
 }
 
 #[rstest]
@@ -36,11 +36,8 @@ fn a_helm_release_gets_a_name(
     let about = ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n");
     let before =
         [about, ("chart/templates/r.yaml", &annotated(annotation)), ("flux/a.yaml", RELEASE)];
-    expect(
-        &between(&before, &[("flux/a.yaml", &format!("{RELEASE}  releaseName: {name}\n"))], &[]),
-        exit,
-        words,
-    );
+    between(&before, &[("flux/a.yaml", &format!("{RELEASE}  releaseName: {name}\n"))], &[])
+        .is(exit, &[words]);
 }
 
 #[rstest]
@@ -61,11 +58,8 @@ fn an_application_gets_another_destination(
   source: {repoURL: 'https://git.example/shop', path: a}\n  destination:\n    ";
     let [old, new] = ["server: https://kubernetes.default.svc", destination]
         .map(|field| format!("{application}{field}\n"));
-    expect(
-        &between(&[("a/r.yaml", CLAIM), ("argo/a.yaml", &old)], &[("argo/a.yaml", &new)], &[]),
-        exit,
-        words,
-    );
+    between(&[("a/r.yaml", CLAIM), ("argo/a.yaml", &old)], &[("argo/a.yaml", &new)], &[])
+        .is(exit, &[words]);
 }
 
 #[rstest]
@@ -81,15 +75,12 @@ fn a_flux_kustomization_moves(
 ) {
     let old =
         flux("a, namespace: ops", "a", "prune: true\n  kubeConfig: {secretRef: {name: east}}");
-    expect(
-        &between(
-            &[("a/r.yaml", REDIS), ("flux/a.yaml", &old)],
-            &[("flux/a.yaml", &old.replace(from, to))],
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(
+        &[("a/r.yaml", REDIS), ("flux/a.yaml", &old)],
+        &[("flux/a.yaml", &old.replace(from, to))],
+        &[],
+    )
+    .is(exit, &[words]);
 }
 
 const HELM: &str = "helm.sh/resource-policy: keep";
@@ -131,7 +122,7 @@ fn a_mark_protects_a_claim_only_from_its_tool(
     ];
     for ((change, words), is_kept) in changes.into_iter().zip(kept) {
         let (exit, words) = if is_kept { (0, "") } else { (4, words) };
-        expect(&between(&before, &[change], &[]), exit, words);
+        between(&before, &[change], &[]).is(exit, &[words]);
     }
 }
 
@@ -147,21 +138,15 @@ fn an_undeclared_chart_needs_the_mark_of_helm(
     let (file, text) = ("chart/templates/r.yaml", head.to_owned() + &annotated(mark));
     let before =
         [("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n"), (file, &text)];
-    expect(
-        &between(&before, &[(file, text.split_once("---\n").expect("two objects").0)], &[]),
-        exit,
-        words,
-    );
+    between(&before, &[(file, text.split_once("---\n").expect("two objects").0)], &[])
+        .is(exit, &[words]);
 }
 
 #[test]
 fn a_claim_that_argo_cd_recreates() {
     let after = annotated("argocd.argoproj.io/sync-options: 'Force=true,Replace=true'");
-    expect(
-        &between(&[("a/r.yaml", REDIS)], &[("a/r.yaml", &after)], &[]),
-        4,
-        "would delete PersistentVolumeClaim default/jobs",
-    );
+    between(&[("a/r.yaml", REDIS)], &[("a/r.yaml", &after)], &[])
+        .is(4, &["would delete PersistentVolumeClaim default/jobs"]);
 }
 
 #[rstest]
@@ -188,10 +173,10 @@ fn another_folder_no_longer_lists(
         ("flux/a.yaml", &flux("a", "a", "prune: true")),
         ("flux/s.yaml", &flux("s", "s", "prune: true")),
     ];
-    let output = between(&before, &[("s/kustomization.yaml", kustomization)], &[]);
-    expect(&output, exit, words);
-    let blames_namespace = output.1.contains("Namespace work");
-    assert_ne!(blames_namespace, kustomization.contains("n.yaml"), "{}", output.1);
+    let answer = between(&before, &[("s/kustomization.yaml", kustomization)], &[]);
+    answer.is(exit, &[words]);
+    let blames_namespace = answer.output.contains("Namespace work");
+    assert_ne!(blames_namespace, kustomization.contains("n.yaml"), "{}", answer.output);
 }
 
 #[test]
@@ -206,7 +191,7 @@ spec: {podSelector: {}, ingress: [{}]}\n";
         ("s/p.yaml", policy),
         ("flux/a.yaml", releases.as_str()),
     ];
-    expect(&between(&before, &[("s/p.yaml", "")], &[]), 0, "NetworkPolicy work/open is removed");
+    between(&before, &[("s/p.yaml", "")], &[]).is(0, &["NetworkPolicy work/open is removed"]);
 }
 
 #[rstest]
@@ -225,7 +210,7 @@ fn a_namespace_in_a_folder_that_is_not_rendered(
         ("flux/a.yaml", &flux("a", "a", "prune: true")),
         ("flux/s.yaml", &flux("s", "s", "prune: true")),
     ];
-    expect(&between(&before, &[("s/n.yaml", namespace)], &[]), exit, words);
+    between(&before, &[("s/n.yaml", namespace)], &[]).is(exit, &[words]);
 }
 
 /// The releases `queue` with a Redis and `storage` without one, each with a chart of its name. One
@@ -260,15 +245,12 @@ fn borrowed(files: &[(String, String)]) -> Vec<(&str, &str)> {
 #[case::kept(HELM, 0, NOTHING)]
 fn a_claim_moves_to_another_release(#[case] mark: &str, #[case] exit: i32, #[case] words: &str) {
     let (before, after) = (two_releases("queue", mark), two_releases("storage", mark));
-    expect(
-        &between(
-            &borrowed(&before),
-            &[&borrowed(&after)[..], &[("queue/templates/p.yaml", "")]].concat(),
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(
+        &borrowed(&before),
+        &[&borrowed(&after)[..], &[("queue/templates/p.yaml", "")]].concat(),
+        &[],
+    )
+    .is(exit, &[words]);
 }
 
 #[rstest]
@@ -299,7 +281,7 @@ fn the_release_of_a_claim_is_uninstalled(
     let mut before = two_releases("storage", "");
     before.push(("flux/a.yaml".into(), flux("apps", "releases", "prune: true")));
     let (_, text) = before.iter().find(|(name, _)| name == file).expect("a file");
-    expect(&between(&borrowed(&before), &[(file, &text.replace(from, to))], &[]), 4, words);
+    between(&borrowed(&before), &[(file, &text.replace(from, to))], &[]).is(4, &[words]);
 }
 
 #[rstest]
@@ -309,15 +291,8 @@ fn plain_manifests_become_a_release(#[case] mark: &str, #[case] exit: i32, #[cas
     let text = annotated(mark);
     let about = ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n");
     let after = [("a/r.yaml", RELEASE), about, ("chart/templates/r.yaml", &text)];
-    expect(
-        &between(
-            &[("a/r.yaml", &text), ("flux/a.yaml", &flux("a", "a", "prune: true"))],
-            &after,
-            &[],
-        ),
-        exit,
-        words,
-    );
+    between(&[("a/r.yaml", &text), ("flux/a.yaml", &flux("a", "a", "prune: true"))], &after, &[])
+        .is(exit, &[words]);
 }
 
 #[test]
@@ -332,22 +307,19 @@ fn a_claim_moves_between_folders_that_name_no_redis() {
         ("t/c.yaml", &other),
         ("flux/a.yaml", &releases),
     ];
-    expect(
-        &between(&before, &[("s/p.yaml", ""), ("t/p.yaml", claim)], &[]),
-        4,
-        "Kustomization s no longer applies jobs",
-    );
+    between(&before, &[("s/p.yaml", ""), ("t/p.yaml", claim)], &[])
+        .is(4, &["Kustomization s no longer applies jobs"]);
 }
 
 #[test]
 fn what_only_a_newer_argo_cd_keeps_names_that_version() {
     let old = APPLICATION.replace("spec: {", "spec: {syncPolicy: {syncOptions: [Delete=false]}, ");
-    let output = between(
+    between(
         &[("a/r.yaml", REDIS), ("argo/a.yaml", &old)],
         &[("argo/a.yaml", &old.replace("name: jobs", "name: other"))],
         &[],
-    );
-    expect(&output, 0, "stays only with Argo CD 3.4 or later");
+    )
+    .is(0, &["stays only with Argo CD 3.4 or later"]);
 }
 
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata: {name: work}\n";

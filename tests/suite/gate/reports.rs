@@ -1,6 +1,7 @@
 //! What the reports of `gate` hold, also after an error or with odd names.
 
-use super::{CLAIM, between, expect, forgetful, gate, history, quick};
+use super::{CLAIM, between, forgetful, gate, history, quick};
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use serde_json::Value;
 use std::{collections::BTreeSet, fs};
@@ -9,7 +10,7 @@ use std::{collections::BTreeSet, fs};
 fn an_error_replaces_an_older_comment() {
     let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", "redis: [\n")]);
     fs::write(shop.path().join("comment.md"), "nothing got worse").expect("written");
-    expect(&gate(shop.path(), &quick(&["--report", "markdown=comment.md"])), 3, "a/r.yaml");
+    gate(shop.path(), &quick(&["--report", "markdown=comment.md"])).is(3, &["a/r.yaml"]);
     let comment = fs::read_to_string(shop.path().join("comment.md")).expect("a comment");
     assert!(
         comment.starts_with("<!-- redis-conformance gate -->")
@@ -26,22 +27,22 @@ fn a_red_gate_leaves_its_whole_report_in_the_evidence() {
     let cache = tempfile::tempdir().expect("a folder");
     let mut command =
         super::command(shop.path(), &quick(&["--format", "json", "--evidence", "kept"]));
-    let output = super::answer(command.env("XDG_CACHE_HOME", cache.path()));
+    let answer = command.env("XDG_CACHE_HOME", cache.path()).finish();
     for name in ["report.txt", "report.html"] {
-        let mut printed = output.1.lines().filter_map(|line| line.strip_prefix("report: "));
+        let mut printed = answer.output.lines().filter_map(|line| line.strip_prefix("report: "));
         let path = printed
             .find(|path| path.starts_with("kept/") && path.ends_with(name))
-            .expect(&output.1);
+            .expect(&answer.output);
         let report = fs::read_to_string(shop.path().join(path)).expect("a report");
         assert!(report.contains("keeps all writes → LOSES writes"), "{report}");
-        expect(&output, 1, &format!("/{name}"));
+        answer.is(1, &[&format!("/{name}")]);
     }
 }
 
 #[test]
 fn a_gate_without_a_problem_leaves_no_report() {
     let shop = history(&[("a/r.yaml", CLAIM)], &[("README.md", "Shop\n")]);
-    let (code, output) = gate(shop.path(), &quick(&[]));
+    let Finished { code, output, .. } = gate(shop.path(), &quick(&[]));
     assert!(code == Some(0) && !output.contains("report.txt"), "{output}");
     assert!(!shop.path().join(".redis-conformance/evidence/latest/report.txt").exists());
 }
@@ -49,11 +50,8 @@ fn a_gate_without_a_problem_leaves_no_report() {
 #[test]
 fn too_many_pods_are_refused_with_the_limit() {
     let many = CLAIM.replace("  serviceName", "  replicas: 5000\n  serviceName");
-    expect(
-        &between(&[], &[("a/r.yaml", &many)], &[]),
-        4,
-        "asks for 5000 pods (a/r.yaml:5:3) and the limit is 30",
-    );
+    between(&[], &[("a/r.yaml", &many)], &[])
+        .is(4, &["asks for 5000 pods (a/r.yaml:5:3) and the limit is 30"]);
 }
 
 #[test]
@@ -66,8 +64,8 @@ fn aliases_that_multiply_are_refused_before_kustomize_reads_them() {
     let bomb = format!("{CLAIM}extra:\n  a0: &a0 x\n{}\n", levels.join("\n"));
     let before = [("k/kustomization.yaml", "resources: [r.yaml]\n"), ("k/r.yaml", CLAIM)];
     let output = between(&before, &[("k/r.yaml", &bomb)], &[]);
-    expect(&output, 3, "k/r.yaml");
-    expect(&output, 3, "alias");
+    output.is(3, &["k/r.yaml"]);
+    output.is(3, &["alias"]);
 }
 
 #[test]
@@ -75,11 +73,11 @@ fn findings_have_their_own_fingerprints_and_paths_from_the_top() {
     let two =
         |text: &str| ["redis-1", "redis-2"].map(|name| text.replace("jobs", name)).join("---\n");
     let shop = history(&[("svc/k/r.yaml", &two(CLAIM))], &[("svc/k/r.yaml", &two(&forgetful()))]);
-    let output = gate(
+    gate(
         &shop.path().join("svc"),
         &quick(&["./k", "--report", "gitlab=quality.json", "--report", "junit=junit.xml"]),
-    );
-    expect(&output, 1, "LOSES writes");
+    )
+    .is(1, &["LOSES writes"]);
     let read =
         |name: &str| fs::read_to_string(shop.path().join("svc").join(name)).expect("a report");
     let issues: Vec<Value> = serde_json::from_str(&read("quality.json")).expect("JSON");
@@ -104,23 +102,20 @@ fn findings_have_their_own_fingerprints_and_paths_from_the_top() {
 #[case::an_older_command_of_the_runner("##[warning]x", "text", "##[warning]")]
 #[case::a_link("www.example.com", "markdown", "www.example")]
 fn a_name_stays_text(#[case] folder: &str, #[case] format: &str, #[case] active: &str) {
-    let output = between(
+    let answer = between(
         &[(&format!("{folder}/r.yaml"), "kind: Pod\nmetadata: {name: redis\n")],
         &[("README.md", "Shop\n")],
         &["--format", format],
     );
-    expect(&output, 0, "\u{2060}");
-    assert!(!output.1.replace("\n  ", "\n").contains(active), "{}", output.1);
+    answer.is(0, &["\u{2060}"]);
+    assert!(!answer.output.replace("\n  ", "\n").contains(active), "{}", answer.output);
 }
 
 #[test]
 fn the_command_to_try_it_repeats_every_option() {
     let shop = history(&[("a/r.yaml", CLAIM), ("v.yaml", "a: 1\n")], &[("a/r.yaml", &forgetful())]);
-    let output =
-        gate(shop.path(), &quick(&["--values", "v.yaml", "--strict", "--format", "markdown"]));
-    expect(
-        &output,
+    gate(shop.path(), &quick(&["--values", "v.yaml", "--strict", "--format", "markdown"])).is(
         1,
-        "redis-conformance gate --base main --event container-killed --strict --values v.yaml",
+        &["redis-conformance gate --base main --event container-killed --strict --values v.yaml"],
     );
 }

@@ -1,7 +1,7 @@
 //! The report promises a rollback only where the deployment tool keeps the claim.
 
 use super::{
-    between, expect,
+    between,
     layers::{REDIS, flux},
     provides::at_upgrade,
 };
@@ -26,21 +26,21 @@ fn a_claim_leaves_the_manifests(
 ) {
     let before = REDIS
         .replace("Claim\nmetadata: {", &format!("Claim\nmetadata: {{annotations: {{{mark}}}, "));
-    let output =
+    let answer =
         at_upgrade(&[(file, &before), (tool.0, &tool.1)], &[(file, &with_another_claim())]);
-    expect(&output, 1, words);
+    answer.is(1, &[words]);
     assert_eq!(
-        output.1.contains("stays on") || output.1.contains("brings the data back"),
+        answer.output.contains("stays on") || answer.output.contains("brings the data back"),
         words == PROMISE,
         "{}",
-        output.1
+        answer.output
     );
 }
 
 #[test]
 fn the_files_alone_show_the_deletion() {
     let before = [("a/r.yaml", REDIS), ("f/a.yaml", &flux("a", "a", "prune: true"))];
-    expect(&between(&before, &[("a/r.yaml", &with_another_claim())], &[]), 4, DELETES);
+    between(&before, &[("a/r.yaml", &with_another_claim())], &[]).is(4, &[DELETES]);
 }
 
 fn with_another_claim() -> String {

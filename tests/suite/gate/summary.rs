@@ -1,6 +1,7 @@
 //! "What changed for Redis" shows each edit once, as its author made it.
 
-use super::{CLAIM, Files, between, expect, gate, history};
+use super::{CLAIM, Files, between, gate, history};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const BASE: &str = "resources: [r.yaml]
@@ -8,7 +9,7 @@ configMapGenerator: [{name: config, files: [r.conf], envs: [r.env]}]\nsecretGene
 const OVERLAY: &str = "resources: [../base]\nnamespace: one\n";
 const FORGETS: &str = "appendonly no\nsave \"\"\n";
 
-fn with_overlays(after: Files<'_>) -> (Option<i32>, String) {
+fn with_overlays(after: Files<'_>) -> Finished {
     let start = "/c/r.conf], envFrom: [{secretRef: {name: login}}], volumeMounts: [{name: c, mountPath: /c}, ";
     let redis = CLAIM.replace("--appendonly, 'yes'], volumeMounts: [", start);
     let redis = redis.replace(
@@ -28,7 +29,7 @@ fn with_overlays(after: Files<'_>) -> (Option<i32>, String) {
 }
 
 #[track_caller]
-fn expect_only_line((_, report): &(Option<i32>, String), words: &str) {
+fn expect_only_line(Finished { output: report, .. }: &Finished, words: &str) {
     let section = report.lines().skip_while(|line| *line != "What changed for Redis").skip(1);
     let lines: Vec<&str> = section.take_while(|line| !line.is_empty()).collect();
     assert!(lines.len() == 1 && lines[0].contains(words) && !report.contains("Dummy-"), "{report}");
@@ -71,13 +72,13 @@ fn the_file_of_an_overlay_is_blamed_and_not_that_of_the_base(
     #[case] file: &str,
     #[case] text: &str,
 ) {
-    let output = with_overlays(&[
+    let answer = with_overlays(&[
         ("k/one/kustomization.yaml", &format!("{OVERLAY}{field}\n")),
         (file, text),
     ]);
-    expect_only_line(&output, &format!("appendonly yes → no ({file}; in k/one)"));
-    expect(&output, 1, &format!("{file}:"));
-    assert!(!output.1.contains("base/r.conf"), "{}", output.1);
+    expect_only_line(&answer, &format!("appendonly yes → no ({file}; in k/one)"));
+    answer.is(1, &[&format!("{file}:")]);
+    assert!(!answer.output.contains("base/r.conf"), "{}", answer.output);
 }
 
 #[test]

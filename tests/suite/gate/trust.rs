@@ -1,8 +1,9 @@
 //! A change runs no program of its own outside a pod, and reads no file or variable of this
 //! machine.
 
-use super::{CLAIM, Files, answer, between, command, expect, history, quick};
+use super::{CLAIM, Files, between, command, history, quick};
 use crate::trace::Trace;
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use std::fs;
 use tempfile::TempDir;
@@ -38,18 +39,13 @@ impl Outside {
     }
 }
 
-fn with_a_variable(
-    before: Files<'_>,
-    after: Files<'_>,
-    arguments: &[&str],
-) -> (Option<i32>, String) {
+fn with_a_variable(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> Finished {
     let shop = history(before, after);
     let cache = tempfile::tempdir().expect("a folder");
-    answer(
-        command(shop.path(), arguments)
-            .env("WORD_OF_CI", MARKER)
-            .env("XDG_CACHE_HOME", cache.path()),
-    )
+    command(shop.path(), arguments)
+        .env("WORD_OF_CI", MARKER)
+        .env("XDG_CACHE_HOME", cache.path())
+        .finish()
 }
 
 #[rstest]
@@ -68,7 +64,7 @@ fn a_program_that_the_change_adds_runs(
         ("redis-conformance.yaml", "images: {unused: bin/redis-server}\n"),
         ("a/r.yaml", &changed),
     ];
-    expect(&between(&[("a/r.yaml", CLAIM)], &after, arguments), exit, words);
+    between(&[("a/r.yaml", CLAIM)], &after, arguments).is(exit, &[words]);
     assert_eq!(outside.trace().is_some(), exit == 0);
 }
 
@@ -87,11 +83,10 @@ fn a_verdict_is_not_used_for_another_program_at_the_same_path() {
         ];
         let shop = history(&[("a/r.yaml", CLAIM)], &after);
 
-        expect(
-            &answer(command(shop.path(), &quick(&[REMEDY])).env("XDG_CACHE_HOME", cache.path())),
-            0,
-            "nothing got worse",
-        );
+        command(shop.path(), &quick(&[REMEDY]))
+            .env("XDG_CACHE_HOME", cache.path())
+            .finish()
+            .is(0, &["nothing got worse"]);
         assert!(outside.trace().is_some());
     }
 }
@@ -126,8 +121,8 @@ fn a_shell_step(
         ("jobs.feature", &*feature(word)),
         ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb")),
     ];
-    let output = with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat());
-    expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
+    with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat())
+        .is(exit, &[if exit == 0 { "nothing got worse" } else { REMEDY }]);
     // The base's step runs on both versions of the manifests.
     assert_eq!(Some(written.read()), trace.map(|line| line.repeat(2)));
 }
@@ -172,9 +167,8 @@ fn a_command_on_this_machine(
         (file, &script(word)),
         ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'")),
     ];
-    let output =
-        with_a_variable(&before, &after, &["--base", "main", "jobs", "--guarantee", "JOB-1"]);
-    expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
+    with_a_variable(&before, &after, &["--base", "main", "jobs", "--guarantee", "JOB-1"])
+        .is(exit, &[if exit == 0 { "nothing got worse" } else { REMEDY }]);
     assert_eq!(outside.trace().as_deref(), Some(trace));
 }
 
@@ -216,14 +210,14 @@ fn a_compose_file_cannot_show_what_is_outside(
             &quick(arguments),
         )
     };
-    let output = run(&[]);
-    expect(&output, exit, words);
-    assert!(!output.1.contains(MARKER), "{}", output.1);
+    let answer = run(&[]);
+    answer.is(exit, &[words]);
+    assert!(!answer.output.contains(MARKER), "{}", answer.output);
     // A trusted change gets the value, but that of a variable stays out of the report.
     let is_variable = lines.contains("WORD_OF_CI");
     let trusted = run(&[REMEDY]);
-    expect(&trusted, 1, if is_variable { ">>> '[redacted]" } else { MARKER });
-    assert_eq!(trusted.1.contains(MARKER), !is_variable, "{}", trusted.1);
+    trusted.is(1, &[if is_variable { ">>> '[redacted]" } else { MARKER }]);
+    assert_eq!(trusted.output.contains(MARKER), !is_variable, "{}", trusted.output);
 }
 
 #[test]
@@ -231,9 +225,9 @@ fn a_kustomization_cannot_build_on_what_is_outside() {
     let outside = Outside::new();
     let kustomization = outside.fill("resources: [../../../../../../../../..OUTSIDE]\n");
     let before = [("k/kustomization.yaml", "resources: [r.yaml]\n"), ("k/r.yaml", CLAIM)];
-    let output = between(&before, &[("k/kustomization.yaml", &kustomization)], &[]);
-    expect(&output, 3, REMEDY);
-    assert!(!output.1.contains(MARKER), "{}", output.1);
+    let answer = between(&before, &[("k/kustomization.yaml", &kustomization)], &[]);
+    answer.is(3, &[REMEDY]);
+    assert!(!answer.output.contains(MARKER), "{}", answer.output);
 }
 
 #[test]
@@ -245,15 +239,8 @@ fn what_the_base_uses_keeps_working() {
         "{COMPOSE}    command: redis-server /r.conf --dbfilename ${{WORD_OF_CI:?}}\n    volumes: ['OUTSIDE/r.conf:/r.conf', 'data:/data']\nvolumes: {{data: {{}}}}\n"
     ));
     let changed = compose.replace("--dbfilename", "--maxmemory 9mb --dbfilename");
-    expect(
-        &with_a_variable(
-            &[("c/compose.yaml", &compose)],
-            &[("c/compose.yaml", &changed)],
-            &quick(&[]),
-        ),
-        0,
-        "nothing got worse",
-    );
+    with_a_variable(&[("c/compose.yaml", &compose)], &[("c/compose.yaml", &changed)], &quick(&[]))
+        .is(0, &["nothing got worse"]);
 }
 
 #[test]
@@ -264,11 +251,10 @@ fn a_verdict_of_a_trusted_run_is_not_used_without_that_trust() {
     );
     let cache = tempfile::tempdir().expect("a folder");
     let cached_after = |arguments: &[&str]| {
-        expect(
-            &answer(command(shop.path(), &quick(arguments)).env("XDG_CACHE_HOME", cache.path())),
-            0,
-            "nothing got worse",
-        );
+        command(shop.path(), &quick(arguments))
+            .env("XDG_CACHE_HOME", cache.path())
+            .finish()
+            .is(0, &["nothing got worse"]);
         fs::read_dir(cache.path().join("redis-conformance/verdicts")).expect("verdicts").count()
     };
     assert_eq!([cached_after(&[REMEDY]), cached_after(&[]), cached_after(&[])], [2, 4, 4]);

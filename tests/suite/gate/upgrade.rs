@@ -1,7 +1,8 @@
 //! `verify --from`, for the causes that `fixtures/changes/ROLLOUTS.tsv` does not show.
 
-use super::{CLAIM, expect, forgetful, gate, history};
+use super::{CLAIM, forgetful, gate, history};
 use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::fs;
@@ -44,17 +45,15 @@ fn an_upgrade_has_one_cause(
         .args([
             "verify", "new.yaml", "--from", "old.yaml", "--event", "upgrade", "--format", "json",
         ])
-        .output()
-        .expect("the program starts");
-    let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        .finish();
+    let report = output.json();
     let ids: Vec<&Value> = report["findings"]
         .as_array()
         .expect("findings")
         .iter()
         .map(|finding| &finding["id"])
         .collect();
-    let found =
-        json!([output.status.code(), ids, report["survival"][0]["results"]["upgrade"]["fate"]]);
+    let found = json!([output.code, ids, report["survival"][0]["results"]["upgrade"]["fate"]]);
     assert_eq!(found, json!([exit, [id], fate]), "{:#}", report["findings"]);
 }
 
@@ -79,11 +78,10 @@ fn a_replica_that_is_not_restarted_keeps_the_old_password() {
         .expect("written");
     }
     let mut verify = executable::command();
-    let (code, report) = super::answer(
-        verify
-            .current_dir(folder.path())
-            .args(["verify", "new.yaml", "--from", "old.yaml", "--event", "upgrade"]),
-    );
+    let Finished { code, output: report, .. } = verify
+        .current_dir(folder.path())
+        .args(["verify", "new.yaml", "--from", "old.yaml", "--event", "upgrade"])
+        .finish();
     let finding = "error[workload-not-restarted]: The change does not restart a workload that it affects\n    StatefulSet default/copy";
     assert!(code == Some(1) && report.contains(finding), "{report}");
 }
@@ -97,14 +95,14 @@ fn an_image_that_cannot_run_is_placed_in_its_version(
 ) {
     let own = CLAIM.replace("'redis:7'", "'shop/redis:4', command: [/own/start]");
     let (old, new) = if is_of_base { (own.as_str(), CLAIM) } else { (CLAIM, own.as_str()) };
-    let output = gate(
+    let answer = gate(
         history(&[("a/r.yaml", old)], &[("a/r.yaml", new)]).path(),
         &["--base", "main", "--event", "upgrade"],
     );
-    expect(&output, 4, words);
+    answer.is(4, &[words]);
     assert!(
-        !output.1.contains("/base") && !output.1.contains("base of the change:"),
+        !answer.output.contains("/base") && !answer.output.contains("base of the change:"),
         "{}",
-        output.1
+        answer.output
     );
 }

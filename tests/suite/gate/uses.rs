@@ -2,6 +2,7 @@
 //! it.
 
 use super::{change, gate, git, shop};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 use std::{fs, path::Path};
 
@@ -18,7 +19,7 @@ fn a_stated_cache_may_drop_its_volume() {
     let shop = shop();
     configure(shop.path(), "uses: {queue: cache}\n");
     change(shop.path(), "volume");
-    let (code, report) = gate(shop.path(), &ARGUMENTS);
+    let Finished { code, output: report, .. } = gate(shop.path(), &ARGUMENTS);
     assert!(
         code == Some(0)
             && report.contains("because it is a stated cache")
@@ -39,7 +40,7 @@ fn restating_the_use_excuses_nothing_but_the_printed_lines_do(
     configure(shop.path(), base);
     change(shop.path(), "volume");
     configure(shop.path(), restated);
-    let (code, report) = gate(shop.path(), &ARGUMENTS);
+    let Finished { code, output: report, .. } = gate(shop.path(), &ARGUMENTS);
     assert!(code == Some(1) && report.contains(words), "{report}");
 
     let lines: Vec<&str> = report
@@ -48,8 +49,7 @@ fn restating_the_use_excuses_nothing_but_the_printed_lines_do(
         .take_while(|line| !line.is_empty())
         .collect();
     configure(shop.path(), &format!("{restated}{}\n", lines.join("\n")));
-    let (code, report) = gate(shop.path(), &ARGUMENTS);
-    assert!(code == Some(0) && report.contains("what was accepted"), "{report}");
+    gate(shop.path(), &ARGUMENTS).is(0, &["what was accepted"]);
 }
 
 #[rstest]
@@ -72,6 +72,7 @@ fn an_unstated_cache_may_drop_its_volume_if_the_clients_of_the_base_agree(
         git(shop.path(), &["add", "compose.yaml"]);
         git(shop.path(), &["commit", "--quiet", "--message", "Cache pages"]);
     }
-    let (code, report) = gate(shop.path(), &["--base", "HEAD^", "--event", "upgrade"]);
+    let Finished { code, output: report, .. } =
+        gate(shop.path(), &["--base", "HEAD^", "--event", "upgrade"]);
     assert!(code == Some(exit) && !report.contains("the config file says so"), "{report}");
 }

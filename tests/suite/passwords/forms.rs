@@ -5,7 +5,10 @@ use proptest::{
     strategy::{Strategy as _, ValueTree as _},
     test_runner::TestRunner,
 };
-use redis_conformance_testing::made_up::{ARGUMENTS, LINES, VARIABLES, leaks, password};
+use redis_conformance_testing::{
+    Finished,
+    made_up::{ARGUMENTS, LINES, VARIABLES, leaks, password},
+};
 use serde_json::json;
 use std::fs;
 
@@ -53,7 +56,7 @@ fn no_report_of_check_has_a_part_of_a_password() {
         }) {
             fs::write(folder.path().join(name), text).expect("written");
         }
-        let (code, output) = shell(
+        let Finished { code, output, .. } = shell(
             folder.path(),
             &format!(r#""$PROGRAM" check . --verbose {reports} || [ $? = 1 ]; cat *.out"#),
         );

@@ -1,8 +1,9 @@
 //! No output has a password of `--set`, whatever its key is called. The real Helm renders the chart
 //! in `set/`.
 
-use super::shell;
+use super::{assert_finds_nothing, shell};
 use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 /// Secrets that only their use, their key or their look gives away, and one value that is none.
@@ -27,12 +28,12 @@ fn run_without_leaks(command: &str, exit: i32) -> String {
         git init -q; {COMMIT}; sed -i 's/"yes"/"no"/' chart/values.yaml; {COMMIT}
         "$PROGRAM" {command} {SET} >../out/printed 2>&1"#
     );
-    let (code, errors) = shell(folder.path(), &script);
-    let (_, output) = shell(folder.path(), "find out -maxdepth 1 -type f -exec cat {} +");
+    let Finished { code, output: errors, .. } = shell(folder.path(), &script);
+    let output = shell(folder.path(), "find out -maxdepth 1 -type f -exec cat {} +").output;
     assert_eq!(code, Some(exit), "{errors}{output}");
     let search =
         "grep -rEo --exclude-dir=sources '.{0,40}planted.{0,20}' out $(find . -name verdicts)";
-    assert_eq!(shell(folder.path(), search), (Some(1), String::new()));
+    assert_finds_nothing(&shell(folder.path(), search));
     output
 }
 

@@ -8,6 +8,7 @@ mod origin;
 use crate::executable;
 use redis_conformance_base::redact::REDACTED;
 use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
+use redis_conformance_testing::{Finish as _, Finished};
 use rstest::rstest;
 use std::{fs, path::Path, process::Command};
 use tempfile::TempDir;
@@ -16,17 +17,18 @@ use tempfile::TempDir;
 const BREAK: &str =
     "sed -i 's/masterauth \"plantedmaster.*/masterauth \"plantednew\" surplus/' k8s/redis.yaml";
 
-fn shell(folder: &Path, script: &str) -> (Option<i32>, String) {
+fn shell(folder: &Path, script: &str) -> Finished {
     let mut shell = Command::new("sh");
     shell
         .env("PROGRAM", executable::PATH)
         .env("FILES", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/passwords"));
     shell.env("GIT_CONFIG_GLOBAL", "/dev/null").env("REDIS_CONFORMANCE_LOG", "trace");
-    let output = shell.args(["-ec", script]).current_dir(folder).output().expect("a shell");
-    (
-        output.status.code(),
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
-    )
+    shell.args(["-ec", script]).current_dir(folder).finish()
+}
+
+#[track_caller]
+fn assert_finds_nothing(grep: &Finished) {
+    assert_eq!((grep.code, grep.output.as_str()), (Some(1), ""));
 }
 
 /// Runs a command in a copy of the files, searches all that it wrote, and returns its standard
@@ -40,14 +42,14 @@ fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exi
         {prepare}
         "$PROGRAM" {command} {reports} --evidence ../out/evidence >../out/stdout 2>../out/stderr"#
     );
-    let (code, errors) = shell(folder.path(), &script);
+    let Finished { code, output: errors, .. } = shell(folder.path(), &script);
     let report = fs::read_to_string(folder.path().join("out/stdout")).expect(&errors);
-    assert_eq!(code, Some(exit), "{report}{}", shell(folder.path(), "tail out/stderr").1);
+    assert_eq!(code, Some(exit), "{report}{}", shell(folder.path(), "tail out/stderr").output);
     // The word as it is, and in base64 at each of the three offsets.
     let search = "grep -rEo --exclude-dir=sources '.{0,40}(planted|cGxhbnRlZ|BsYW50ZW|wbGFudGVk).{0,20}' out $(find . -name verdicts)";
-    assert_eq!(shell(folder.path(), search), (Some(1), String::new()));
+    assert_finds_nothing(&shell(folder.path(), search));
     for file in ["manifests.yaml", "objects.json", "pod.json"] {
-        let (_, text) = shell(folder.path(), &format!("cat out/evidence/latest/*/{file}"));
+        let text = shell(folder.path(), &format!("cat out/evidence/latest/*/{file}")).output;
         assert!(text.contains(REDACTED) && text.contains("redis:7-alpine"), "{file}: {text}");
     }
     report

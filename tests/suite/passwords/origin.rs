@@ -1,8 +1,9 @@
 //! Values from the environment and from files that git ignores reach no output, whatever their name
 //! or length. Each has `planted` in it, or is the PIN.
 
-use super::shell;
+use super::{assert_finds_nothing, shell};
 use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 use std::fs;
 use tempfile::TempDir;
@@ -41,7 +42,7 @@ impl Shop {
         shop
     }
 
-    fn shell(&self, script: &str) -> (Option<i32>, String) {
+    fn shell(&self, script: &str) -> Finished {
         let variables = format!(
             "XDG_CACHE_HOME=\"$PWD/cache\" REDIS_CONFORMANCE_WITHOUT_REGISTRY=1 \
              SHELL_WORD=planted-in-the-shell SHELL_PIN={PIN} SHELL_ONE=1 SHELL_TRUE=true"
@@ -51,7 +52,7 @@ impl Shop {
 
     #[track_caller]
     fn passes(&self, script: &str) -> String {
-        let (code, output) = self.shell(script);
+        let Finished { code, output, .. } = self.shell(script);
         assert_eq!(code, Some(0), "{output}");
         output
     }
@@ -59,8 +60,8 @@ impl Shop {
     /// Runs the program, searches all that it wrote, and returns what it printed.
     #[track_caller]
     fn run_without_leaks(&self, command: &str, exit: i32) -> String {
-        let (code, _) =
-            self.shell(&format!(r#""$PROGRAM" {command} >../out/printed 2>../out/log"#));
+        let code =
+            self.shell(&format!(r#""$PROGRAM" {command} >../out/printed 2>../out/log"#)).code;
         let printed = self.passes("cat ../out/printed; tail -n 5 ../out/log");
         assert_eq!(code, Some(exit), "{printed}");
 
@@ -68,7 +69,7 @@ impl Shop {
         let search = format!(
             r#"grep -rEoi --exclude-dir=sources '.{{0,60}}(planted|(pin|code|hz|["=])\W*\b{PIN}"|(pin|code|hz)\W+{PIN}\b).{{0,20}}' ../out $(find . -name .redis-conformance)"#
         );
-        assert_eq!(self.shell(&search), (Some(1), String::new()));
+        assert_finds_nothing(&self.shell(&search));
         printed
     }
 
@@ -388,5 +389,5 @@ fn a_plain_word_is_hidden_only_where_it_is_used() {
     shop.shell(&format!(r#""$PROGRAM" {} >../out/printed"#, with_reports(VERIFY, FORMATS)));
     assert_has(&shop.manifests(), &["SYNC_MODE value: [redacted]", "LOG_MODE value: [redacted]"]);
     let garbled = r"grep -rEoh '.{0,30}([a-z][- ]|/)\[redacted\].{0,30}' ../out .redis-conformance";
-    assert_eq!(shop.shell(garbled), (Some(1), String::new()));
+    assert_finds_nothing(&shop.shell(garbled));
 }

@@ -1,7 +1,8 @@
 //! A verdict answers for what the run ignored, added and guessed. An ordinary Redis keeps its plain
 //! one.
 
-use super::{Answer, PROGRAM, Repository};
+use super::{PROGRAM, Repository};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const SINGLE: &str =
@@ -16,7 +17,7 @@ fn compose(image: &str, fields: &str) -> String {
 }
 
 /// The config file ends with `config`, which may add a key to the system.
-fn verify(manifests: &str, steps: &str, config: &str) -> Answer {
+fn verify(manifests: &str, steps: &str, config: &str) -> Finished {
     let feature = format!("Feature: F\n@OWN-1\nRule: It holds\nScenario: S\n{steps}\n");
     let config =
         format!("systems:\n  own:\n    features: own.feature\n    manifests: all.yaml\n{config}\n");
@@ -25,11 +26,7 @@ fn verify(manifests: &str, steps: &str, config: &str) -> Answer {
         ("own.feature", &feature),
         ("redis-conformance.yaml", &config),
     ]);
-    on_one_line(repository.run("verify own --guarantee OWN-1"))
-}
-
-fn on_one_line(answer: Answer) -> Answer {
-    Answer { output: answer.output.split_whitespace().collect::<Vec<_>>().join(" "), ..answer }
+    repository.run("verify own --guarantee OWN-1").on_one_line()
 }
 
 #[test]
@@ -126,7 +123,7 @@ fn a_service_that_runs_first_counts_by_its_commands(#[case] command: &str, #[cas
     let tidy =
         format!("  tidy: {{image: busybox, command: \"{command}\", volumes: ['data:/data']}}\n");
     let project = compose("redis:7.0", "depends_on: [tidy]") + &tidy;
-    on_one_line(Repository::of(&[("compose.yaml", &project)]).run("check")).is(0, &[words]);
+    Repository::of(&[("compose.yaml", &project)]).run("check").on_one_line().is(0, &[words]);
 }
 
 #[test]
@@ -462,7 +459,9 @@ fn a_restart_that_differs_from_docker_holds_in_part(
 )]
 #[case("ulimits: {nofile: 65535}, stop_signal: SIGINT, read_only: true", "(snapshots on a volume)")]
 fn the_line_of_check_answers_for_each_field(#[case] fields: &str, #[case] words: &str) {
-    on_one_line(Repository::of(&[("compose.yaml", &compose("redis:7.0", fields))]).run("check"))
+    Repository::of(&[("compose.yaml", &compose("redis:7.0", fields))])
+        .run("check")
+        .on_one_line()
         .is(0, &[words]);
 }
 
@@ -492,9 +491,9 @@ fn a_built_in_guarantee_names_its_help_on_a_copy_of_the_example(
     repository
         .shell(&format!("cp -R '{}/k8s/aikernel/base' k8s", env!("CARGO_MANIFEST_DIR")))
         .passes();
-    let answer = on_one_line(
-        repository.run(&format!("verify aikernel --manifests k8s --guarantee {selection}")),
-    );
+    let answer = repository
+        .run(&format!("verify aikernel --manifests k8s --guarantee {selection}"))
+        .on_one_line();
     answer.is(0, &[words]);
     assert!(!answer.output.contains("assuming this machine's"), "{}", answer.output);
 }
@@ -548,7 +547,7 @@ fn a_setting_that_the_stand_in_runs_without_is_not_violated(
         "",
     );
     // The Redis of this machine may be like that of the image.
-    if answer.code != 0 {
+    if answer.code != Some(0) {
         answer.is(4, &[&format!("runs without {setting}")]);
     }
 }

@@ -1,6 +1,7 @@
 //! A repository whose config file gives its manifests to a built-in system.
 
-use super::{Answer, Repository};
+use super::Repository;
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const NODE_PORT: &str = "sed -i s/ClusterIP/NodePort/ base/redis/service.yaml";
@@ -27,7 +28,7 @@ fn repository(system: &str, base: &str, change: &str) -> Repository {
     repository
 }
 
-fn gate(system: &str, base: &str, change: &str, arguments: &str) -> Answer {
+fn gate(system: &str, base: &str, change: &str, arguments: &str) -> Finished {
     repository(system, base, change).run(&format!("gate --base HEAD~ {arguments}"))
 }
 

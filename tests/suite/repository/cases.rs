@@ -72,7 +72,10 @@ fn differences(row: &'static str) -> Option<String> {
         )
     };
     let checks = [
-        ("exit", exits.split(' ').any(|exit| exit == answer.code.to_string())),
+        (
+            "exit",
+            exits.split(' ').any(|exit| answer.code.is_some_and(|code| exit == code.to_string())),
+        ),
         ("a finding says", says.is_empty() || saying(says).next().is_some()),
         (
             "its line holds",
@@ -87,10 +90,10 @@ fn differences(row: &'static str) -> Option<String> {
             "output lacks",
             lacks.is_empty() || !matches(lacks, &format!("{}{report}", answer.output)),
         ),
-        ("afterwards", repository.shell(afterwards).code == 0),
+        ("afterwards", repository.shell(afterwards).code == Some(0)),
     ];
     let (column, _) = checks.into_iter().find(|(_, is_right)| !is_right)?;
-    Some(format!("{case}: {column} (exit {}). {right}\n{}", answer.code, answer.output))
+    Some(format!("{case}: {column} (exit {:?}). {right}\n{}", answer.code, answer.output))
 }
 
 #[rstest]
@@ -116,9 +119,7 @@ fn each_command_gives_the_right_answer(#[case] command: &str) {
 #[ignore = "slow: runs Redis for each row"]
 fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
     let errors = |repository: &Repository, command: &str| -> BTreeSet<String> {
-        let answer = repository.run(&format!("{command} --format json"));
-        let report: Value = serde_json::from_str(&answer.stdout)
-            .unwrap_or_else(|_| panic!("{command}: {}", answer.output));
+        let report = repository.run(&format!("{command} --format json")).json();
         let errors = report["findings"]
             .as_array()
             .into_iter()

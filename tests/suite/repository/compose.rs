@@ -171,7 +171,7 @@ fn both_sides_of_a_gate_have_the_same_project_name() {
     repository.commit();
     let answer = repository.run("gate --base HEAD~1");
     assert!(
-        answer.code == 0 && !answer.output.contains("before and after the change"),
+        answer.code == Some(0) && !answer.output.contains("before and after the change"),
         "{}",
         answer.output
     );

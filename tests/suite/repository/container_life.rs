@@ -1,6 +1,7 @@
 //! Events, faults and procedures give a Compose container the life that it has in Docker.
 
-use super::{Answer, PROGRAM, Repository};
+use super::{PROGRAM, Repository};
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 use std::net::TcpListener;
 
@@ -36,12 +37,11 @@ fn project(compose: &str, steps: &str) -> Repository {
     ])
 }
 
-fn run(compose: &str, steps: &str, command: &str) -> Answer {
-    let answer = project(compose, steps).run(command);
-    Answer { output: answer.output.split_whitespace().collect::<Vec<_>>().join(" "), ..answer }
+fn run(compose: &str, steps: &str, command: &str) -> Finished {
+    project(compose, steps).run(command).on_one_line()
 }
 
-fn verify(compose: &str, steps: &str) -> Answer {
+fn verify(compose: &str, steps: &str) -> Finished {
     run(compose, steps, "verify own --guarantee OWN-1")
 }
 
@@ -390,7 +390,7 @@ fn the_dry_run_names_what_docker_would_refuse() {
     );
     let answer = run(&single(""), &steps, "verify own --dry-run");
     assert!(
-        answer.code != 0 && answer.output.contains("`docker inspect` is not supported"),
+        answer.code != Some(0) && answer.output.contains("`docker inspect` is not supported"),
         "{}",
         answer.output
     );

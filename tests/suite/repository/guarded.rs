@@ -1,6 +1,7 @@
 //! `gate` in a repository whose team has its own guarantees.
 
-use super::{Answer, Repository};
+use super::Repository;
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const REDIS: &str = "apiVersion: apps/v1
@@ -85,7 +86,7 @@ fn history(base: &str, change: &str) -> Repository {
     repository
 }
 
-fn gate(base: &str, change: &str, arguments: &str) -> Answer {
+fn gate(base: &str, change: &str, arguments: &str) -> Finished {
     history(base, change).run(&format!("gate --base HEAD~ {arguments}"))
 }
 

@@ -148,7 +148,7 @@ impl Project {
                 ));
             }
         }
-        (answer.code, all)
+        (answer.code.expect("an exit code"), all)
     }
 }
 

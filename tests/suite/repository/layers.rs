@@ -238,7 +238,11 @@ fn gate_sees_what_flux_does_with_unchanged_files(
     repository.write(&[change]);
     repository.commit();
     let answer = repository.run("gate --base HEAD~1 --event pod-deleted");
-    assert!([1, 4].contains(&answer.code) && answer.output.contains(words), "{}", answer.output);
+    assert!(
+        matches!(answer.code, Some(1 | 4)) && answer.output.contains(words),
+        "{}",
+        answer.output
+    );
 }
 
 #[rstest]

@@ -1,6 +1,7 @@
 //! What commands print is safe in the log of a CI job, and can be pasted into a shell.
 
-use super::{Answer, Repository};
+use super::Repository;
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const REDIS: &str = include_str!("../../../ci/bench/redis.yaml");
@@ -20,7 +21,7 @@ fn with_commands_in_names() -> Repository {
 }
 
 #[track_caller]
-fn assert_no_command(answer: &Answer) {
+fn assert_no_command(answer: &Finished) {
     let output = &answer.output;
     assert!(output.contains("error::a"), "the name is not shown: {output}");
     let has_command = output.lines().any(|line| line.trim_start().starts_with("::error::"));

@@ -41,7 +41,7 @@ mod unreached;
 mod uses;
 
 use crate::executable;
-use serde_json::Value;
+use redis_conformance_testing::{Finish as _, Finished};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -53,13 +53,6 @@ const PROGRAM: &str = executable::PATH;
 
 /// A git repository with a cache of its own. No registry is asked.
 struct Repository(TempDir);
-
-struct Answer {
-    code: i32,
-    stdout: String,
-    /// Standard output and standard error.
-    output: String,
-}
 
 impl Repository {
     fn of(files: &[(&str, &str)]) -> Self {
@@ -87,7 +80,7 @@ impl Repository {
     }
 
     /// Runs a command line, with the program on the PATH and in `$PROGRAM`.
-    fn shell(&self, line: &str) -> Answer {
+    fn shell(&self, line: &str) -> Finished {
         let path = format!(
             "{}:{}",
             Path::new(PROGRAM).with_file_name("").display(),
@@ -101,40 +94,11 @@ impl Repository {
             .env("PATH", path);
         command
             .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
-            .env("XDG_CACHE_HOME", self.0.path().join("cache"));
-        let output = command.output().expect("bash");
-        let [stdout, stderr] = [output.stdout, output.stderr]
-            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        Answer {
-            code: output.status.code().unwrap_or(-1),
-            output: format!("{stdout}{stderr}"),
-            stdout,
-        }
+            .env("XDG_CACHE_HOME", self.0.path().join("cache"))
+            .finish()
     }
 
-    fn run(&self, arguments: &str) -> Answer {
+    fn run(&self, arguments: &str) -> Finished {
         self.shell(&format!("redis-conformance {arguments}"))
-    }
-}
-
-impl Answer {
-    #[track_caller]
-    fn passes(&self) {
-        assert_eq!(self.code, 0, "{}", self.output);
-    }
-
-    #[track_caller]
-    fn is(&self, code: i32, parts: &[&str]) {
-        assert!(
-            self.code == code && parts.iter().all(|part| self.output.contains(part)),
-            "exit {}, {parts:?}:\n{}",
-            self.code,
-            self.output
-        );
-    }
-
-    fn json(&self) -> Value {
-        serde_json::from_str(&self.stdout)
-            .unwrap_or_else(|error| panic!("{error}: {}", self.output))
     }
 }

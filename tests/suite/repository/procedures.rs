@@ -1,8 +1,9 @@
 //! A procedure acts on its scenario or is refused. Scripts play the tools of the machine, and
 //! record that they were called.
 
-use super::{Answer, Repository};
+use super::Repository;
 use crate::trace::Trace;
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const COMPOSE: &str = "name: till
@@ -17,7 +18,7 @@ fn commands(script: &str) -> String {
 }
 
 /// Runs these steps. Returns the answer, and whether a tool of the machine was called.
-fn verify(compose: &str, steps: &str) -> (Answer, bool) {
+fn verify(compose: &str, steps: &str) -> (Finished, bool) {
     let feature = format!(
         "Feature: F\n@TILL-1\nRule: R\nScenario: S\nGiven Redis runs\nAnd clients have written keys\n{steps}\n"
     );
@@ -43,8 +44,8 @@ fn verify(compose: &str, steps: &str) -> (Answer, bool) {
 
 #[track_caller]
 fn expect(compose: &str, steps: &str, exit: i32, text: &str) {
-    let (mut answer, was_called) = verify(compose, steps);
-    answer.output = answer.output.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (answer, was_called) = verify(compose, steps);
+    let answer = answer.on_one_line();
     answer.is(exit, &[text]);
     assert!(!was_called && !answer.output.contains("warning"), "{}", answer.output);
 }
@@ -183,7 +184,7 @@ fn a_command_on_this_machine_gets_the_tools_of_the_machine() {
         COMPOSE,
         "When the command \"docker ps; kubectl get pods\" is run on this machine\nThen the answer is a success",
     );
-    assert!(answer.code == 0 && was_called, "{}", answer.output);
+    assert!(answer.code == Some(0) && was_called, "{}", answer.output);
 }
 
 #[rstest]

@@ -94,7 +94,7 @@ fn is_read_or_refused_by_name(files: &[(&str, &str)], name: &str, command: &str)
     };
 
     let clean = run(Saved::Utf8);
-    assert!(clean.code <= 1, "{}", clean.output);
+    assert!(matches!(clean.code, Some(0 | 1)), "{}", clean.output);
     for saved in Saved::READABLE {
         let answer = run(saved);
         assert_eq!((answer.code, &answer.stdout), (clean.code, &clean.stdout), "{saved:?}");
@@ -105,7 +105,12 @@ fn is_read_or_refused_by_name(files: &[(&str, &str)], name: &str, command: &str)
         let answer = run(saved);
         let output = answer.output.split_whitespace().collect::<Vec<_>>().join(" ");
         let is_explained = output.contains(file_name) && output.contains("save the file as UTF-8");
-        assert!(answer.code > 1 && is_explained, "{saved:?}: {}\n{}", answer.code, answer.output);
+        assert!(
+            answer.code > Some(1) && is_explained,
+            "{saved:?}: {:?}\n{}",
+            answer.code,
+            answer.output
+        );
     }
 }
 

@@ -1,7 +1,8 @@
 //! A runbook works in a scratch copy, and changes no file of the user. Each path that these tests
 //! write to or delete is in their own temporary folder.
 
-use super::{Answer, Repository};
+use super::Repository;
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const REDIS: &str = "apiVersion: v1
@@ -55,13 +56,11 @@ fn shop(manifests: &str, steps: &str) -> Repository {
 
 /// Runs the command, which must change no file of the user and leave no scratch folder.
 #[track_caller]
-fn run_harmlessly(repository: &Repository, command: &str) -> Answer {
+fn run_harmlessly(repository: &Repository, command: &str) -> Finished {
     let before = repository.shell(FINGERPRINT).output;
-    let mut answer = repository.shell(command);
+    let answer = repository.shell(command).on_one_line();
     assert_eq!(repository.shell(FINGERPRINT).output, before, "{}", answer.output);
     assert_eq!(repository.shell("find ../tmp -name 'runbook-*'").output, "");
-
-    answer.output = answer.output.split_whitespace().collect::<Vec<_>>().join(" ");
     answer
 }
 

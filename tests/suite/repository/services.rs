@@ -64,7 +64,7 @@ fn a_dependency_that_does_not_run_is_named_first(
     let steps = r#"Then the log of the workload "web" contains "connected" within 5 seconds"#;
     let report = compose_shop(&services, "", steps, &[]).run("verify shop --format json");
     let scenario = report.json()["guarantees"][0]["scenarios"][0].to_string();
-    assert_eq!(report.code, code, "{}", report.output);
+    report.is(code, &[]);
     assert!(
         scenario.split_once("after that").is_some_and(|(first, _)| first.contains(text)),
         "{scenario}"

@@ -135,7 +135,7 @@ fn a_key_that_an_external_secret_merges_is_no_fault() {
     let repository = Repository::of(&[("k8s/shop.yaml", &shop), ("k8s/login.yaml", MERGED)]);
     let checked = repository.run("check .");
     assert!(
-        checked.code == 0 && !checked.output.contains("reference-missing"),
+        checked.code == Some(0) && !checked.output.contains("reference-missing"),
         "{}",
         checked.output
     );

@@ -2,6 +2,7 @@
 //! with its cause, and the exit code.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::Value;
 use std::fs;
@@ -47,11 +48,8 @@ fn verify(manifests: &str, arguments: &[&str]) -> (Value, Option<i32>) {
         .args(["verify", "redis.yaml", "--format", "json"])
         .args(arguments)
         .current_dir(folder.path())
-        .output()
-        .expect("the program");
-    let report = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
-    (report, output.status.code())
+        .finish();
+    (output.json(), output.code)
 }
 
 /// The fate at each event, in the order of the names of the events.
@@ -145,17 +143,8 @@ fn a_feature_can_name_each_end() {
         "redis-conformance.yaml",
         "systems: {ends: {features: ends.feature, manifests: redis.yaml}}",
     );
-    let output = executable::command().args(["verify", "ends"]).current_dir(folder.path()).output();
-    let output = output.expect("the program");
-    let told = format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    assert!(
-        output.status.success() && told.contains("1 guarantee: 1 holds · 4 scenarios"),
-        "{told}"
-    );
+    let answer = executable::command().args(["verify", "ends"]).current_dir(folder.path()).finish();
+    answer.is(0, &["1 guarantee: 1 holds · 4 scenarios"]);
 }
 
 /// Master and replicas are workloads of their own. The master's pod comes back empty, after
@@ -236,12 +225,11 @@ fn every_event_works_in_a_feature_of_the_user(
     );
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
     let mut program = executable::command();
-    let output = program
+    let report = program
         .args(["verify", "own", "--guarantee", guarantee, "--format", "json"])
         .current_dir(folder.path())
-        .output();
-    let report: Value =
-        serde_json::from_slice(&output.expect("the program").stdout).expect("a report");
+        .finish()
+        .json();
     let scenarios = report["guarantees"][0]["scenarios"].as_array().expect("scenarios");
     let outcomes: Vec<_> =
         scenarios.iter().filter_map(|scenario| scenario["outcome"].as_str()).collect();

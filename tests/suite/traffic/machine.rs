@@ -8,6 +8,7 @@ use nix::{
 };
 use redis_conformance_base::wait::{Look, TimedOut, Until};
 use redis_conformance_target::Attached;
+use redis_conformance_testing::Finish as _;
 use redis_conformance_traffic::{Client, Endpoint, Tls, TlsVerification};
 use std::{
     process::Stdio,
@@ -45,12 +46,11 @@ impl Certificate {
         let script = format!(
             "openssl req -newkey rsa:2048 -nodes -keyout key -subj /CN=redis {signing} -out pem"
         );
-        let output = std::process::Command::new("sh")
+        std::process::Command::new("sh")
             .args(["-c", &script])
             .current_dir(folder.path())
-            .output()
-            .expect("a shell");
-        assert!(output.status.success(), "{output:?}");
+            .finish()
+            .passes();
         let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("written");
         Self { pem: read("pem"), key: read("key") }
     }

@@ -2,6 +2,7 @@
 //! it is false or true of nothing.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::Value;
 use std::fs;
@@ -41,9 +42,7 @@ fn verify(steps: &str, parts: &str) -> Value {
     if steps.contains("its applications run") {
         program.arg("--run-applications");
     }
-    let output = program.current_dir(&folder).output().expect("the program");
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
+    let report = program.current_dir(&folder).finish().json();
     report["guarantees"][0].clone()
 }
 

@@ -6,6 +6,7 @@ mod promises;
 mod topologies;
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{fs, path::Path};
@@ -95,13 +96,8 @@ impl Report {
             .args(["verify", "--format", "json"])
             .args(arguments)
             .current_dir(folder)
-            .output()
-            .expect("the program");
-        Self(
-            serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
-                panic!("{error}: {}", String::from_utf8_lossy(&output.stderr))
-            }),
-        )
+            .finish();
+        Self(output.json())
     }
 
     #[track_caller]

@@ -7,6 +7,7 @@ use cucumber::gherkin::{Feature, GherkinEnv};
 use redis_conformance_plan::spec::Document;
 use redis_conformance_scenario::steps::{BoundStep, documented_steps};
 use redis_conformance_systems::BUILT_INS;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::Value;
 use std::{fs, path::Path};
@@ -100,9 +101,7 @@ systems: {{own: {{features: own.feature, manifests: {file}, with: {ROOT}/{FOLDER
 
 #[test]
 fn the_table_has_each_general_step() {
-    let listed =
-        executable::command().args(["steps", "--format", "json"]).output().expect("the program");
-    let listed: Value = serde_json::from_slice(&listed.stdout).expect("JSON");
+    let listed = executable::command().args(["steps", "--format", "json"]).finish().json();
     let document =
         Document::read(&Path::new(ROOT).join(FOLDER).join("general.feature")).expect("a feature");
     let all = documented_steps(BUILT_INS);

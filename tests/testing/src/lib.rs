@@ -3,10 +3,12 @@
 //! It also depends on every library that any crate uses. Cargo chooses a library's features by the
 //! packages of one command, so `cargo test -p` would otherwise build libraries again with fewer.
 
+mod finished;
 pub mod made_up;
 pub mod registry;
 pub mod shell_scripts;
 
+pub use finished::{Finish, Finished};
 use proptest::test_runner::{Config, RngSeed};
 use serde::de::DeserializeOwned;
 use similar::TextDiff;

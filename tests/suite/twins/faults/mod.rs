@@ -6,6 +6,7 @@
 //! its replacement. `NAME-next` is its next release.
 
 use crate::executable;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{fs, path::Path};
@@ -60,10 +61,8 @@ fn verify(feature: &str) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     write_system(folder.path(), feature)?;
     let mut program = executable::command();
-    let output =
-        program.args(["verify", "own", "--format", "json"]).current_dir(&folder).output()?;
-    assert!(!output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
-    let report: Value = serde_json::from_slice(&output.stdout)?;
+    let report =
+        program.args(["verify", "own", "--format", "json"]).current_dir(&folder).finish().json();
 
     let text = read(&format!("{feature}.feature"));
     let rules: Vec<&str> =
