@@ -112,7 +112,7 @@ impl RunSession {
             provider,
             jobs: selection_args.jobs(),
             store,
-            result_json: |result| serde_json::json!(result),
+            result_json: redis_conformance_report::scenario_json,
             keeping: keeper,
             events,
             cancel: cancel.clone(),

@@ -10,6 +10,7 @@ mod fields;
 mod init;
 mod library;
 mod promises;
+mod rare;
 mod recovery;
 mod reports;
 mod sets;

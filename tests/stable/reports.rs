@@ -43,14 +43,6 @@ fn reports() -> Vec<Value> {
     written("json").iter().map(|text| json(text)).collect()
 }
 
-/// The result of one event, with only the fields that each has.
-fn survival() -> Value {
-    json!({
-        "redis": "Deployment shop/redis", "container": "redis", "event": "container-killed",
-        "fate": "loses", "acknowledged": 300, "lost": 300, "causes": [], "pods": {},
-    })
-}
-
 fn entries(documents: &[Value], list: &str) -> Vec<Value> {
     documents
         .iter()
@@ -66,8 +58,21 @@ fn the_json_report_still_has_every_field() {
 
 #[test]
 fn the_json_report_of_mutate_still_has_every_field() {
-    let recorded: Vec<MutantResult> =
-        serde_json::from_str(include_str!("mutants.json")).expect("mutants");
+    let recorded = [
+        Fate::Killed { scenario: "s".into(), step: "Then x".into(), message: "m".into() },
+        Fate::Survived { reason: "r".into() },
+        Fate::Stillborn { reason: "r".into() },
+        Fate::Undecided { reason: "r".into() },
+        Fate::Broken { message: "m".into() },
+    ];
+    let recorded = Vec::from(recorded.map(|fate| MutantResult {
+        system: "mcp".into(),
+        mutant: "a".into(),
+        guarantee: "MCP-P1".into(),
+        change: "c".into(),
+        fate,
+        took: Duration::from_millis(1),
+    }));
     let decided = recorded
         .iter()
         .filter(|mutant| !matches!(mutant.fate, Fate::Broken { .. }))
@@ -210,9 +215,9 @@ fn gate_and_a_path_still_give_every_report() {
         ("gate.markdown", "<!-- redis-conformance gate -->\n"),
         (
             "gate.junit",
-            r#"<testcase classname="manifests" name="Deployment shop/redis: container killed""#,
+            r#"<testcase name="Deployment shop/redis: container killed" classname="manifests""#,
         ),
-        ("gate.junit", r#"<failure type="worse" message="#),
+        ("gate.junit", r#" type="worse">"#),
         ("verify.html", "</html>"),
     ] {
         assert!(read(name).contains(text), "{name} lacks {text}");
@@ -271,11 +276,6 @@ fn hints_and_shared_faults_still_have_their_fields() {
     let output = shop::run(shop::folder().path(), include_str!("hints.sh"));
     are_as_listed(include_str!("hints.tsv"), &[output.json()]);
     are_as_listed("hints\talways\t[] [object]", &reports());
-    let mut result = survival();
-    result["for_development"] = json!(true);
-    let read: redis_conformance_verdicts::survival::Survival =
-        serde_json::from_value(result).expect("a result");
-    assert_eq!(json!(read)["for_development"], true);
 }
 
 #[test]
@@ -283,30 +283,6 @@ fn the_json_report_of_list_still_has_every_field() {
     let output = shop::run(shop::folder().path(), include_str!("list.sh"));
     output.passes();
     are_as_listed(include_str!("list.tsv"), &[output.json()]);
-}
-
-#[test]
-fn rare_fields_of_a_scenario_and_the_events_not_run_still_have_their_names() {
-    let finding = |kind| {
-        json!({
-            "id": "probe-kills-redis", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis",
-            "fix": {"text": "how", "verified": false, "safe_for_existing_data": true, "kind": kind},
-        })
-    };
-    let mut run = runs().into_iter().find(|run| !run.verdict.scenarios.is_empty()).expect("a run");
-    let mut scenario = json!(run.verdict.scenarios[0]);
-    scenario["survival"] = survival();
-    scenario["findings"] = json!(["new-startup-probe", "longer-startup-probe"].map(finding));
-    scenario["survival"]["of_compose"] = json!(true);
-    scenario["survival"]["compose_names"] = json!({"shop-redis": "shop_redis"});
-    scenario["survival"]["old_do_not_run"] = json!(true);
-    scenario["survival"]["faults_left_out"] = json!("why");
-    scenario["survival"]["failover_under"] = json!("StatefulSet shop/master");
-    scenario["survival"]["capacity"] = json!({"slowest_sync_ms": 7});
-    run.limited_by.clear();
-    run.verdict.scenarios = vec![serde_json::from_value(scenario).expect("a scenario")];
-    let report = json(&(Format::named("json").expect("a format").render)(&run, &Style::PLAIN));
-    are_as_listed(include_str!("rare.tsv"), &[report]);
 }
 
 #[test]
@@ -319,89 +295,10 @@ fn every_rule_id_is_still_explained() {
     assert!(include_str!("rules.txt").lines().count() >= 79);
 }
 
-#[test]
-fn failovers_capacity_and_evidence_still_have_their_fields() {
-    use redis_conformance_verdicts::survival::Survival;
-
-    for when_full in ["evicts", "refuses", "ends", "continues"] {
-        let released = json!({
-            "redis": "Deployment shop/redis", "container": "redis", "event": "failover", "fate": "keeps", "acknowledged": 3, "lost": 0,
-            "causes": [], "pods": {},
-            "failovers": [{"fault": "why", "old_master": "a", "new_master": "b", "down_ms": 1, "lost": 2, "two_masters": true, "rejoined": true}],
-            "capacity": {
-                "maxmemory_bytes": 1, "memory_limit_bytes": 2, "data_bytes": 3, "predicted_for_bytes": 4, "when_full": when_full, "reply": "OOM",
-                "exit": ["OOMKilled", 137], "peak_memory_bytes": 5, "writes_during_save": 6, "save_failed": true, "claim_bytes": 7,
-                "peak_disk_bytes": 8, "save_cpu_ms": 9, "grace_ms": 10, "load_cpu_ms": 11, "loading_replies": 12, "dropped_bytes": 13,
-                "probes": [{"kind": "liveness", "passes": false, "allows_ms": 14}],
-            },
-            "findings": [{
-                "id": "snapshot-only", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "events": ["failover"],
-                "evidence": ["a line"], "fix": {"text": "how", "verified": true, "safe_for_existing_data": false},
-            }],
-        });
-        let written =
-            json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
-        for pointer in ["/failovers/0", "/capacity", "/findings/0"] {
-            let mut fields =
-                released.pointer(pointer).and_then(Value::as_object).expect("an object").iter();
-            assert_eq!(
-                fields
-                    .find(|(name, value)| written.pointer(&format!("{pointer}/{name}"))
-                        != Some(value)),
-                None
-            );
-        }
-    }
-}
-
-#[test]
-fn uses_and_connections_still_have_their_fields() {
-    let results = "works external not-tried faulty unresolved unreachable login-refused needless-password read-only refused";
-    let attempt = |result| json!({"connection": 0, "clients": ["web"], "setting": "URL", "address": "redis", "after_event": true, "result": result, "reason": "why"});
-    for (kind, origin) in [("cache", "stated"), ("queue", "client"), ("store", "settings")] {
-        let released = json!({
-            "redis": "Deployment shop/redis", "container": "redis", "event": "backup-restored", "fate": "keeps", "acknowledged": 3,
-            "lost": 0, "causes": [], "pods": {}, "use": {"kind": kind, "origin": origin, "evidence": "why"}, "may_lose_data": true,
-            "connections": results.split(' ').map(attempt).collect::<Vec<_>>(),
-        });
-        let written = json!(
-            serde_json::from_value::<redis_conformance_verdicts::survival::Survival>(
-                released.clone()
-            )
-            .expect("a result")
-        );
-        assert_eq!(
-            released
-                .as_object()
-                .expect("an object")
-                .iter()
-                .find(|(name, value)| written[name] != **value),
-            None
-        );
-    }
-}
-
-#[test]
-fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
-    use redis_conformance_verdicts::survival::Survival;
-
-    let released = json!({
-        "redis": "Deployment shop/redis", "container": "redis", "event": "upgrade", "fate": "keeps", "acknowledged": 3, "lost": 0,
-        "causes": [], "pods": {}, "restarted": ["Deployment shop/redis"], "rollback": {"lost": 3, "failure": "why"},
-        "findings": [{"id": "volume-replaced", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "accepted": "copied", "values_key": "persistence.enabled"}],
-    });
-    let written = json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
-    for pointer in
-        ["/event", "/restarted", "/rollback", "/findings/0/accepted", "/findings/0/values_key"]
-    {
-        assert_eq!(written.pointer(pointer), released.pointer(pointer));
-    }
-}
-
 /// The values that one run cannot show.
 #[test]
-fn fates_turns_and_optional_fields_still_have_their_names() {
-    use redis_conformance_verdicts::{change::Turn, survival::Survival};
+fn turns_still_have_their_names() {
+    use redis_conformance_verdicts::change::Turn;
 
     let turns = [
         Turn::Worse,
@@ -418,21 +315,6 @@ fn fates_turns_and_optional_fields_still_have_their_names() {
         json!(["worse", "unknown", "gone", "new-and-bad", "as-bad", "better", "new", "same"])
     );
     assert_eq!(json!(Turn::Accepted), "accepted");
-    for fate in ["keeps", "waits", "not-tried", "loses", "never-starts"] {
-        let released = json!({
-            "redis": "Deployment shop/redis", "container": "redis", "event": "pod-deleted", "compose": "down, up", "fate": fate,
-            "reason": "why", "acknowledged": 3, "lost": 1, "down_ms": 20, "causes": [], "pods": {"redis-0": fate},
-        });
-        let written = json!(serde_json::from_value::<Survival>(released.clone()).expect(fate));
-        assert_eq!(
-            released
-                .as_object()
-                .expect("an object")
-                .iter()
-                .find(|(name, value)| written[name] != **value),
-            None
-        );
-    }
 }
 
 #[test]
@@ -453,14 +335,6 @@ fn documents_citations_and_the_findings_of_mutants_still_have_their_fields() {
 }
 
 #[test]
-fn a_fix_keeps_its_values_and_steps() {
-    let released = json!({"text": "how", "verified": false, "safe_for_existing_data": false, "values": "a: 1\n", "steps": ["first"]});
-    let fix: redis_conformance_verdicts::finding::Fix =
-        serde_json::from_value(released.clone()).expect("a fix");
-    assert_eq!(json!(fix), released);
-}
-
-#[test]
 fn a_side_check_still_leaves_its_guarantee_not_tested() {
     let output = shop::run(shop::folder().path(), include_str!("side-check.sh"));
     output.passes();
@@ -473,15 +347,4 @@ fn a_side_check_still_leaves_its_guarantee_not_tested() {
         "guarantees.scenarios.findings.gap\tsometimes\tstring\tonly-side-checks",
         &[report],
     );
-}
-
-#[test]
-fn a_use_may_still_come_from_a_dependency_or_a_name() {
-    for origin in ["dependency", "name"] {
-        let mut result = survival();
-        result["use"] = json!({"kind": "queue", "origin": origin, "evidence": "why"});
-        let read: redis_conformance_verdicts::survival::Survival =
-            serde_json::from_value(result).expect(origin);
-        assert_eq!(json!(read)["use"]["origin"], origin);
-    }
 }

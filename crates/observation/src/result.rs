@@ -44,7 +44,6 @@ pub enum Severity {
 
 /// The writes made during an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct InFlight {
     /// Writes that Redis acknowledged.
     pub acknowledged: usize,
@@ -54,13 +53,11 @@ pub struct InFlight {
     pub lost_ms: u64,
     /// The reason why this loss is allowed, such as `asynchronous replication`. `None` if nothing
     /// is lost or the loss exceeds what the settings allow.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_by: Option<String>,
 }
 
 /// The outcome of one fault that took a master away.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Failover {
     /// A description of the fault, such as `redis-0 is frozen`.
     pub fault: String,

@@ -5,11 +5,21 @@
 //! asked" lists the members that a step left out when it queried the servers.
 
 use redis_conformance_manifest::Remark;
-use redis_conformance_verdicts::{Guarantee, NoteKind, Outcome, ScenarioResult, Verdict};
+use redis_conformance_verdicts::{Guarantee, Note, NoteKind, Outcome, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sentences with the guarantees that they are about.
 type Lines<'g, 'v> = Vec<(Vec<&'g Guarantee<'v>>, &'v str)>;
+
+/// Returns the text of a note, after the label of its kind.
+pub(super) fn labelled_note(note: &Note) -> String {
+    let label = match note.kind {
+        NoteKind::Observation => "",
+        NoteKind::Refutation => "refuted as written: ",
+        NoteKind::Departure => "our example departs from the document: ",
+    };
+    format!("{label}{}", note.text)
+}
 
 /// Returns the sections that have lines, each with its title.
 pub(super) fn sections<'g, 'v>(
@@ -116,6 +126,6 @@ pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
         lines.extend(super::survival::detail_lines(survival));
     }
     lines.extend(verdict.revised_findings_of(scenario).iter().map(ToString::to_string));
-    lines.extend(scenario.notes.iter().map(ToString::to_string));
+    lines.extend(scenario.notes.iter().map(labelled_note));
     lines
 }

@@ -1,11 +1,10 @@
-//! Renders the result of the `fix` command as text or JSON: the fixes, their diff, the findings
+//! Renders the result of the `fix` command as text: the fixes, their diff, the findings
 //! that remain, and the verdicts before and after.
 //!
 //! `fix` edits the manifests to remove findings, and tests the manifests again.
 
 use super::{Format, Paint, Style, diagnostic, json, style::plural, survival};
 use redis_conformance_verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
-use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
 
 /// The changes that `fix` tried, and the results before and after.
@@ -26,14 +25,13 @@ pub struct FixReport {
 }
 
 /// A change that removed its finding and made nothing worse.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct VerifiedFix {
     pub finding: Reported,
     /// Why rolling out this fix endangers existing data, and how to migrate. Empty if the fix is
     /// safe.
     pub migration: Vec<String>,
     /// Steps that the user must take once, before rolling out the fix.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preparations: Vec<String>,
     /// Whether the fix is part of the diff. One that endangers existing data is left out unless
     /// `--unsafe` is given.
@@ -41,7 +39,7 @@ pub struct VerifiedFix {
 }
 
 /// The reason why no fix was kept for a finding. `id` and `subject` identify that finding.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct NotFixed {
     pub id: String,
     pub subject: String,
@@ -51,7 +49,7 @@ pub struct NotFixed {
 }
 
 pub const FIXED_FORMATS: &[Format<FixReport>] =
-    &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
+    &[Format { name: "text", render: text }, Format { name: "json", render: json::fix::render }];
 
 pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
     let mut out = String::new();
@@ -198,30 +196,4 @@ fn describe_written_files(fix_report: &FixReport) -> String {
     } else {
         format!("Wrote {}.", plural(fix_report.written.len(), "file"))
     }
-}
-
-fn as_json(fix_report: &FixReport, _: &Style) -> String {
-    let [before, after] =
-        fix_report.results.each_ref().map(|(verdict, ending)| result_json(verdict, ending));
-    let report = serde_json::json!({
-        "schema": json::SCHEMA,
-        "tool": json::tool(redis_conformance_base::build::version()),
-        "exit": after["exit"],
-        "fixes": fix_report.fixes,
-        "unfixed": fix_report.remaining_findings,
-        "not_fixed": fix_report.reasons_not_fixed,
-        "diff": fix_report.diff,
-        "written": fix_report.written,
-        "before": before,
-        "after": after,
-    });
-    format!("{report:#}\n")
-}
-
-fn result_json(verdict: &Verdict, ending: &Ending) -> serde_json::Value {
-    serde_json::json!({
-        "exit": json::exit(ending),
-        "findings": verdict.findings(),
-        "survival": verdict.survivals(),
-    })
 }

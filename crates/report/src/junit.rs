@@ -270,9 +270,10 @@ fn scenario_status(
             let description = describe_ending(scenario, None, &message);
             with_explanation(Status::non_success(Failure), "lost", &message, description)
         }
-        Outcome::Failed { step, message } => {
+        Outcome::Failed { step, .. } => {
             let headline = scenario_headline(scenario, problems);
-            let description = describe_ending(scenario, Some(step.as_str()), message);
+            let description =
+                describe_ending(scenario, Some(step.as_str()), &scenario.labelled_message());
             let status = Status::non_success(Failure);
             // A scenario is blocked if it failed because of a fault that its guarantee is not
             // about, such as a Redis that does not start.
@@ -370,10 +371,7 @@ fn describe_ending(scenario: &ScenarioResult, step: Option<&str>, message: &str)
 }
 
 /// Serializes the report, and adjusts the XML for the tools that read it.
-#[expect(
-    clippy::expect_used,
-    reason = "writing to memory cannot fail, and the expression is a constant"
-)]
+#[expect(clippy::expect_used, reason = "writing to memory cannot fail")]
 fn xml(report: &Report) -> String {
     let xml = report.to_string().expect("XML");
 
@@ -381,15 +379,7 @@ fn xml(report: &Report) -> String {
     let xml = xml.replacen(&format!(r#" skipped="{}""#, report.skipped), "", 1);
 
     // XML cannot hold these two characters.
-    let xml = xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
-
-    // Scripts may search the report as text, so the attributes keep the order of earlier releases,
-    // with `classname` or `type` first. For example, `<testcase name="a" classname="b"` becomes
-    // `<testcase classname="b" name="a"`.
-    let misplaced_attribute =
-        regex::Regex::new(r#"(<[a-z]+)( [a-z]+="[^"]*")( (?:classname|type)="[^"]*")"#)
-            .expect("an expression");
-    misplaced_attribute.replace_all(&xml, "$1$3$2").into_owned()
+    xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
 }
 
 #[cfg(test)]
@@ -415,7 +405,8 @@ mod tests {
         let rendered = render(&run, &Style::PLAIN);
         assert!(
             rendered.contains(r#"failures="1""#)
-                && rendered.contains(r#"<failure type="lost" message="--require pod-deleted: "#),
+                && rendered.contains(r#"<failure message="--require pod-deleted: "#)
+                && rendered.contains(r#" type="lost">"#),
             "{rendered}"
         );
     }

@@ -116,7 +116,8 @@ fn write_scenario(out: &mut String, scenario: &InspectableScenario, style: &Styl
 /// Returns a colon and the first line of the failure's message. Empty for other outcomes.
 fn failure_suffix(result: &ScenarioResult) -> String {
     match &result.outcome {
-        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
+        Outcome::Failed { .. } | Outcome::Broken { .. } => {
+            let message = result.labelled_message();
             format!(": {}", strip_control_chars(message.lines().next().unwrap_or_default()))
         }
         _ => String::new(),

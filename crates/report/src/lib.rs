@@ -5,7 +5,8 @@
 //! people. All formats take the numbers of their problems from `problems.rs`.
 //!
 //! Other commands have their own renderers, such as `change/` for `gate`, `fixed.rs` for `fix` and
-//! `predicted.rs` for `check`. `Style` colours and wraps text for terminals.
+//! `predicted.rs` for `check`. `json/` has the JSON of all commands. `Style` colours and wraps text
+//! for terminals.
 //!
 //! While a run goes on, `progress.rs` shows each `Event` from the runner. What passes or fails
 //! belongs in `verdicts`.
@@ -51,9 +52,10 @@ pub use change::Compared;
 pub use demo::Narrator;
 pub use fixed::{FIXED_FORMATS, FixReport, NotFixed, VerifiedFix};
 pub use html::SystemOrigin;
+pub use json::{mutate::mutation_run_json, scenario_json};
 pub use kept::{InspectableScenario, InspectionCommand, KeptScenarios, staying_text};
 pub use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, skipped_overlays_remark};
-pub use mutants::{mutation_run_json, mutation_run_text};
+pub use mutants::mutation_run_text;
 pub use predicted::{PREDICTED_FORMATS, Predicted, predictions};
 pub use progress::{Progress, Screen, show};
 pub use pulls::size;
@@ -79,26 +81,20 @@ pub struct RunReport {
     /// When it began, as RFC 3339 in UTC.
     pub started: String,
     /// Wall time of the whole run.
-    #[serde(rename = "took_ms", with = "redis_conformance_verdicts::milliseconds")]
     pub took: Duration,
     /// Whether a guarantee that cannot be proven on this target counts as undecided.
     pub strict: bool,
     /// The disruptive events, such as a deleted pod, that every Redis must survive.
-    #[serde(default)]
     pub required: Vec<SurvivalEvent>,
     /// Arguments other than the systems that decided what ran, such as `--manifests DIR`. A command
     /// that repeats the run needs them.
-    #[serde(default)]
     pub chosen_by: Vec<String>,
     /// Arguments that limited the run to some of the guarantees, such as `--guarantee HA-4`.
-    #[serde(default)]
     pub limited_by: Vec<String>,
     /// Why something that the user asked for was not measured, such as a limit on the downtime in a
     /// run that had no disruptive event.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmeasured: Option<String>,
     /// Whether the run hit a bug in this program.
-    #[serde(default)]
     pub bug: bool,
     /// The results.
     pub verdict: Verdict,
@@ -192,7 +188,7 @@ pub const HTML: Format =
 /// Every format; `--report` and `--format` take their values from here.
 pub const FORMATS: &[Format] = &[
     Format { name: "text", render: |run, style| terminal::render(run, style, Extras::default()) },
-    Format { name: "json", render: |run, _| json::render(run, &[]) },
+    Format { name: "json", render: |run, _| json::verify::render(run, &[]) },
     Format { name: "junit", render: junit::render },
     HTML,
     Format { name: "messages", render: messages::render },
@@ -204,7 +200,7 @@ pub const FORMATS: &[Format] = &[
 /// The formats for the comparison that `gate` makes.
 pub const CHANGE_FORMATS: &[Format<Compared>] = &[
     Format { name: "text", render: change::text },
-    Format { name: "json", render: change::json },
+    Format { name: "json", render: json::gate::render },
     Format { name: "junit", render: junit::change },
     Format { name: "markdown", render: change::markdown },
     Format {
@@ -238,7 +234,7 @@ impl Format {
     pub fn render_with(&self, run: &RunReport, extras: Extras<'_>, style: &Style) -> String {
         match self.name {
             "text" => terminal::render(run, style, extras),
-            "json" => json::render(run, extras.coverage),
+            "json" => json::verify::render(run, extras.coverage),
             "html" => html::render(run, extras),
             _ => (self.render)(run, style),
         }

@@ -11,13 +11,12 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_verdicts::outlook::Outlook;
-use serde::Serialize;
 use std::fmt::Write as _;
 
 /// A deployment that was found, as reports describe it.
 ///
 /// The fields `outlook`, `unknown`, `uses` and `external` start empty. Only `check` fills them in.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct ListedDeployment {
     /// The name that its findings have in their field `system`.
     pub(super) name: String,
@@ -29,21 +28,17 @@ pub struct ListedDeployment {
     /// The other overlays that render the same Redis.
     pub(super) same: Vec<String>,
     /// The parts that cannot run, each with the reason.
-    untested: Vec<String>,
+    pub(super) untested: Vec<String>,
     /// For each Redis, the data that it keeps and the clients that reach it.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outlook: Vec<Outlook>,
     /// The settings that the manifests do not show, with the reason.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<String>,
     /// The purpose of each Redis, with the evidence.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) uses: Vec<String>,
     /// The connections to addresses outside the manifests.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) external: Vec<String>,
     /// The `verify` command that tests it.
-    command: String,
+    pub(super) command: String,
 }
 
 impl ListedDeployment {
@@ -153,8 +148,8 @@ pub fn skipped_overlays_remark(name: &str, overlays: &[DeploymentCandidate]) -> 
 /// The result of `list`: the deployments with a Redis, and a line for each path without one.
 #[derive(Debug)]
 pub struct DeploymentList {
-    deployments: Vec<ListedDeployment>,
-    without_redis: Vec<String>,
+    pub(super) deployments: Vec<ListedDeployment>,
+    pub(super) without_redis: Vec<String>,
 }
 
 impl DeploymentList {
@@ -171,7 +166,7 @@ impl DeploymentList {
 }
 
 pub const LIST_FORMATS: &[Format<DeploymentList>] =
-    &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
+    &[Format { name: "text", render: text }, Format { name: "json", render: json::check::render_list }];
 
 fn text(listing: &DeploymentList, style: &Style) -> String {
     let mut out = String::new();
@@ -188,14 +183,4 @@ fn text(listing: &DeploymentList, style: &Style) -> String {
     }
     out.extend(listing.without_redis.iter().map(|line| format!("{line}\n")));
     out
-}
-
-fn as_json(listing: &DeploymentList, _: &Style) -> String {
-    let report = serde_json::json!({
-        "schema": json::SCHEMA,
-        "tool": json::tool(redis_conformance_base::build::version()),
-        "deployments": listing.deployments,
-        "without_redis": listing.without_redis,
-    });
-    format!("{report:#}\n")
 }

@@ -331,9 +331,7 @@ fn steps(scenario: &ScenarioResult) -> Vec<MessageStep<'_>> {
         Outcome::Passed => ("PASSED", String::new()),
         // `Broken` means that the test itself failed. It must not pass, and FAILED is the only
         // status that all tools count as a failure.
-        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
-            ("FAILED", message.clone())
-        }
+        Outcome::Failed { .. } | Outcome::Broken { .. } => ("FAILED", scenario.labelled_message()),
         Outcome::Unsupported { capability, reason } => {
             ("SKIPPED", format!("{capability}: {reason}"))
         }

@@ -17,7 +17,6 @@ use redis_conformance_verdicts::{
         ChallengedGuarantee, MistakeFate, MistakeResult, Mistakes, MutationScope, Proof, Reaction,
     },
 };
-use serde_json::{Value, json};
 use std::fmt::Write as _;
 
 // The sign and the colour of each kind of result.
@@ -216,16 +215,4 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
     );
     let _ = writeln!(out, "{}", wrap_to_width(&advice, 0, style.width.unwrap_or(usize::MAX)));
     out
-}
-
-/// Returns the guarantees as a JSON array. Each gets the field `proof`, which says whether it was
-/// seen to fail.
-pub(super) fn guarantees_json(mistakes: &Mistakes) -> Value {
-    mistakes.guarantees.iter().map(guarantee_json).collect()
-}
-
-fn guarantee_json(guarantee: &ChallengedGuarantee) -> Value {
-    let mut entry = json!(guarantee);
-    entry["proof"] = json!(guarantee.proof());
-    entry
 }

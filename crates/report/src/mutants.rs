@@ -1,4 +1,4 @@
-//! Renders the result of `mutate` (mutation testing) as a table or as JSON.
+//! Renders the result of `mutate` (mutation testing) as a table.
 //!
 //! A mutant is killed if a guarantee fails under it, and survives otherwise. It is stillborn if the
 //! run stops before the guarantee is tested.
@@ -8,7 +8,6 @@
 
 use super::{
     Style,
-    json::{SCHEMA, exit, milliseconds, tool},
     mistakes::{self, BAD, GOOD, NO_VERDICT, NOT_TESTED},
     style::{Paint, plural, seconds, strip_control_chars},
 };
@@ -17,7 +16,6 @@ use redis_conformance_verdicts::{
     finding::Finding,
     mistakes::{MistakeFate, MutationRun},
 };
-use serde_json::json;
 use std::{fmt::Write as _, time::Duration};
 
 /// The table's minimum width for the message of a killed mutant.
@@ -130,33 +128,6 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     );
     let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
     out
-}
-
-/// Renders the mutants as JSON, with the target on which they ran.
-pub fn mutation_run_json(run: &MutationRun, target: &str, took: Duration, version: &str) -> String {
-    let MutationRun { mutation, findings, mistakes: general_mistakes } = run;
-    let mut report = json!({
-        "schema": SCHEMA,
-        "tool": tool(version),
-        "target": target,
-        "took_ms": milliseconds(took),
-        "exit": exit(&run.exit()),
-        "interrupted": mutation.interrupted,
-        "baseline": mutation.baseline.guarantees(),
-        "mutants": mutation.mutants,
-    });
-
-    if !general_mistakes.systems.is_empty() {
-        report["guarantees"] = mistakes::guarantees_json(general_mistakes);
-        report["mistakes"] = json!(general_mistakes.results);
-    }
-    if !mutation.baseline.exemptions.is_empty() {
-        report["exemptions"] = json!(mutation.baseline.exemptions);
-    }
-    for (index, finding) in findings {
-        report["mutants"][*index]["finding"] = json!(finding);
-    }
-    format!("{report:#}\n")
 }
 
 /// Returns the cited section, the location and the proposed fix of a finding, in one line.

@@ -15,7 +15,7 @@ use super::{
 use redis_conformance_manifest::Remark;
 use redis_conformance_verdicts::{Ending, Exit, Reported, finding::Severity};
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::BTreeSet,
     fmt::Write as _,
 };
 
@@ -85,7 +85,7 @@ impl Predicted {
     }
 
     /// Returns the remarks in sorted order, without duplicates.
-    fn distinct_remarks(&self) -> Vec<Remark> {
+    pub(super) fn distinct_remarks(&self) -> Vec<Remark> {
         let mut remarks = self.remarks.clone();
         remarks.sort();
         remarks.dedup_by(|one, other| one.text == other.text);
@@ -95,7 +95,7 @@ impl Predicted {
 
 pub const PREDICTED_FORMATS: &[Format<Predicted>] = &[
     Format { name: "text", render: text },
-    Format { name: "json", render: as_json },
+    Format { name: "json", render: json::check::render },
     Format { name: "junit", render: junit::predicted },
     Format { name: "html", render: html::predicted },
     Format {
@@ -293,42 +293,4 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     };
     let report = format!("{out}\nchecked (exit {}): {reason}{verify_hint}\n", exit.code());
     report.trim_start().to_owned()
-}
-
-/// Returns each fault as JSON. Kustomize overlays that render the same Redis are checked as one
-/// deployment, so a fault of that deployment lists the other overlays under `same`.
-fn faults_json(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::Value> {
-    let overlays_by_deployment: HashMap<_, _> = predicted
-        .deployments
-        .iter()
-        .map(|deployment| (&deployment.name, &deployment.same))
-        .collect();
-
-    let mut entries = Vec::new();
-    for fault in shared::group(findings) {
-        let affected_overlays: BTreeSet<&String> = fault
-            .systems()
-            .filter_map(|system| overlays_by_deployment.get(system).copied())
-            .flatten()
-            .collect();
-        let mut entry = serde_json::json!(fault);
-        if !affected_overlays.is_empty() {
-            entry["same"] = serde_json::json!(affected_overlays);
-        }
-        entries.push(entry);
-    }
-    entries
-}
-
-fn as_json(predicted: &Predicted, _: &Style) -> String {
-    let report = serde_json::json!({
-        "schema": json::SCHEMA,
-        "tool": json::tool(redis_conformance_base::build::version()),
-        "exit": json::exit(&predicted.exit()),
-        "findings": faults_json(predicted, &predicted.findings),
-        "hints": faults_json(predicted, &predicted.hints),
-        "deployments": predicted.deployments,
-        "remarks": Vec::from_iter(predicted.distinct_remarks().into_iter().map(|it| it.text)),
-    });
-    format!("{report:#}\n")
 }

@@ -5,43 +5,19 @@
 
 use redis_conformance_manifest::Place;
 use redis_conformance_verdicts::Reported;
-use serde::Serialize;
 use std::collections::HashMap;
 
 /// The number under which a report shows each finding, by the index of the finding.
 pub(super) type FindingNumbers = HashMap<usize, usize>;
 
 /// One fault, with all its locations.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(super) struct FindingGroup<'a> {
-    #[serde(flatten)]
     pub(super) first: &'a Reported,
     /// The other findings of the same fault.
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "locations")]
     pub(super) also: Vec<&'a Reported>,
     /// The indices of all its findings in the list that was grouped.
-    #[serde(skip)]
     pub(super) indices: Vec<usize>,
-}
-
-#[derive(Serialize)]
-struct Location<'a> {
-    system: &'a str,
-    subject: &'a str,
-    #[serde(flatten)]
-    place: &'a Option<Place>,
-}
-
-/// Serializes only the system, subject and location of each finding.
-fn locations<S: serde::Serializer>(
-    findings: &[&Reported],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(findings.iter().map(|reported| Location {
-        system: &reported.system,
-        subject: &reported.finding.subject,
-        place: &reported.finding.place,
-    }))
 }
 
 /// Groups the findings into faults, in the order of each fault's first finding. Findings are one

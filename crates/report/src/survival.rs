@@ -78,7 +78,7 @@ pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<EventRow
         .collect();
 
     let never_wrote = redis.results.values().all(|result| {
-        matches!(result.fate, Fate::NeverStarts | Fate::NotTried) && result.acknowledged == 0
+        matches!(result.fate, Fate::NeverStarts | Fate::NotTried) && result.worst.acknowledged == 0
     });
     if never_wrote && rows.len() > 1 && rows.iter().all(|row| has_same_result(row, &rows[0])) {
         rows.truncate(1);
@@ -99,7 +99,7 @@ fn event_row(
 ) -> EventRow {
     let name = event.words_in(result.details.wording.words());
     // A user of Compose knows the event by another name, such as `down, up`. Show both.
-    let label = match result.compose {
+    let label = match result.worst.compose.as_deref() {
         Some(compose_name) if compose_name != name => {
             format!("{} ({name})", strip_control_chars(compose_name))
         }
@@ -107,7 +107,7 @@ fn event_row(
     };
 
     let mut lines = Vec::new();
-    if let Some(reason) = result.reason {
+    if let Some(reason) = result.worst.reason.as_deref() {
         let is_in_a_finding =
             result.findings.iter().any(|&index| findings[index].finding.text.contains(reason));
         if !is_in_a_finding {

@@ -421,7 +421,7 @@ pub(super) fn common_notes(guarantees: &[Guarantee<'_>]) -> BTreeSet<String> {
             .scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
-            .map(|note| one_line(&note.to_string()))
+            .map(|note| one_line(&caveats::labelled_note(note)))
             .collect();
         for note in distinct_notes {
             *occurrences.entry((guarantee.system, note)).or_default() += 1;
@@ -706,7 +706,8 @@ pub fn nearby(path: &Path) -> String {
 mod tests {
     use super::*;
     use redis_conformance_manifest::Place;
-    use redis_conformance_verdicts::{Qualifier, Verdict, finding::Finding};
+    use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+    use redis_conformance_verdicts::{Verdict, finding::Finding};
 
     fn report(width: Option<usize>) -> String {
         let long = "the Service leads to a replica, which refuses writes; ".repeat(3);
@@ -722,7 +723,7 @@ mod tests {
             },
             ScenarioResult { promise, ..ScenarioResult::sample("A-2", failed) },
             ScenarioResult {
-                qualifiers: vec![Qualifier::Added { what: "password".into() }],
+                qualifiers: vec![Assumption::harmless(AssumptionKind::Added, "password", "")],
                 ..ScenarioResult::sample("A-3", Outcome::Passed)
             },
         ];

@@ -5,19 +5,18 @@
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
-    cause::BLOCKED_PREFIX,
     finding::{Finding, GuaranteeGap, Severity},
     step_and_message,
 };
 use redis_conformance_manifest::Place;
 
+/// Begins the texts about a blocked scenario. It is only written, and never read back.
+pub(super) const BLOCKED_LABEL: &str = "blocked: ";
+
 impl ScenarioResult {
     /// Marks a failed scenario as blocked.
     pub fn mark_blocked(&mut self) {
-        if !self.is_blocked()
-            && let Outcome::Failed { message, .. } = &mut self.outcome
-        {
-            message.insert_str(0, BLOCKED_PREFIX);
+        if matches!(self.outcome, Outcome::Failed { .. }) {
             self.gap = Some(GuaranteeGap::Blocked);
         }
     }
@@ -27,8 +26,15 @@ impl ScenarioResult {
         self.gap == Some(GuaranteeGap::Blocked)
     }
 
+    /// Returns the message of the outcome for a reader, who must see if the scenario is blocked.
+    pub fn labelled_message(&self) -> String {
+        let (_step, message) = step_and_message(&self.outcome);
+        let label = if self.is_blocked() { BLOCKED_LABEL } else { "" };
+        format!("{label}{message}")
+    }
+
     /// Returns the first line of the reason why the scenario did not pass.
-    pub(super) fn first_line_of_reason(&self) -> &str {
+    pub fn first_line_of_reason(&self) -> &str {
         let reason = match &self.cause {
             Some(cause) => cause.text.as_str(),
             None => {
@@ -45,7 +51,7 @@ impl Finding {
     pub(super) fn blocking_fault(text: &str, place: Option<Place>) -> Self {
         Self {
             severity: Severity::Error,
-            gap: Some(GuaranteeGap::Blocked),
+            blocks_guarantees: true,
             ..Self::warning("blocked", String::new(), text.to_owned(), place)
         }
     }
@@ -114,6 +120,7 @@ mod tests {
             Outcome::Failed { step: String::new(), message: "blocked: by a proxy".into() },
         );
         assert!(!scenario.is_blocked());
+        assert_eq!(scenario.first_line_of_reason(), "blocked: by a proxy");
         scenario.mark_blocked();
         let read: ScenarioResult =
             serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");

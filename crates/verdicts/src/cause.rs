@@ -7,10 +7,6 @@ use super::{Outcome, ScenarioResult, Standing};
 use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 
-/// Begins the message of a blocked scenario, for readers of JSON and JUnit. A scenario is blocked
-/// if it failed because of a fault that its guarantee is not about.
-pub(super) const BLOCKED_PREFIX: &str = "blocked: ";
-
 /// Why a scenario did not pass. It leaves out what differs between two attempts: the pod, the time
 /// and the port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,10 +14,8 @@ pub struct Cause {
     /// One sentence: `Sentinel does not start: container sentinel ends with exit code 1`.
     pub text: String,
     /// The last log lines of the program that exited.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_words: Vec<String>,
     /// The manifests do not contain what the guarantee is about.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub absent: bool,
 }
 
@@ -92,7 +86,7 @@ pub fn mask_numbered_words(text: &str) -> String {
 pub fn step_and_message(outcome: &Outcome) -> (&str, &str) {
     match outcome {
         Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
-            (step, message.strip_prefix(BLOCKED_PREFIX).unwrap_or(message))
+            (step, message)
         }
         Outcome::Skipped { reason } | Outcome::Unsupported { reason, .. } => ("", reason),
         Outcome::Passed => ("", ""),

@@ -10,6 +10,9 @@ pub use redis_conformance_observation::result::Severity;
 use serde::{Deserialize, Serialize};
 
 /// One cause, reported once.
+///
+/// The fields that are not serialized, here and in [`Fix`], stay in the process that ran the
+/// scenario. Some are not redacted, and must not reach a message or the cache.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The rule's id, stable across releases: `sentinel-quorum-unreachable`.
@@ -20,61 +23,44 @@ pub struct Finding {
     pub basis: Basis,
     /// The title of its rule, or the one that its step states. The method [`Finding::title`]
     /// returns a title even if this field is `None`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
     /// A description of the problem and its cause.
     pub text: String,
     /// The part of the text that says why the subject was not tested, if the text says more.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The sentence of the text that names the guesses on which the finding rests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assumes: Option<String>,
     /// The line to edit; `None` if no line is responsible.
-    #[serde(flatten)]
     pub place: Option<Place>,
     /// The affected object, without anything that changes between runs: `StatefulSet shop/redis`.
     /// Together with the id, it identifies the finding.
-    #[serde(default)]
     pub subject: String,
     /// The events that showed it; empty if it does not depend on one.
-    #[serde(default)]
     pub events: Vec<Event>,
     /// Log lines, replies and roles that prove it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<String>,
     /// The suggested fix, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fix: Option<Fix>,
     /// The first Helm value that its fix changes: `master.persistence.enabled`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values_key: Option<String>,
     /// The user's reason for accepting it. An accepted finding is a warning.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<String>,
     /// Whether the finding is only a hint: it is true of most Redis, or does not matter for this
     /// one. Reports count hints and do not show them.
-    #[serde(default, rename = "hint", skip_serializing_if = "std::ops::Not::not")]
     pub is_hint: bool,
     /// Whether the finding says that the manifests do not work, and does not only name a risk. Such
     /// a finding is an error only if it rests on no assumption, so this can be true of a warning
     /// too.
     #[serde(skip)]
     pub is_failure: bool,
-    /// Set on two kinds of findings that say why a guarantee was not tried:
-    ///
-    /// * The command `gate` reports a fault that blocks guarantees, such as a Redis that does not
-    ///   start, as a finding with [`GuaranteeGap::Blocked`].
-    /// * The JSON of a scenario has no field for its gap, so the gap is stored as an extra finding.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gap: Option<GuaranteeGap>,
+    /// Whether the command `gate` reports this as a fault that keeps guarantees from being tried,
+    /// such as a Redis that does not start.
+    pub blocks_guarantees: bool,
     /// The section of the design document that states the guarantee, if the finding is about a
     /// guarantee.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub citation: Option<Box<redis_conformance_plan::spec::Citation>>,
     /// Whether the finding is a build error that was fixed in a copy of the manifests. All other
     /// results then come from that copy.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repaired_in_copy: bool,
     /// The text of the line to edit, without secrets, if the finding is about a guarantee.
     #[serde(skip)]
@@ -123,13 +109,10 @@ pub struct Fix {
     /// Whether the change can be rolled out without losing the data that Redis has.
     pub safe_for_existing_data: bool,
     /// Which change it is, if the rule has several.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<FixKind>,
     /// The YAML to merge into the values of a chart. It holds no secret.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values: Option<String>,
     /// The steps that its rollout needs, in order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
     /// The values to set, if a failed step asks for the fix. The fix of a rule has none, because
     /// the rule's `repair` function computes its edits.

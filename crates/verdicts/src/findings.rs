@@ -11,31 +11,22 @@ use super::{
     survival::{Fate, Survival},
 };
 use redis_conformance_manifest::{Place, compose::Wording};
-use serde::Serialize;
 use std::{cmp::Reverse, fmt};
 
-/// The id of a loss or failure that no rule explains, such as one in an older report.
+/// The id of a loss or failure that no rule explains.
 pub const SURVIVAL_RULE_ID: &str = "survival";
 
 /// A finding with the manifests that it is about.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reported {
     /// The finding, merged over all events.
-    #[serde(flatten, serialize_with = "with_title")]
     pub finding: Finding,
     /// The manifests as the user named them.
     pub system: String,
     /// The line to edit, without secrets.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub excerpt: Option<String>,
     /// The names and terms of the manifests.
-    #[serde(skip)]
     pub wording: Wording,
-}
-
-/// Serializes a finding with its title filled in.
-fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
-    Finding { title: Some(finding.title()), ..finding.clone() }.serialize(serializer)
 }
 
 impl Reported {
@@ -78,7 +69,7 @@ impl Finding {
             related: Vec::new(),
             excerpt: None,
             accepted: None,
-            gap: None,
+            blocks_guarantees: false,
             is_hint: false,
             is_failure: false,
             assumed: Vec::new(),
@@ -250,7 +241,6 @@ impl ScenarioResult {
             // The test itself failed, so it proves no error.
             findings.retain(|finding| finding.severity == Severity::Warning);
         } else if findings.is_empty() && (failed || loses_needed_data) {
-            // A result from an older report has no findings, but only sentences on its causes.
             for cause in &survival.causes {
                 let finding = survival.finding(SURVIVAL_RULE_ID, severity, cause.text.clone());
                 findings.push(Finding { place: cause.place.clone(), ..finding });

@@ -27,7 +27,7 @@ pub enum Standing {
 }
 
 /// One guarantee with its scenarios, in the order of the run.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct Guarantee<'a> {
     /// The system as the user named it.
     pub system: &'a str,
@@ -44,7 +44,7 @@ pub struct Guarantee<'a> {
 }
 
 /// The number of guarantees with each status, and the number of scenarios that ran.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// The total number of guarantees.
     pub guarantees: usize,

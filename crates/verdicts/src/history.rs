@@ -3,7 +3,6 @@
 //! The size of a timeline is bounded however long the scenario took, so that the scenario's result
 //! can carry it. It holds only observations, and does not say whether the scenario passed.
 
-use super::milliseconds;
 use redis_conformance_manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
@@ -13,31 +12,23 @@ use std::{collections::BTreeSet, time::Duration};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// The period that the history covers.
-    #[serde(flatten)]
     pub span: Span,
     /// The events in order. There is at least the first fault.
     pub events: Vec<Event>,
     /// The results of the clients' writes. `None` if no client wrote.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<Writes>,
     /// The states of each server over time.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<Server>,
     /// The period in which clients were without Redis. Its length is the recovery time (RTO).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,
     /// Acknowledged writes that were lost. The time from the first of them to the outage is the
     /// recovery point (RPO).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
     /// The longest time in which two servers took writes at once.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub two_masters: Option<TwoMasters>,
     /// How long recovery may take.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<Limit>,
     /// The data that applications had before and after the faults.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub contents: Vec<Contents>,
 }
 
@@ -70,10 +61,8 @@ impl History {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// Its beginning.
-    #[serde(rename = "from_ms", with = "milliseconds")]
     pub from: Duration,
     /// Its end.
-    #[serde(rename = "until_ms", with = "milliseconds")]
     pub until: Duration,
 }
 
@@ -96,7 +85,6 @@ impl Span {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// The time since the start of the run.
-    #[serde(rename = "at_ms", with = "milliseconds")]
     pub at: Duration,
     /// The kind of event.
     pub kind: EventKind,
@@ -130,19 +118,14 @@ pub enum EventKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
     /// The width of a bin.
-    #[serde(rename = "bin_ms", with = "milliseconds")]
     pub bin: Duration,
     /// The acknowledged writes, by the time of the answer.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acknowledged: Vec<u32>,
     /// The refused writes, by the time of the answer.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<u32>,
     /// The writes without an answer, by the time at which the client gave up.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<u32>,
     /// The acknowledged writes that were later missing or changed, by the time of the answer.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<u32>,
     /// The number of writes that were acknowledged before the history begins.
     pub acknowledged_before: u32,
@@ -167,7 +150,6 @@ pub struct Server {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stood {
     /// The period.
-    #[serde(flatten)]
     pub span: Span,
     /// The state during that period.
     pub state: State,
@@ -193,7 +175,6 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// From the first failure until writes were acknowledged again, with no failure after that.
-    #[serde(flatten)]
     pub span: Span,
     /// Whether writes were acknowledged again. If not, the span ends with the observation.
     pub recovered: bool,
@@ -203,13 +184,11 @@ pub struct Outage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// From the first lost write until the outage, or until the fault if there was no outage.
-    #[serde(flatten)]
     pub span: Span,
     /// The number of lost writes.
     pub writes: usize,
     /// Whether all writes from before the fault are lost. The span then only shows how long the
     /// test had been writing, and is not a recovery point: older data would have been lost too.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub total: bool,
 }
 
@@ -217,7 +196,6 @@ pub struct Loss {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TwoMasters {
     /// The period in which both took writes.
-    #[serde(flatten)]
     pub span: Span,
     /// Their names.
     pub servers: [String; 2],
@@ -227,11 +205,9 @@ pub struct TwoMasters {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     /// The allowed period, which starts at the fault.
-    #[serde(flatten)]
     pub span: Span,
     /// The source of the limit: `the Sentinels' settings`.
     pub by: String,
     /// The location of the limit, if a manifest sets it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
 }

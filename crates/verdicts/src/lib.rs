@@ -9,8 +9,10 @@
 //!
 //! Start with the types in this file, then read `exit.rs`, which gives an `Ending`: the `Exit` code
 //! and its reason. `limits.rs` checks outages and losses against the user's limits, and `change/`
-//! compares two verdicts for the command `gate`. `stored.rs` reads and writes results in the
-//! released JSON schema.
+//! compares two verdicts for the command `gate`.
+//!
+//! Results are serialized only for the messages of a child process and for the cache of `gate`,
+//! which one build writes and reads. The public JSON has types of its own, in the crate `report`.
 
 mod answer;
 mod blocked;
@@ -29,18 +31,16 @@ mod mutation;
 mod note;
 pub mod outlook;
 pub mod progress;
-mod qualifier;
+pub mod qualifier;
 pub mod redaction;
-pub mod represented;
 pub mod rule_ids;
 mod shard;
-mod stored;
 pub mod survival;
+mod texts;
 pub mod title;
 mod untested;
 pub mod workers;
 
-use cause::BLOCKED_PREFIX;
 pub use cause::{Cause, CauseKey, mask_numbered_words, step_and_message};
 pub use exit::{Ending, Exit};
 use finding::GuaranteeGap;
@@ -51,7 +51,6 @@ use history::Span;
 pub use limits::SurvivalLimits;
 pub use mutation::{Fate, MutantResult, Mutation};
 pub use note::{Note, NoteKind};
-pub use qualifier::Qualifier;
 use redis_conformance_base::{assumption::Assumption, capability::Capability};
 use redis_conformance_manifest::{Place, Remark};
 use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
@@ -61,7 +60,6 @@ use std::{path::PathBuf, time::Duration};
 
 /// The result of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum Outcome {
     /// Every step held.
     Passed,
@@ -94,10 +92,7 @@ pub enum Outcome {
 }
 
 /// One finished scenario.
-// `remote = "Self"` turns the derived code into plain functions. `stored.rs` implements the traits
-// with them, and stores `gap` as a finding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub struct ScenarioResult {
     /// The system as the user named it: `mcp`, `agentsmith`, or a path.
     pub system: String,
@@ -114,67 +109,49 @@ pub struct ScenarioResult {
     /// Which repetition this was, from 1.
     pub repetition: usize,
     /// How the scenario ended.
-    #[serde(flatten)]
     pub outcome: Outcome,
     /// The cause of the outcome, if it is known in structured form.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
     /// One sentence on what the failed step expected and saw. [`ScenarioResult::title`] returns a
     /// title even if this field is `None`.
-    #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
     pub stated_title: Option<String>,
     /// Why the scenario did not try its whole guarantee, for example because another fault blocked
-    /// it. In JSON, this is one of the findings.
-    #[serde(skip)]
+    /// it.
     pub gap: Option<GuaranteeGap>,
-    /// The caveats that a report shows if the scenario passed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub qualifiers: Vec<Qualifier>,
+    /// The assumptions that limit a pass. A report names them beside the guarantee.
+    pub qualifiers: Vec<Assumption>,
     /// The ways in which the run of this scenario differed from production.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub assumed: Vec<Assumption>,
     /// Each step that was begun, in order and as the scenario has it.
     pub steps: Vec<StepResult>,
     /// The value that each passing check saw.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<PassedCheck>,
     /// The index of the last step that began. Unlike in `steps`, a step that a feature defines in
     /// terms of other steps is counted as those steps.
-    #[serde(skip)]
     pub last_step: Option<usize>,
     /// The line of the step that failed. If a feature defines that step in terms of other steps,
     /// the line of each definition follows, down to the innermost step.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub step_lines: Vec<StepLine>,
     /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
-    #[serde(default)]
     pub notes: Vec<Note>,
     /// The causes of a violation, as errors, and the recommendations that the manifests do not
     /// follow, as warnings.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<finding::Finding>,
     /// The locations of the manifest fields that the outcome refers to.
-    #[serde(default)]
     pub manifests: Vec<Place>,
     /// The example programs of this crate that ran in place of an image.
-    #[serde(default)]
     pub fixtures: Vec<String>,
     /// The time from the start of the run to the start of the scenario.
-    #[serde(rename = "started_ms", with = "milliseconds")]
     pub started: Duration,
     /// Wall time of the scenario.
-    #[serde(rename = "took_ms", with = "milliseconds")]
     pub took: Duration,
     /// The path of the evidence, such as logs, that was saved for the scenario.
     pub evidence: Option<PathBuf>,
     /// The timeline of the scenario, if it injected a fault.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<History>>,
     /// Whether acknowledged writes survived, if the scenario tested that.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survival: Option<Box<survival::Survival>>,
     /// Why the first attempt gave no verdict, if the scenario ran twice.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried: Option<String>,
 }
 
@@ -193,7 +170,6 @@ pub struct StepResult {
     /// Keyword and text.
     pub text: String,
     /// Wall time.
-    #[serde(rename = "took_ms", with = "milliseconds")]
     pub took: Duration,
 }
 
@@ -201,21 +177,17 @@ pub struct StepResult {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Verdict {
     /// Every selected scenario, in the order of the features.
-    #[serde(deserialize_with = "stored::scenarios")]
     pub scenarios: Vec<ScenarioResult>,
     /// Notes on the run as a whole, one sentence each. They name, for example, the Redis version
     /// that ran and the containers that could not run.
-    #[serde(default, with = "stored::remarks")]
     pub remarks: Vec<Remark>,
     /// The run was interrupted before everything selected had been tried.
-    #[serde(default)]
     pub interrupted: bool,
     /// The findings that belong to no scenario: those that the manifests alone show, and crashes
     /// that another fault hides.
     #[serde(skip)]
     pub other_findings: Vec<Reported>,
     /// The guarantees that the config file left out.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exemptions: Vec<Exemption>,
     /// This run's part of the tests, if they are split into shards. Otherwise `None`.
     #[serde(skip)]
@@ -264,22 +236,6 @@ impl Verdict {
             .map(|other| Span { from: other.started, until: other.started + other.took })
             .filter(|running| running.within(span).is_some())
             .count()
-    }
-}
-
-/// Serializes a duration as milliseconds with one decimal, as reports show it.
-pub mod milliseconds {
-    use serde::{Deserialize as _, Deserializer, Serializer};
-    use std::time::Duration;
-
-    pub fn serialize<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-        let tenths_of_milliseconds = (time.as_secs_f64() * 10_000.0).round();
-        serializer.serialize_f64(tenths_of_milliseconds / 10.0)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-        let milliseconds = f64::deserialize(deserializer)?;
-        Duration::try_from_secs_f64(milliseconds / 1000.0).map_err(serde::de::Error::custom)
     }
 }
 

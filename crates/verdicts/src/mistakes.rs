@@ -12,8 +12,7 @@ use std::collections::BTreeMap;
 
 /// The result of a guarantee under one mistake. If its scenarios have different results, the one
 /// that comes first in this enum counts: one violation is enough.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(tag = "outcome", rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reaction {
     Violated {
         scenario: String,
@@ -34,11 +33,10 @@ pub enum Reaction {
 }
 
 /// One mistake, with the reaction of one guarantee to it.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct MistakeAttempt {
     /// The name of the mistake.
     pub mutant: &'static str,
-    #[serde(flatten)]
     pub reaction: Reaction,
 }
 
@@ -59,7 +57,7 @@ pub enum Proof {
 }
 
 /// One guarantee, with its reaction to every mistake that was tried on it.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct ChallengedGuarantee {
     pub system: String,
     pub feature: String,
@@ -70,12 +68,10 @@ pub struct ChallengedGuarantee {
     /// Whether the guarantee is to blame if it holds under every mistake. It is if a mistake
     /// changed something that it checks, or if it checks nothing. It is not if, for example, it
     /// checks a setting that no mistake changes.
-    #[serde(skip)]
     pub is_touched: bool,
     /// Whether the guarantee reads back the writes, and still held under a mistake that loses data,
     /// while no other general mistake violated it. It then does not count as turning red, even if
     /// its checks of settings and fields fail.
-    #[serde(skip)]
     pub misses_lost_data: bool,
 }
 
@@ -100,8 +96,7 @@ impl ChallengedGuarantee {
 }
 
 /// The result of one general mistake.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(tag = "fate", rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MistakeFate {
     /// The mistake was noticed: these guarantees turn red.
     Killed { guarantees: Vec<String> },
@@ -120,14 +115,13 @@ pub enum MistakeFate {
 }
 
 /// One general mistake in the manifests of one system.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct MistakeResult {
     pub system: String,
     /// The name of the mistake.
     pub mutant: &'static str,
     /// The change to the manifests, in one sentence.
     pub change: &'static str,
-    #[serde(flatten)]
     pub fate: MistakeFate,
 }
 

@@ -2,13 +2,11 @@
 //!
 //! A mutant breaks one guarantee, which must then fail and so "kills" the mutant.
 
-use super::{Verdict, milliseconds};
-use serde::{Deserialize, Serialize};
+use super::Verdict;
 use std::time::Duration;
 
 /// The result of one mutant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "fate", rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// The guarantee's scenario failed at the step and with the message that were expected.
     Killed {
@@ -42,7 +40,7 @@ pub enum Fate {
 }
 
 /// One mutant and its fate.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct MutantResult {
     /// The system whose manifests it changes.
     pub system: String,
@@ -53,22 +51,19 @@ pub struct MutantResult {
     /// The change in one sentence.
     pub change: String,
     /// Whether the guarantee noticed it.
-    #[serde(flatten)]
     pub fate: Fate,
     /// Wall time.
-    #[serde(rename = "took_ms", with = "milliseconds")]
     pub took: Duration,
 }
 
 /// The results of a run of mutants, which begins with a run of the unchanged manifests.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Mutation {
     /// The result of the unchanged manifests in the scenarios that the mutants must make fail.
     pub baseline: Verdict,
     /// Each mutant tried.
     pub mutants: Vec<MutantResult>,
     /// The run was interrupted before every mutant had been tried.
-    #[serde(default)]
     pub interrupted: bool,
 }
 

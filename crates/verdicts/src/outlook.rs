@@ -16,7 +16,7 @@ pub enum KeptWrites {
 }
 
 /// The prediction for one Redis.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Outlook {
     /// The workload of the Redis, such as `Deployment shop/redis` or `service redis`.
     pub redis: String,

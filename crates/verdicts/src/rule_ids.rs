@@ -1,7 +1,6 @@
 //! The ids of the rules that this module must recognise. Each finding carries the id of its rule.
 //!
-//! The rules in `crates/rules/src/` take these ids from here. This module goes by the id because it also reads
-//! stored reports, in which only the id says which rule made a finding.
+//! The rules in `crates/rules/src/` take these ids from here.
 
 pub const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
 pub const APPENDFSYNC_NO: &str = "appendfsync-no";

@@ -34,7 +34,6 @@ pub struct Cause {
     /// The sentence, such as `the data directory /data is an emptyDir`.
     pub text: String,
     /// File, line and column; `None` where no line is responsible.
-    #[serde(flatten)]
     pub place: Option<Place>,
 }
 
@@ -61,26 +60,22 @@ pub struct Survival {
     pub event: Event,
     /// The name by which users of Docker Compose know the event. `None` unless Redis is a service
     /// of a Compose file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compose: Option<String>,
     /// The worst fate of its pods.
     pub fate: Fate,
     /// Why it was not tried.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Writes that Redis acknowledged before the event.
     pub acknowledged: usize,
     /// Those of them that are gone or changed.
     pub lost: usize,
     /// How long clients could not write, in milliseconds. Of several faults, the longest outage.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
     /// Why writes were lost or Redis is down.
     pub causes: Vec<Cause>,
     /// The fate of each pod that was tried.
     pub pods: BTreeMap<String, Fate>,
     /// Further measurements, and the findings.
-    #[serde(flatten)]
     pub details: Details,
 }
 
@@ -94,81 +89,57 @@ pub struct RepresentedMember {
     pub container: String,
 }
 
-/// The measurements and findings of one event. Older reports have none.
+/// The measurements and findings of one event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Details {
     /// The names and terms of its deployment.
-    #[serde(flatten)]
     pub wording: Wording,
     /// The file that defines the Redis, if its deployment consists of several paths and is named
     /// after a path that does not contain this file.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub defined_in: Option<String>,
     /// Whether an upgrade was not tried because the old manifests do not run.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old_do_not_run: bool,
     /// A master and its replicas may be separate workloads. Events that concern all of them, such
     /// as a failover, are listed under only one. This is that workload, if it is not this Redis.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_under: Option<String>,
     /// The members of the set that had no run of this event, because this result counts for them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub represents: Vec<RepresentedMember>,
     /// The writes made during the event.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<InFlight>,
     /// Each time that a master was replaced, or should have been.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<Failover>,
     /// The faults of the event that were not injected, because an earlier one ended badly.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub faults_left_out: Option<String>,
     /// Whether the deployment ended with one writable master per shard and all replicas in sync.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered: Option<bool>,
     /// After an upgrade, what applying the old manifests again did.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback: Option<Rollback>,
     /// The workloads that an upgrade had to restart, because the change itself does not.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
     /// The measurements of an event that drives Redis to a limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Capacity>,
     /// How clients connected: `Service redis`, `the Sentinels`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<String>,
     /// The attempts to connect as the applications do.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub connections: Vec<ConnectionAttempt>,
     /// The result of each application that ran.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<WorkerResult>,
     /// Whether the scenario tested only the applications, and so says nothing about the data.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_workers: bool,
     /// The purpose of the Redis, if it is known.
-    #[serde(rename = "use", skip_serializing_if = "Option::is_none")]
     pub purpose: Option<RedisPurpose>,
     /// Whether lost data is acceptable for the purpose of this Redis.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_lose_data: bool,
     /// Whether the Redis is in a Compose project for development or tests.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub for_development: bool,
     /// Why the result proves nothing, even if no write was lost.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<Doubt>,
     /// Evidence that the machine stalled. The measured times are then too long.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled: Option<String>,
     /// The problems that the event showed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
     /// The text of the line that each finding points at, by its location and without secrets. They
     /// are filled in when the secrets are removed from a result.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub excerpts: BTreeMap<String, String>,
 }
 
@@ -260,8 +231,8 @@ impl Survival {
     }
 }
 
-/// The results of all events on one Redis. A cause that several events share is listed once.
-#[derive(Debug, Serialize)]
+/// The results of all events on one Redis.
+#[derive(Debug)]
 pub struct Survivals<'v> {
     /// The manifests as the user named them.
     pub system: &'v str,
@@ -271,42 +242,24 @@ pub struct Survivals<'v> {
     pub container: &'v str,
     /// The result of each event.
     pub results: BTreeMap<Event, Outcome<'v>>,
-    /// The causes of all results, which refer to them by index.
-    pub causes: Vec<&'v Cause>,
+    /// Each result that was the first or the worst of its event when it came.
+    pub worst_so_far: Vec<&'v Survival>,
 }
 
 /// The result of one event over all its repetitions.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct Outcome<'v> {
-    /// How users of Docker Compose know the event, if Redis is a service of a Compose file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub compose: Option<&'v str>,
     /// The worst fate of all pods and repetitions.
     pub fate: Fate,
-    /// Why it was not tried.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<&'v str>,
-    /// Writes that Redis acknowledged before the event.
-    pub acknowledged: usize,
-    /// Those of them that are gone or changed.
-    pub lost: usize,
     /// How long clients could not write, in milliseconds. Of several faults, the longest outage.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
-    /// Indices into [`Survivals::causes`].
-    pub causes: Vec<usize>,
-    /// The fate of each pod that was tried.
-    pub pods: &'v BTreeMap<String, Fate>,
     /// Further measurements, without findings, excerpts and represented members.
-    #[serde(flatten)]
     pub details: Details,
     /// Indices into [`Verdict::findings`], of all repetitions.
     pub findings: Vec<usize>,
     /// The worst repetition.
-    #[serde(skip)]
     pub worst: &'v Survival,
     /// How its scenario ended.
-    #[serde(skip)]
     pub standing: Standing,
 }
 
@@ -360,32 +313,15 @@ impl Verdict {
     /// Returns the results of each Redis that events were run on, in the order of the run.
     #[must_use]
     pub fn survivals(&self) -> Vec<Survivals<'_>> {
-        self.survivals_in(
-            self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())),
-        )
-    }
-
-    /// Like [`Self::survivals`], but borrows the system and the result of each scenario from
-    /// `records`. That must have one entry for each scenario, in the same order.
-    ///
-    /// The public library has a verdict type of its own, which it converts into a temporary
-    /// `Verdict`. With `records`, the result can outlive that temporary.
-    pub(crate) fn survivals_in<'v>(
-        &self,
-        records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>,
-    ) -> Vec<Survivals<'v>> {
-        let results = self
-            .scenarios
-            .iter()
-            .zip(records)
-            .filter_map(|(scenario, (system, survival))| Some((scenario, system, survival?)));
+        let results = self.event_and_worker_results();
         let (worker_results, event_results): (Vec<_>, Vec<_>) =
-            results.partition(|(_, _, survival)| survival.details.only_workers);
+            results.partition(|(_, survival)| survival.details.only_workers);
 
-        let mut groups: Vec<Survivals<'v>> = Vec::new();
+        let mut groups: Vec<Survivals<'_>> = Vec::new();
         let reported = self.findings();
         // The results of workers come last, because they are added to those of their events.
-        for (scenario, system, survival) in event_results.into_iter().chain(worker_results) {
+        for (scenario, survival) in event_results.into_iter().chain(worker_results) {
+            let system = &scenario.system;
             let mut finding_indices = Vec::new();
             for finding in self.revised_findings_of(scenario) {
                 if let Some(index) =
@@ -451,7 +387,7 @@ fn find_or_add_group<'g, 'v>(
 
     let index = existing.unwrap_or_else(|| {
         let results = BTreeMap::new();
-        groups.push(Survivals { system, redis, container, results, causes: Vec::new() });
+        groups.push(Survivals { system, redis, container, results, worst_so_far: Vec::new() });
         groups.len() - 1
     });
     &mut groups[index]
@@ -530,7 +466,7 @@ impl<'v> Survivals<'v> {
         }
 
         // This is the first or the worst result of its event.
-        let causes = survival.causes.iter().map(|cause| self.add_cause(cause)).collect();
+        self.worst_so_far.push(survival);
         let details = Details {
             findings: Vec::new(),
             excerpts: BTreeMap::new(),
@@ -539,29 +475,14 @@ impl<'v> Survivals<'v> {
             ..survival.details.clone()
         };
         let outcome = Outcome {
-            compose: survival.compose.as_deref(),
             fate: survival.fate,
-            reason: survival.reason.as_deref(),
-            acknowledged: survival.acknowledged,
-            lost: survival.lost,
             down_ms: if survival.down_ms.is_some() { longest_outage } else { None },
-            causes,
-            pods: &survival.pods,
             details,
             findings: finding_indices,
             worst: survival,
             standing,
         };
         self.results.insert(survival.event, outcome);
-    }
-
-    /// Adds a cause unless it is listed already. Returns its index.
-    fn add_cause(&mut self, cause: &'v Cause) -> usize {
-        if let Some(index) = self.causes.iter().position(|known| *known == cause) {
-            return index;
-        }
-        self.causes.push(cause);
-        self.causes.len() - 1
     }
 }
 
@@ -646,26 +567,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_of_several_events_is_reported_once_and_the_worst_repetition_counts() {
-        let empty = Some("the data directory /data is an emptyDir");
-        let verdict = Verdict::of_events([
-            Survival::sample(Event::PodDeleted, Fate::Keeps, None),
-            Survival::sample(Event::PodDeleted, Fate::Loses, empty),
-            Survival::sample(Event::PodDeleted, Fate::Keeps, None),
-            Survival::sample(Event::NodeLost, Fate::Loses, empty),
-        ]);
-        let all = verdict.survivals();
-        let [redis] = &all[..] else { panic!("{all:?}") };
-        let json = serde_json::to_value(redis).expect("is JSON");
-        assert_eq!(json["results"]["pod-deleted"]["fate"], "loses");
-        assert_eq!(json["results"]["pod-deleted"]["causes"], serde_json::json!([0]));
-        assert_eq!(json["results"]["node-lost"]["causes"], serde_json::json!([0]));
-        assert_eq!(json["causes"][0]["file"], "redis.yaml");
-        assert_eq!(json["causes"][0]["line"], 23);
-        assert_eq!(
-            redis.causes[0].to_string(),
-            "the data directory /data is an emptyDir (redis.yaml:23)"
-        );
+    fn a_cause_is_shown_with_its_line() {
+        let lost = Survival::sample(Event::PodDeleted, Fate::Loses, Some("it is an emptyDir"));
+        assert_eq!(lost.causes[0].to_string(), "it is an emptyDir (redis.yaml:23)");
     }
 
     #[test]

@@ -9,7 +9,7 @@
 
 use super::{
     Outcome, ScenarioResult,
-    finding::{Finding, GuaranteeGap, Severity},
+    finding::{Finding, Severity},
     step_and_message,
 };
 
@@ -59,8 +59,8 @@ impl Finding {
             };
         }
 
-        match (self.severity, self.gap) {
-            (Severity::Error, Some(GuaranteeGap::Blocked)) => {
+        match self.severity {
+            Severity::Error if self.blocks_guarantees => {
                 "A fault keeps guarantees from being tested".into()
             }
             _ if self.id == super::SURVIVAL_RULE_ID => "Redis does not survive an event".into(),

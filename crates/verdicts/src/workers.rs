@@ -17,7 +17,6 @@ pub struct WorkerResult {
     /// The fault, such as `Redis comes back empty`.
     pub fault: String,
     /// Whether the workload listens again.
-    #[serde(flatten)]
     pub listens: ListeningResult,
 }
 

@@ -18,7 +18,7 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use anyhow::Context as _;
-use redis_conformance_manifest::normalize_path;
+use redis_conformance_manifest::{Place, normalize_path};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::{
     case::{EVENT_PODS_PER_JOB, order},
@@ -28,7 +28,6 @@ use redis_conformance_scenario::{
     selection::{EventChoice, RenderedInput, Selection},
 };
 use redis_conformance_verdicts::{Exit, ScenarioResult, survival::Event};
-use serde_json::Value;
 use std::{fs, hash::Hash, path::Path};
 use tempfile::TempPath;
 use tokio_util::sync::CancellationToken;
@@ -364,12 +363,9 @@ impl JobRun<'_> {
         let load = load_of_events(new, event_count).await;
         let call =
             VerifyCall { version, state: new, options, old_manifests: Some(&old_path), load };
-        let report = self.verify(call, |_message| {}).await?;
+        let mut results = self.verify(call, |_message| {}).await?;
 
-        let mut report = serde_json::json!(report);
-        hide_temporary_file(&mut report, &old_path);
-        let mut results: RunResults =
-            serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
+        hide_temporary_file(&mut results, &old_path);
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&new.name);
         }
@@ -619,31 +615,22 @@ fn is_of_untested(result: &ScenarioResult, version: &VersionCheckout) -> bool {
     survival.container.is_empty() && version.untested_parts.contains(&survival.redis)
 }
 
-/// Rewrites each location of a report that points into `file`, the temporary file of the old
-/// manifests. The name and the lines of that file mean nothing to a reader.
-fn hide_temporary_file(report: &mut Value, file: &str) {
-    if report["file"] == file {
-        report["line"] = Value::from(0);
-        report["column"] = Value::from(0);
+/// Rewrites each location that points into `file`, the temporary file of the old manifests. The
+/// name and the lines of that file mean nothing to a reader.
+fn hide_temporary_file(results: &mut RunResults, file: &str) {
+    const SHOWN_NAME: &str = "the base of the change";
+
+    for place in results.scenarios.iter_mut().flat_map(ScenarioResult::places_mut) {
+        if place.file.as_os_str() == file {
+            *place = Place::of_file(SHOWN_NAME);
+        }
     }
 
-    match report {
-        Value::Array(items) => {
-            for item in items {
-                hide_temporary_file(item, file);
-            }
+    let remarks = results.remarks.iter_mut().map(|remark| &mut remark.text);
+    for text in results.scenarios.iter_mut().flat_map(ScenarioResult::texts_mut).chain(remarks) {
+        while let Some((before, after)) = text.split_once(file) {
+            *text = [before, SHOWN_NAME, without_line_numbers(after)].concat();
         }
-        Value::Object(fields) => {
-            for field in fields.values_mut() {
-                hide_temporary_file(field, file);
-            }
-        }
-        Value::String(text) => {
-            while let Some((before, after)) = text.split_once(file) {
-                *text = [before, "the base of the change", without_line_numbers(after)].concat();
-            }
-        }
-        _ => {}
     }
 }
 
@@ -652,4 +639,29 @@ fn without_line_numbers(text: &str) -> &str {
     let mut parts = text.split(|letter: char| letter != ':' && !letter.is_ascii_digit());
     let numbers = parts.next().unwrap_or_default().trim_end_matches(':');
     &text[numbers.len()..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_verdicts::{
+        Verdict,
+        finding::Severity,
+        survival::{Fate, Survival},
+    };
+
+    #[test]
+    fn no_result_names_the_temporary_file_of_the_base() {
+        let text = "the volume at redis.yaml:23:9 is gone";
+        let upgrade = Survival::sample(Event::Upgrade, Fate::Loses, Some(text));
+        let Verdict { scenarios, .. } = Verdict::of_events([upgrade.with("a", Severity::Error, text)]);
+        let remarks = vec![text.to_owned().into()];
+        let mut results = RunResults { scenarios, remarks, interrupted: false };
+
+        hide_temporary_file(&mut results, "redis.yaml");
+        assert!(!format!("{results:?}").contains("redis.yaml"), "{results:?}");
+        let finding = results.into_verdict().findings().remove(0).finding;
+        assert_eq!(finding.text, "the volume at the base of the change is gone");
+        assert_eq!(finding.place, Some(Place::of_file("the base of the change")));
+    }
 }

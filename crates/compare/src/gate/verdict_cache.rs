@@ -24,9 +24,6 @@ use std::{
     time::SystemTime,
 };
 
-/// Part of each cache key. Raise it when results change their meaning, so that old and new results
-/// are never compared.
-const RESULTS_VERSION: u32 = 3;
 /// The number of verdicts that the cache keeps.
 const MAX_VERDICTS: usize = 500;
 
@@ -224,7 +221,7 @@ fn machine_key() -> impl Hash {
     let paths = [env::current_exe().ok(), which::which("redis-server").ok()];
     let programs = paths.map(|path| size_and_mtime(&path?));
     let tools = NODE_PROGRAMS.map(|name| which::which(name).is_ok());
-    (RESULTS_VERSION, redis_conformance_base::build::version(), programs, tools, cached_images())
+    (redis_conformance_base::build::version(), programs, tools, cached_images())
 }
 
 /// Returns the size and modification time of a program, which change when another version is

@@ -12,7 +12,7 @@ use std::{fmt, path::Path};
 pub struct Exemption {
     pub system: String,
     pub guarantee: String,
-    pub(crate) reason: String,
+    pub reason: String,
     /// Its line in the config file.
     pub place: Place,
 }

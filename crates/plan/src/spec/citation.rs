@@ -18,11 +18,9 @@ const OUR_EXAMPLE_PREFIX: &str = "Our example:";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Citation {
     /// The document's title.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
     pub sections: Vec<CitedSection>,
     /// Whether the step that failed is a demand that the feature adds to those of the document.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub added_by_us: bool,
 }
 
@@ -30,8 +28,7 @@ pub struct Citation {
 pub struct CitedSection {
     pub heading: String,
     /// The location of the heading. It is known only if the user names the document's file.
-    #[serde(flatten)]
-    pub(crate) place: Option<Place>,
+    pub place: Option<Place>,
 }
 
 impl Guarantee {

@@ -28,7 +28,7 @@ const MAX_DEPTH: usize = 20;
 /// A step as it stands in a file, with the values of its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepLine {
-    pub(crate) keyword: String,
+    pub keyword: String,
     pub text: String,
     pub place: Place,
 }

@@ -1,5 +1,5 @@
 //! Renders the result of `gate`, which compares two versions of the manifests: as text for the
-//! terminal, as a Markdown comment on a merge request, and as JSON.
+//! terminal, and as a Markdown comment on a merge request.
 //!
 //! [`Changes`] is the whole comparison. A [`Change`] is one row of it: the result of an event or of
 //! a guarantee in both versions. Its [`Turn`] says whether the result got better or worse.
@@ -10,7 +10,6 @@ mod tables;
 
 use super::{
     Style, diagnostic,
-    json::{SCHEMA, exit, tool},
     problem_list::{Detail, FULL_REPORT_FILE},
     rule_edits,
     shared::{self, FindingGroup, FindingNumbers},
@@ -22,7 +21,6 @@ use redis_conformance_verdicts::{
     change::{Change, Changes, Found, Turn},
     finding::{Finding, Severity},
 };
-use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
@@ -593,34 +591,6 @@ fn markdown_finding(group: &FindingGroup<'_>, number: usize) -> String {
     out + "\n"
 }
 
-/// Renders the comparison as JSON.
-pub(super) fn json(compared: &Compared, _: &Style) -> String {
-    let changes = &compared.changes;
-    let shared_runs: Vec<_> = changes
-        .deployments_sharing_results
-        .iter()
-        .map(|(system, others)| json!({ "system": system, "shared_by": others }))
-        .collect();
-    let report = json!({
-        "schema": SCHEMA,
-        "tool": tool(redis_conformance_base::build::version()),
-        "base": compared.base,
-        "head": compared.head,
-        "strict": compared.strict,
-        "exit": exit(&changes.exit(compared.strict)),
-        "changed": changes.manifest_differences,
-        "edits": changes.account(),
-        "rules": changes.rule_edits,
-        "changes": changes.changes,
-        "findings": changes.findings,
-        "undecided": changes.undecided,
-        "remarks": changes.remarks,
-        "not_run": changes.not_run,
-        "shared_runs": shared_runs,
-    });
-    format!("{report:#}\n")
-}
-
 /// Escapes text for Markdown, also inside a table, so that it creates no link, markup or `@name`
 /// mention.
 fn escape_markdown(text: &str) -> String {
@@ -786,12 +756,12 @@ violated (exit 1): worse than before: StatefulSet shop/redis
         assert!(text.contains(r#"tests="3" skipped="0" errors="0" failures="2""#), "{text}");
         assert!(
             text.contains(
-                r#"<testcase classname="k8s" name="StatefulSet shop/redis: pod deleted">"#
+                r#"<testcase name="StatefulSet shop/redis: pod deleted" classname="k8s">"#
             ),
             "{text}"
         );
         assert!(
-            text.contains(r#"<failure type="worse" message="keeps all writes → LOSES writes">"#),
+            text.contains(r#"<failure message="keeps all writes → LOSES writes" type="worse">"#),
             "{text}"
         );
     }

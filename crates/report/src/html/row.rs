@@ -123,7 +123,7 @@ fn event_group<'a>(
             .fold(result.standing, Ord::max);
         // For a Compose file, the event has the name by which Compose users know it. That name is
         // kept as it is written.
-        let is_compose = result.compose.is_some();
+        let is_compose = result.worst.compose.is_some();
         rows.push(PageRow {
             anchor: anchor(&[redis.system, redis.redis, event.name()]),
             mark: OutcomeMark::for_scenarios(worst_standing, &scenarios),

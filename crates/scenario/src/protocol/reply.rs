@@ -75,7 +75,7 @@ pub enum TestOutcome {
     },
 }
 
-/// The results of a run. Unlike a stored [`Verdict`], it keeps the kind of each remark.
+/// The part of a [`Verdict`] that a comparison needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunResults {
     pub scenarios: Vec<ScenarioResult>,

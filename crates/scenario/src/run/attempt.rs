@@ -19,7 +19,7 @@ use crate::{
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_observation::result::Severity;
 use redis_conformance_verdicts::{
-    Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding,
+    Outcome, ScenarioResult, doubt::Doubt, finding::Finding,
 };
 
 /// A retry after a stall or an overload may use the usual number of jobs divided by this.
@@ -231,7 +231,7 @@ fn qualify_pass_with_doubt(result: &mut ScenarioResult, doubt: Doubt) {
     );
     match &mut result.survival {
         Some(event) => event.details.doubt = Some(doubt),
-        None => result.add_qualifiers(vec![Qualifier::from_assumption(&assumption)]),
+        None => result.add_qualifiers(vec![assumption.clone()]),
     }
     result.assumed.push(assumption);
 }

@@ -11,13 +11,13 @@ use crate::{
     },
 };
 use redis_conformance_base::assumption::{Assumption, ProposedVerdict};
-use redis_conformance_verdicts::{Qualifier, ScenarioResult};
+use redis_conformance_verdicts::ScenarioResult;
 
 /// The reservations with which a scenario passes.
 #[derive(Debug, Default)]
 pub(super) struct QualifiedPass {
     /// The limits of what the pass proves.
-    qualifiers: Vec<Qualifier>,
+    qualifiers: Vec<Assumption>,
     /// The crash of an exporter that was left out of the deployment. It still fails the run.
     crash: Option<ExporterCrash>,
 }

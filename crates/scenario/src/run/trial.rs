@@ -113,7 +113,8 @@ impl Trial {
     /// Returns [`Fate::Killed`] if the scenario failed at the step, and with the message, that the
     /// mutant expects.
     fn fate_if_killed(&self, result: &ScenarioResult) -> Option<Fate> {
-        let Outcome::Failed { step, message } = &result.outcome else { return None };
+        let Outcome::Failed { step, .. } = &result.outcome else { return None };
+        let message = result.labelled_message();
         let expected = &self.mutant.killer;
         if !step.contains(expected.step) || !message.contains(expected.message) {
             return None;
@@ -122,7 +123,7 @@ impl Trial {
         Some(Fate::Killed {
             scenario: result.scenario.clone(),
             step: step.clone(),
-            message: message.clone(),
+            message,
         })
     }
 }
@@ -173,9 +174,9 @@ fn fate_if_baseline_fails(result: &ScenarioResult) -> Option<Fate> {
         Outcome::Unsupported { capability, reason } => {
             Some(Fate::Undecided { reason: format!("{capability}: {reason}") })
         }
-        other => {
+        _ => {
             let message =
-                format!("the baseline does not hold: {}: {}", result.scenario, describe(other));
+                format!("the baseline does not hold: {}: {}", result.scenario, describe(result));
             Some(Fate::Broken { message })
         }
     }
@@ -189,19 +190,20 @@ fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
         match &result.outcome {
             // `Stillborn` means that the mutant never reached the guarantee, and so proves nothing.
             // For example, it keeps Redis from starting in `Given Redis runs`.
-            Outcome::Failed { step, message } if step.starts_with("Given ") => {
-                return Fate::Stillborn { reason: format!("{step}: {message}") };
+            Outcome::Failed { step, .. } if step.starts_with("Given ") => {
+                let reason = format!("{step}: {}", result.labelled_message());
+                return Fate::Stillborn { reason };
             }
             Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => {
                 return Fate::Stillborn { reason: message.clone() };
             }
             // `Broken` means that the test itself failed, so there is no verdict.
-            Outcome::Broken { .. } => return Fate::Broken { message: describe(&result.outcome) },
+            Outcome::Broken { .. } => return Fate::Broken { message: describe(result) },
             Outcome::Unsupported { capability, reason } => {
                 missing_capability = Some(format!("{capability}: {reason}"));
             }
             // The scenario passed, was skipped, or failed in another way than the mutant expects.
-            other => survival_reasons.push(format!("{}: {}", result.scenario, describe(other))),
+            _ => survival_reasons.push(format!("{}: {}", result.scenario, describe(result))),
         }
     }
 
@@ -212,10 +214,10 @@ fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
     }
 }
 
-fn describe(outcome: &Outcome) -> String {
-    match outcome {
+fn describe(result: &ScenarioResult) -> String {
+    match &result.outcome {
         Outcome::Passed => "every step held".into(),
-        Outcome::Failed { step, message } => format!("failed at {step}: {message}"),
+        Outcome::Failed { step, .. } => format!("failed at {step}: {}", result.labelled_message()),
         Outcome::Unsupported { capability, reason } => {
             format!("not tested: {capability}: {reason}")
         }

@@ -64,10 +64,11 @@ fn fail_because_of_repair(case: &Case, result: &mut ScenarioResult, error: &Find
 /// Gives a failed result an error that is built from the advice. If the result has an error
 /// already, the advice only supplies a missing fix.
 fn add_advice(case: &Case, result: &mut ScenarioResult, advice: Advice) {
-    let Outcome::Failed { message, .. } = &result.outcome else { return };
+    let Outcome::Failed { .. } = result.outcome else { return };
 
     if result.errors().next().is_none() {
-        let observed = result.cause.as_ref().map_or(message, |cause| &cause.text);
+        let message = result.labelled_message();
+        let observed = result.cause.as_ref().map_or(&message, |cause| &cause.text);
         let warning = advice.into_warning(case, result.title(), observed);
         let error = Finding { severity: Severity::Error, subject: case.promise.clone(), ..warning };
         result.findings.push(error);

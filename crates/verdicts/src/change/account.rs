@@ -4,25 +4,20 @@
 //! if none has an effect.
 
 use super::{Change, Changes, Turn};
-use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// One difference between the base and the change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountedEdit {
     /// The deployment or system that has the edit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub system: Option<String>,
     /// The object, file or guarantee that differs. `None` if only the reason names it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    #[serde(flatten)]
     pub state: EditState,
 }
 
 /// What became of an edit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(tag = "state", rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EditState {
     /// `by` is the deployment or system that has the results. It is another one if they share a
     /// run.

@@ -3,10 +3,9 @@
 
 use super::{Changes, Found, Turn};
 use crate::ScenarioResult;
-use serde::Serialize;
 
 /// The tests of one set of manifests that had not run when the command `gate` ended early.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct NotRun {
     pub system: String,
     /// The guarantees with at least one scenario that did not run.

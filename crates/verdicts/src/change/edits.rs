@@ -8,7 +8,7 @@ use redis_conformance_plan::config_file::{Exemption, Systems};
 use serde::Serialize;
 
 /// The difference in one Rule between the base and the change.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct RuleEdit {
     pub system: String,
     /// The id of the guarantee, such as `MCP-P5`.

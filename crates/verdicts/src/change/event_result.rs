@@ -391,9 +391,9 @@ fn summarize(
     // result says nothing about the change, so it counts as not tried.
     let is_test_broken = result.standing == Standing::Broken;
     let stall_evidence = if is_test_broken { result.details.stalled.as_deref() } else { None };
-    let reason_from_run = result.reason.or(stall_evidence).map(str::to_owned);
+    let reason_from_run = result.worst.reason.as_deref().or(stall_evidence).map(str::to_owned);
     let reason = reason_from_run.or(doubt.map(|doubt| doubt.to_string()));
-    let causes = collect_causes(redis, result, &findings);
+    let causes = collect_causes(result, &findings);
 
     let is_optional = event.spec().needs.requires_several_pods()
         || event.is_opt_in()
@@ -431,10 +431,10 @@ fn summarize(
         doubt,
         has_race: findings.iter().copied().any(is_race),
         lacks_volume: result.worst.details.findings.iter().any(shows_missing_volume),
-        lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
+        lost_everything: result.worst.lost > 0 && result.worst.lost >= result.worst.acknowledged,
         outgrown_limit: if runs_out_of_memory { memory_limit } else { None },
         loses_in_flight: result.worst.lost_in_flight().is_some(),
-        never_started: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
+        never_started: result.fate == survival::Fate::NeverStarts && result.worst.acknowledged == 0,
         is_accepted,
         is_declared_cache: purpose.is_some_and(|purpose| {
             purpose.kind == Use::Cache && purpose.origin == UseOrigin::Stated
@@ -459,19 +459,18 @@ fn ids_with_severity(findings: &[&Finding], severity: Severity) -> Vec<String> {
 /// Returns the causes of a result. If it has none, its errors serve as causes. So do its findings
 /// about untested things, unless the result already says why the event was not tried.
 fn collect_causes(
-    redis: &survival::Survivals<'_>,
     result: &survival::Outcome<'_>,
     findings: &[&Finding],
 ) -> Vec<survival::Cause> {
-    if !result.causes.is_empty() {
-        return result.causes.iter().map(|&index| redis.causes[index].clone()).collect();
+    if !result.worst.causes.is_empty() {
+        return result.worst.causes.clone();
     }
 
     let mut causes = Vec::new();
     for finding in findings {
         let is_cause = match finding.severity {
             Severity::Error => true,
-            Severity::Untested => result.reason.is_none(),
+            Severity::Untested => result.worst.reason.is_none(),
             Severity::Warning => false,
         };
         if is_cause {

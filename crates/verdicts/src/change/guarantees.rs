@@ -5,8 +5,8 @@
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
-    BLOCKED_PREFIX, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict,
-    finding::Finding, mask_numbered_words,
+    Outcome, Reported, ScenarioResult, Standing, Verdict, blocked::BLOCKED_LABEL,
+    finding::Finding, mask_numbered_words, qualifier,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -192,7 +192,7 @@ impl Changes {
         if is_blocked || result.outcome != Outcome::Passed {
             let base_prefix =
                 if worst.is_replaced { "with the scenario of the base: " } else { "" };
-            let blocked_prefix = if is_blocked { BLOCKED_PREFIX } else { "" };
+            let blocked_prefix = if is_blocked { BLOCKED_LABEL } else { "" };
             let place_suffix = match change.place.as_ref().map(ToString::to_string) {
                 Some(place) if !result.first_line_of_reason().contains(&place) => {
                     format!(" ({place})")
@@ -280,9 +280,9 @@ impl<'v> IndexedRuns<'v> {
             let old_summaries: Vec<String> = old
                 .qualifiers
                 .iter()
-                .map(|qualifier| mask_numbered_words(&qualifier.summary()))
+                .map(|assumption| mask_numbered_words(&qualifier::summary(assumption)))
                 .collect();
-            for summary in new.qualifiers.iter().map(Qualifier::summary) {
+            for summary in new.qualifiers.iter().map(qualifier::summary) {
                 if !old_summaries.contains(&mask_numbered_words(&summary)) {
                     summaries.insert(summary);
                 }

@@ -15,7 +15,7 @@ mod losses;
 mod old;
 mod races;
 
-use super::{Ending, Reported, Standing, Verdict, finding::GuaranteeGap, survival};
+use super::{Ending, Reported, Standing, Verdict, survival};
 pub use account::{AccountedEdit, EditState};
 pub use coverage::NotRun;
 pub use edits::{EditKind, RuleEdit};
@@ -28,8 +28,7 @@ use std::{
 };
 
 /// The result of one event or guarantee in one version of the manifests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(untagged)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     /// The effect of an event on a Redis.
     Fate(survival::Fate),
@@ -143,7 +142,7 @@ impl Turn {
 ///
 /// This is one row of the comparison, and [`Changes`] is the whole. In these docs, "the change" is
 /// the new version of the manifests.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     /// The manifests or the system, as the user named them.
     pub system: String,
@@ -158,13 +157,10 @@ pub struct Change {
     /// How the two results compare.
     pub turn: Turn,
     /// The reasons for the result, with the lines of the manifests.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub why: Vec<String>,
     /// The first line of the manifests that the reasons point to.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
     /// Indices into [`Changes::findings`].
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<usize>,
 }
 
@@ -305,7 +301,7 @@ impl Changes {
         change
             .findings
             .iter()
-            .any(|index| self.findings[*index].finding.gap == Some(GuaranteeGap::Blocked))
+            .any(|index| self.findings[*index].finding.blocks_guarantees)
     }
 }
 

@@ -138,17 +138,13 @@ fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
 
 /// The names and terms in which reports speak of a deployment. The default is that of Kubernetes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Wording {
     /// Whether the terms are those of Docker Compose.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub of_compose: bool,
     /// The names that the user wrote, by the Kubernetes names that replace them.
-    #[serde(rename = "compose_names", skip_serializing_if = "BTreeMap::is_empty")]
-    written_names: BTreeMap<String, String>,
+    pub written_names: BTreeMap<String, String>,
     /// The Deployments that stand for services with several containers.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    scaled_services: Vec<String>,
+    pub scaled_services: Vec<String>,
 }
 
 impl Wording {

@@ -27,11 +27,9 @@ const REPEATED_ERRORS: u64 = 5;
 
 /// The result for one workload, ordered from best to worst.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(tag = "result", rename_all = "kebab-case")]
 pub enum ListeningResult {
     /// The workload listens again, `after_ms` after Redis recovered. If it exited in between,
     /// `exit_code` is set.
-    #[serde(rename = "listens-again")]
     Again { after_ms: u64, restarts: u64, exit_code: Option<i32> },
     /// The workload runs and shows no sign of being a worker.
     NoWorker { reason: String },
@@ -40,7 +38,6 @@ pub enum ListeningResult {
     /// The workload exited, and nothing restarts it.
     Exits { exit_code: i32 },
     /// The workload has not returned to its earlier level by the end of the test.
-    #[serde(rename = "never-listens-again")]
     Never,
 }
 

@@ -15,7 +15,7 @@ use crate::{
 use cucumber::gherkin::{self, Feature, GherkinEnv};
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_plan::spec::{definitions, definitions::Definition, expand};
-use redis_conformance_verdicts::Qualifier;
+use redis_conformance_verdicts::qualifier::{is_not_asked, summary};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The advice for a text that is no step.
@@ -227,8 +227,8 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
 /// servers. The user's own Cucumber runner could only show such a result as passed.
 pub(super) fn require_complete(world: &World) -> StepResult {
     for qualifier in assumed::check_pass_against_assumptions(&world.stage)? {
-        if let Qualifier::NotAsked { reason, .. } = qualifier {
-            return Err(Failure::skipped(format!("holds in part: {reason}")));
+        if is_not_asked(&qualifier) {
+            return Err(Failure::skipped(format!("holds in part: {}", qualifier.text)));
         }
     }
     Ok(())
@@ -241,9 +241,10 @@ pub(super) fn take_new_notes(world: &mut World) -> Vec<String> {
     // A qualifier is a limitation of the pass. An error can be ignored here, because it has made
     // the step itself fail.
     for qualifier in assumed::check_pass_against_assumptions(&world.stage).unwrap_or_default() {
-        notes.push(match qualifier {
-            Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
-            other => format!("holds, {}", other.summary()),
+        notes.push(if is_not_asked(&qualifier) {
+            format!("holds in part: {}", qualifier.text)
+        } else {
+            format!("holds, {}", summary(&qualifier))
         });
     }
     for warning in recommendations::warnings(world) {

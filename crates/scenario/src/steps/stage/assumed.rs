@@ -29,7 +29,6 @@ use redis_conformance_manifest::{
 use redis_conformance_rules::push_new;
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::Applied;
-use redis_conformance_verdicts::Qualifier;
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.
 #[derive(Debug, Default)]
@@ -135,11 +134,11 @@ fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
 
 /// Returns the qualifiers that limit the pass of a scenario whose steps have all passed. Fails if
 /// an assumption voids the pass.
-pub(crate) fn check_pass_against_assumptions(stage: &ScenarioStage) -> StepResult<Vec<Qualifier>> {
+pub(crate) fn check_pass_against_assumptions(stage: &ScenarioStage) -> StepResult<Vec<Assumption>> {
     let mut topics = topics_of_steps(stage);
     topics.push(VerdictTopic::Start);
     match check_against_assumptions(ProposedVerdict::Pass, &topics, &all_assumptions(stage)) {
-        Ok(relevant) => Ok(relevant.into_iter().map(Qualifier::from_assumption).collect()),
+        Ok(relevant) => Ok(relevant.into_iter().cloned().collect()),
         Err(assumption) => {
             Err(Failure::skipped(&assumption.text).due_to(Some(Circumstance::Assumption)))
         }

@@ -462,12 +462,13 @@ fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survi
     }
 
     match &result.outcome {
-        Outcome::Failed { message, .. } => {
+        Outcome::Failed { .. } => {
+            let message = result.labelled_message();
             let place = result.manifests.first().cloned();
             let finding = rules::failed_start(row.redis.clone(), message.clone(), place.clone());
             row.details.findings.push(finding);
             row.fate = Fate::NeverStarts;
-            row.causes = vec![Cause { text: message.clone(), place }];
+            row.causes = vec![Cause { text: message, place }];
         }
         Outcome::Unsupported { capability, reason } => {
             row.reason = Some(format!("{capability}: {reason}"));
