@@ -161,7 +161,7 @@ struct Checker<'c> {
 
 impl Checker<'_> {
     fn check_all(mut self, inventory: Inventory) -> Result<Predicted, CommandError> {
-        self.predicted.without_redis = inventory.no_redis_messages;
+        self.predicted.without_redis = inventory.paths_without_redis;
         self.predicted.remarks = inventory.remarks;
 
         let has_kubernetes_redis = inventory

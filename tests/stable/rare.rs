@@ -166,10 +166,17 @@ fn connections_still_have_their_fields() {
 #[case(Use::Store, UseOrigin::Settings, ["store", "settings"])]
 #[case(Use::Queue, UseOrigin::Dependency, ["queue", "dependency"])]
 #[case(Use::Queue, UseOrigin::Name, ["queue", "name"])]
-fn a_use_still_has_its_fields(#[case] kind: Use, #[case] origin: UseOrigin, #[case] names: [&str; 2]) {
+fn a_use_still_has_its_fields(
+    #[case] kind: Use,
+    #[case] origin: UseOrigin,
+    #[case] names: [&str; 2],
+) {
     let mut survival = sample();
     survival.details.purpose = Some(RedisPurpose { kind, origin, evidence: "why".into() });
-    assert_eq!(written(survival)["use"], json!({"kind": names[0], "origin": names[1], "evidence": "why"}));
+    assert_eq!(
+        written(survival)["use"],
+        json!({"kind": names[0], "origin": names[1], "evidence": "why"})
+    );
 }
 
 #[test]

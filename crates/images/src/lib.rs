@@ -444,9 +444,12 @@ impl Programs {
     /// Whether the image has the name of one of our example servers, but another registry or tag.
     /// The example then runs only if the image cannot be pulled.
     pub fn resembles_example_server(&self, image: &str) -> bool {
-        let reference = ImageRef::parse(image);
-        let has_example_name = self.example_server(reference::repository(&reference)).is_some();
-        has_example_name && !self.is_provided_by_us(&reference)
+        self.has_example_name(image) && !self.is_provided_by_us(&ImageRef::parse(image))
+    }
+
+    /// Whether the image has the name of one of our example servers.
+    pub fn has_example_name(&self, image: &str) -> bool {
+        self.example_server(reference::repository(&ImageRef::parse(image))).is_some()
     }
 
     /// Whether this program itself provides the image: as the test client, as the container of
@@ -605,11 +608,6 @@ fn single_program_image(name: &str, program: &Path, command: Vec<String>) -> Ima
         ..base_image()
     }
 }
-
-/// The reason why an example server cannot run on a cluster from a Mac. It is a program of this
-/// machine, and the nodes run only Linux programs.
-pub const EXAMPLES_NEED_LINUX: &str =
-    "example servers run on a cluster only if this machine runs Linux; use `--target docker`";
 
 /// Whether the environment turns off registries, so that only stand-ins run.
 pub fn is_without_registries() -> bool {

@@ -13,7 +13,7 @@ use super::{
 };
 use redis_conformance_base::{capability::Capability, image::ImageRef, wait::Look};
 use redis_conformance_images::{
-    EXAMPLES_NEED_LINUX, Image, Programs, is_without_registries, shell, tools::replace_applets,
+    Image, Programs, is_without_registries, shell, tools::replace_applets,
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Place, compose::BuiltImage, json,
@@ -124,8 +124,12 @@ impl Cluster {
                 }
             }
 
+            // An example server is a program of this machine, and nodes run only Linux programs.
             if !cfg!(target_os = "linux") {
-                return Ok(Err(format!("{server} is an example, and {EXAMPLES_NEED_LINUX}")));
+                return Ok(Err(format!(
+                    "{server} is an example, and example servers run on a cluster only if this \
+                     machine runs Linux; use `--target docker`"
+                )));
             }
         }
 

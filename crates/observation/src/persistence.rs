@@ -41,6 +41,8 @@ pub struct PersistenceSetup {
     /// The storage that holds the directory, if it outlives the pod: `claim data-redis-0` or
     /// `hostPath /srv/redis`.
     pub source: Option<String>,
+    /// The name of the claim that holds the directory.
+    pub claim: Option<String>,
     /// The `PersistentVolume` of the manifests that the claim is bound to, if that is a hostPath
     /// without node affinity.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,6 +80,9 @@ impl PersistenceSetup {
             storage,
             volume: data_mount.map(|mount| mount.name.clone()),
             source: data_volume.and_then(durable_source),
+            claim: data_volume
+                .and_then(|volume| volume.persistent_volume_claim.as_ref())
+                .map(|claim| claim.claim_name.clone()),
             host_volume: None,
             within: path_in_volume.unwrap_or_default(),
             has_misplaced_volume: mounts.iter().any(|mount| mount.name == MISPLACED_VOLUME),
@@ -86,14 +91,9 @@ impl PersistenceSetup {
         }
     }
 
-    /// Returns the name of the claim that holds the directory.
-    pub fn claim(&self) -> Option<&str> {
-        self.source.as_deref()?.strip_prefix("claim ")
-    }
-
     /// Names the lasting volume in the words and names of these manifests.
     pub fn describe_source(&self, set: &redis_conformance_manifest::ManifestSet) -> Option<String> {
-        match self.claim() {
+        match &self.claim {
             Some(name) => Some(format!("{} {}", set.words().claim, set.written_name(name))),
             None => self.source.clone(),
         }

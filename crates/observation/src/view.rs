@@ -36,6 +36,9 @@ pub struct HealthView {
 pub struct Member {
     /// The workload that owns the pod, such as `StatefulSet shop/redis`.
     pub workload: String,
+    /// The `kind` of that workload.
+    pub workload_kind: String,
+    pub namespace: String,
     pub pod: String,
     /// The uid of the pod. A pod that replaces it can have the same name, but has another uid.
     pub uid: String,
@@ -251,6 +254,12 @@ pub enum ProblemKind {
 }
 
 impl HealthView {
+    /// Returns the `kind` of a workload that has a member in this view.
+    pub(crate) fn kind_of(&self, workload: &str) -> Option<&str> {
+        let member = self.members.iter().find(|member| member.workload == workload)?;
+        Some(&member.workload_kind)
+    }
+
     /// Returns each Redis that answers.
     pub fn redis(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.members.iter().filter_map(|member| Some((member, member.redis()?)))

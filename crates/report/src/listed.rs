@@ -161,12 +161,14 @@ impl DeploymentList {
             .iter()
             .map(|deployment| ListedDeployment::with_options(deployment, options))
             .collect();
-        Self { deployments, without_redis: inventory.no_redis_messages.clone() }
+        Self { deployments, without_redis: inventory.no_redis_messages() }
     }
 }
 
-pub const LIST_FORMATS: &[Format<DeploymentList>] =
-    &[Format { name: "text", render: text }, Format { name: "json", render: json::check::render_list }];
+pub const LIST_FORMATS: &[Format<DeploymentList>] = &[
+    Format { name: "text", render: text },
+    Format { name: "json", render: json::check::render_list },
+];
 
 fn text(listing: &DeploymentList, style: &Style) -> String {
     let mut out = String::new();

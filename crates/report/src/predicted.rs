@@ -12,12 +12,9 @@ use super::{
     shared::{self, FindingGroup},
     style::plural,
 };
-use redis_conformance_manifest::Remark;
+use redis_conformance_manifest::{Remark, inventory::PathWithoutRedis};
 use redis_conformance_verdicts::{Ending, Exit, Reported, finding::Severity};
-use std::{
-    collections::BTreeSet,
-    fmt::Write as _,
-};
+use std::{collections::BTreeSet, fmt::Write as _};
 
 /// The number of deployments that a short report lists.
 const MAX_DEPLOYMENTS: usize = 6;
@@ -36,8 +33,7 @@ pub struct Predicted {
     /// text report only counts them.
     pub hints: Vec<Reported>,
     pub deployments: Vec<ListedDeployment>,
-    /// A line for each path without a Redis, which says what was searched.
-    pub without_redis: Vec<String>,
+    pub without_redis: Vec<PathWithoutRedis>,
     /// Notes on how the manifests were read, which are no faults.
     pub remarks: Vec<Remark>,
     /// The `verify` command line that tests the same manifests with a real Redis.
@@ -73,10 +69,12 @@ impl Predicted {
         };
 
         let reason = if self.deployments.is_empty() {
-            // `no Redis in deploy: ...` becomes `0 Redis in deploy: ...`, so that the reason starts
-            // with a count in both cases.
-            let searched = self.without_redis.join("; ");
-            format!("0 Redis {}", searched.trim_start_matches("no Redis "))
+            // The reason starts with a count in both cases.
+            let paths = self
+                .without_redis
+                .iter()
+                .map(|path| format!("in {}: {}", path.name, path.searched));
+            format!("0 Redis {}", Vec::from_iter(paths).join("; no Redis "))
         } else {
             let faults = shared::group(&self.findings);
             format!("{redis_count} Redis: {}; nothing was run", describe_counts(&faults, None))

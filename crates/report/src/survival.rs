@@ -687,11 +687,7 @@ mod tests {
             text.contains("- a crashes: b took over") && text.contains("evidence  a is master"),
             "{text}"
         );
-        assert!(
-            serde_json::json!(run.verdict.survivals())
-                .to_string()
-                .contains("a-v5fpmg6fdf-4cq84 crashes")
-        );
+        assert!(crate::json::verify::render(&run, &[]).contains("a-v5fpmg6fdf-4cq84 crashes"));
     }
 
     #[test]

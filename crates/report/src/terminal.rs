@@ -705,13 +705,16 @@ pub fn nearby(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redis_conformance_manifest::Place;
     use redis_conformance_base::assumption::{Assumption, AssumptionKind};
+    use redis_conformance_manifest::Place;
     use redis_conformance_verdicts::{Verdict, finding::Finding};
 
     fn report(width: Option<usize>) -> String {
         let long = "the Service leads to a replica, which refuses writes; ".repeat(3);
-        let warning = Finding::warning("A-1", "a recommendation".into(), long.clone(), None);
+        let warning = Finding {
+            is_of_guarantee: true,
+            ..Finding::warning("A-1", "a recommendation".into(), long.clone(), None)
+        };
         let failed = Outcome::Failed { step: "Then it holds".into(), message: long };
         let promise = "Every client reaches the master through one Service, before a failover and \
                        after it"

@@ -13,7 +13,7 @@ use redis_conformance_manifest::{
     roles::{Config, Server, Setting},
 };
 use redis_conformance_observation::wordings::{Logged, refused_lines};
-use redis_conformance_target::{Applied, Obstacle};
+use redis_conformance_target::{Applied, Obstacle, status::RuntimeFault};
 use redis_conformance_verdicts::Cause;
 
 /// How many lines of a log are reported.
@@ -73,12 +73,13 @@ impl FailedPod<'_> {
             return CrashDiagnosis::NotCreated { cause, place };
         };
 
-        // Both errors come from our own container runtime. If it cannot make a mount point, a
-        // Compose file is not to blame, because Docker can make any.
-        let lacks_mount_point =
-            self.workload.platform().mounts_host_files && error.contains("making the mount point");
-        let has_runtime_failed = error.contains(": starting the container: ");
-        if lacks_mount_point || has_runtime_failed {
+        let is_due_to_runtime = match self.obstacle.runtime_fault {
+            Some(RuntimeFault::Failed) => true,
+            // A Compose file is not to blame, because Docker can make any mount point.
+            Some(RuntimeFault::NoMountPoint) => self.workload.platform().mounts_host_files,
+            None => false,
+        };
+        if is_due_to_runtime {
             return CrashDiagnosis::Runtime(cause.text);
         }
 
@@ -364,8 +365,8 @@ spec:
 
         let obstacle = Obstacle {
             words: error.to_owned(),
-            missing: false,
             ending: Some(container.to_owned()),
+            ..Obstacle::default()
         };
         let applied = Applied { pulled: ["redis:7".to_owned()].into(), ..Applied::default() };
         let failed = FailedPod {

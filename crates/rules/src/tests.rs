@@ -85,10 +85,11 @@ fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Observatio
 fn diagnosis_of(manifests: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
     let set = ManifestSet::parse(manifests, "r.yaml").unwrap();
     let roles = Roles::of(&set);
-    let workload = roles.redis[0].server.id.workload.to_string();
+    let key = &roles.redis[0].server.id.workload;
+    let workload = key.to_string();
     let settled = |pod: &str| {
         json!({"view": {"at_ms": 0, "members": [
-            {"workload": workload, "pod": pod, "uid": pod, "run_id": pod, "ip": pod, "container": "redis", "state": {"redis": {}}},
+            {"workload": workload, "namespace": key.namespace, "pod": pod, "uid": pod, "run_id": pod, "ip": pod, "container": "redis", "state": {"redis": {}}},
             {"workload": workload, "pod": "s", "container": "sentinel", "is_sentinel": true,
                 "state": {"sentinel": {"monitors": [{"host": pod, "run_id": pod, "quorum": 1, "reachable_replicas": ["c"]}]}}},
         ]}})

@@ -462,6 +462,8 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
     let ip = pod.typed.status.as_ref().and_then(|status| status.pod_ip.clone());
     Member {
         workload: id.workload.to_string(),
+        workload_kind: id.workload.kind.clone(),
+        namespace: id.workload.namespace.clone(),
         pod: metadata.name.clone().unwrap_or_default(),
         uid: metadata.uid.clone().unwrap_or_default(),
         container: id.name.clone(),
@@ -503,7 +505,7 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
 
     if let Some(obstacle) = obstacle(&pod.json, &member.container) {
         // A crash loop may end once another pod is up. Any other obstacle is permanent.
-        if obstacle.is_crash_loop() {
+        if obstacle.is_crash_loop {
             return Some(MemberState::Crashing(obstacle.words));
         }
         return Some(MemberState::Broken(obstacle.words));

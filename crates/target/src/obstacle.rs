@@ -1,7 +1,7 @@
 //! Detects from a pod's status that it will never become ready, so that waiting for it can stop.
 //! The reason is called an *obstacle*.
 
-use super::status::{ContainerExit, ContainerKind, ContainerState, ContainerStatus};
+use super::status::{ContainerExit, ContainerKind, ContainerState, ContainerStatus, RuntimeFault};
 use serde_json::Value;
 
 /// The number of restarts after which a failing container counts as crash-looping.
@@ -9,9 +9,6 @@ use serde_json::Value;
 /// Two exits may come from a startup race with another pod. Three in a row are the container's own
 /// fault.
 pub const RESTARTS: u64 = 2;
-
-/// The words in an obstacle's message by which [`Obstacle::is_crash_loop`] recognises it.
-const CRASH_LOOP: &str = "crash-loops";
 
 /// Parts of error messages that mean that the kubelet or the container runtime was slow, and will
 /// try again.
@@ -28,7 +25,7 @@ const NOT_RUNNABLE_ERRORS: &[&str] =
     &["executable file not found", "no such file or directory", "permission denied"];
 
 /// The reason why a pod will never become ready.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Obstacle {
     /// A message with the container's name and the error that the cluster reports.
     pub words: String,
@@ -37,16 +34,15 @@ pub struct Obstacle {
     pub missing: bool,
     /// The name of the container that crash-loops, or whose program cannot run.
     pub ending: Option<String>,
+    /// Whether the container runs and exits, so that a later start may still succeed.
+    pub is_crash_loop: bool,
+    /// The part of our own container runtime that kept the container from starting.
+    pub runtime_fault: Option<RuntimeFault>,
 }
 
 impl Obstacle {
-    /// Whether the container runs and exits, so that a later start may still succeed.
-    pub fn is_crash_loop(&self) -> bool {
-        self.words.contains(CRASH_LOOP)
-    }
-
     fn new(message: String) -> Self {
-        Self { words: message, missing: false, ending: None }
+        Self { words: message, ..Self::default() }
     }
 
     fn for_failing_container(container: &str, message: String) -> Self {
@@ -54,13 +50,17 @@ impl Obstacle {
     }
 
     fn for_crash_loop(container: &str, last_exit: ContainerExit<'_>) -> Self {
-        let ContainerExit { reason, code, message, .. } = last_exit;
+        let ContainerExit { reason, code, message, runtime_fault, .. } = last_exit;
         let details = message.trim();
         let colon = if details.is_empty() { "" } else { ": " };
         let message = format!(
-            "container {container} {CRASH_LOOP}: {reason} with exit code {code}{colon}{details}"
+            "container {container} crash-loops: {reason} with exit code {code}{colon}{details}"
         );
-        Self::for_failing_container(container, message)
+        Self {
+            is_crash_loop: true,
+            runtime_fault,
+            ..Self::for_failing_container(container, message)
+        }
     }
 }
 
@@ -84,9 +84,12 @@ impl ContainerStatus<'_> {
     /// missing image of this container counts as an obstacle.
     pub fn obstacle(&self, needs_image: bool, restart_limit: u64) -> Option<Obstacle> {
         let name = self.name;
-        if let Some(error) = self.not_runnable_error() {
-            let message = format!("container {name} cannot start: {error}");
-            return Some(Obstacle::for_failing_container(name, message));
+        if let Some(ContainerExit { message, runtime_fault, .. }) = self.not_runnable_exit() {
+            let message = format!("container {name} cannot start: {message}");
+            return Some(Obstacle {
+                runtime_fault,
+                ..Obstacle::for_failing_container(name, message)
+            });
         }
 
         let ContainerState::Waiting { reason, message } = self.state else { return None };
@@ -135,8 +138,8 @@ impl ContainerStatus<'_> {
         self.kind == ContainerKind::Init && self.is_registry_unavailable()
     }
 
-    /// Returns the runtime's error if the container's program is missing or not executable.
-    fn not_runnable_error(&self) -> Option<&str> {
+    /// Returns the failed start if the container's program is missing or not executable.
+    fn not_runnable_exit(&self) -> Option<ContainerExit<'_>> {
         if self.is_running() {
             return None;
         }
@@ -147,7 +150,7 @@ impl ContainerStatus<'_> {
         let lowercase_message = failed_start.message.to_lowercase();
         let is_permanent =
             NOT_RUNNABLE_ERRORS.iter().any(|error| lowercase_message.contains(error));
-        is_permanent.then_some(failed_start.message)
+        is_permanent.then_some(failed_start)
     }
 }
 

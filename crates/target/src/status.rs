@@ -6,7 +6,7 @@
 //! below mark where that kubelet has to account for Docker's restart policies.
 
 use redis_conformance_manifest::json::{list, text};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
 
@@ -37,6 +37,18 @@ pub struct ContainerExit<'p> {
     pub code: i32,
     pub message: &'p str,
     pub finished_at: &'p str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runtime_fault: Option<RuntimeFault>,
+}
+
+/// Why the runtime of the local target could not start a container. Its kubelet adds this to the
+/// status as `runtimeFault`; a real one does not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RuntimeFault {
+    /// The runtime itself failed.
+    Failed,
+    /// It cannot make the mount point of a volume.
+    NoMountPoint,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -207,6 +219,7 @@ impl<'p> ContainerExit<'p> {
             code: code.unwrap_or(0),
             message: text(terminated, "/message"),
             finished_at: text(terminated, "/finishedAt"),
+            runtime_fault: RuntimeFault::deserialize(&terminated["runtimeFault"]).ok(),
         })
     }
 }

@@ -85,9 +85,7 @@ pub fn mask_numbered_words(text: &str) -> String {
 /// Returns the step that failed and its message. Each is empty if the outcome has none.
 pub fn step_and_message(outcome: &Outcome) -> (&str, &str) {
     match outcome {
-        Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
-            (step, message)
-        }
+        Outcome::Failed { step, message } | Outcome::Broken { step, message } => (step, message),
         Outcome::Skipped { reason } | Outcome::Unsupported { reason, .. } => ("", reason),
         Outcome::Passed => ("", ""),
     }

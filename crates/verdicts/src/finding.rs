@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 pub struct Finding {
     /// The rule's id, stable across releases: `sentinel-quorum-unreachable`.
     pub id: String,
+    /// Whether a step of a guarantee made the finding. `id` is then that of the guarantee.
+    pub is_of_guarantee: bool,
     /// How much the finding matters.
     pub severity: Severity,
     /// Whether a run proved the finding, or only the manifests suggest it.

@@ -52,6 +52,7 @@ impl Finding {
     pub fn warning(id: &str, subject: String, text: String, place: Option<Place>) -> Self {
         Self {
             id: id.into(),
+            is_of_guarantee: false,
             severity: Severity::Warning,
             basis: Basis::Observed,
             title: None,

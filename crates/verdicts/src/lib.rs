@@ -194,11 +194,6 @@ pub struct Verdict {
     pub shard: Option<ShardScope>,
 }
 
-/// Whether this is the id of a guarantee that `verify PATH` tests on any manifests.
-pub fn is_generic(guarantee: &str) -> bool {
-    guarantee.starts_with("GEN-")
-}
-
 impl Verdict {
     /// Whether every selected scenario ran, and injected every fault of its event. Only then does a
     /// report show its heading in green.

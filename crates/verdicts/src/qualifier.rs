@@ -151,11 +151,7 @@ fn join_names(names: &[String]) -> Option<String> {
         ));
     }
     let (last, others) = names.split_last()?;
-    Some(if others.is_empty() {
-        last.clone()
-    } else {
-        format!("{} and {last}", others.join(", "))
-    })
+    Some(if others.is_empty() { last.clone() } else { format!("{} and {last}", others.join(", ")) })
 }
 
 #[cfg(test)]
@@ -196,9 +192,8 @@ mod tests {
             (AssumptionKind::Added, "environment"),
             (AssumptionKind::Added, "password"),
         ];
-        let qualifiers = changes.map(|(kind, what)| {
-            Assumption::new(kind, VerdictEffect::Helps, what, "")
-        });
+        let qualifiers =
+            changes.map(|(kind, what)| Assumption::new(kind, VerdictEffect::Helps, what, ""));
         assert_eq!(
             short_descriptions(&qualifiers),
             ["in a variant with the environment and password that the run changed"]

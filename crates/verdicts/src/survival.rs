@@ -94,6 +94,8 @@ pub struct RepresentedMember {
 pub struct Details {
     /// The names and terms of its deployment.
     pub wording: Wording,
+    /// Whether the workload of the Redis is a StatefulSet.
+    pub is_stateful_set: bool,
     /// The file that defines the Redis, if its deployment consists of several paths and is named
     /// after a path that does not contain this file.
     pub defined_in: Option<String>,
@@ -225,7 +227,7 @@ impl Survival {
         let failed_over =
             self.details.failovers.iter().any(|failover| failover.new_master.is_some());
         self.event == Event::NodeLost
-            && self.redis.starts_with("StatefulSet ")
+            && self.details.is_stateful_set
             && self.down_ms.is_some()
             && !failed_over
     }
@@ -545,7 +547,7 @@ impl Survival {
                 .into_iter()
                 .collect(),
             pods: BTreeMap::from([("redis-0".into(), fate)]),
-            details: Details::default(),
+            details: Details { is_stateful_set: true, ..Details::default() },
         }
     }
 }

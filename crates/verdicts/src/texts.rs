@@ -2,8 +2,8 @@
 //! so that a caller can take out a secret or rename a file.
 
 use super::{Outcome, ScenarioResult, finding::Finding, survival::Survival};
-use redis_conformance_manifest::Place;
 use redis_conformance_base::capability::Capability;
+use redis_conformance_manifest::Place;
 
 impl ScenarioResult {
     /// Returns every text that may quote the manifests, a log or a reply.

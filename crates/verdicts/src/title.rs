@@ -29,15 +29,9 @@ const CAPITALIZABLE_WORDS: &str = "a acknowledged after all an another at both c
 
 impl Finding {
     /// Whether a rule (a check of this program) made the finding, as opposed to the failed step of
-    /// a guarantee. The finding of a rule has a title and an id of words.
+    /// a guarantee. The finding of a rule has a title.
     pub fn is_from_rule(&self) -> bool {
-        self.title.is_some() && self.has_id_of_words()
-    }
-
-    /// Whether the id consists of lower-case words, such as `section-not-found`. Any other id is
-    /// that of a guarantee, such as `MCP-P5`.
-    fn has_id_of_words(&self) -> bool {
-        self.id.starts_with(|first: char| first.is_ascii_lowercase())
+        self.title.is_some() && !self.is_of_guarantee
     }
 
     /// Returns the title of the finding, or makes one up from its id and its subject.
@@ -45,7 +39,7 @@ impl Finding {
         if let Some(title) = first_title([self.title.as_deref(), Some(&self.text)]) {
             return title;
         }
-        if !self.has_id_of_words() {
+        if self.is_of_guarantee {
             // The finding is that of a guarantee. Its subject is the promise, and it has no step.
             let unknown_step = "";
             return not_met_title(unknown_step, &self.subject, &self.id);
@@ -243,11 +237,12 @@ mod tests {
 
     #[test]
     fn the_title_of_a_step_makes_no_finding_one_of_a_rule() {
-        let titled = |id| Finding {
+        let titled = |is_of_guarantee| Finding {
+            is_of_guarantee,
             title: Some("No budget is set".into()),
-            ..Finding::warning(id, String::new(), String::new(), None)
+            ..Finding::warning("no-budget", String::new(), String::new(), None)
         };
-        assert_eq!(["no-budget", "HA-11"].map(|id| titled(id).is_from_rule()), [true, false]);
+        assert_eq!([false, true].map(|of_step| titled(of_step).is_from_rule()), [true, false]);
     }
 
     proptest::proptest! {

@@ -4,23 +4,21 @@
 //! A test covers one guarantee or one event. Variants are scenarios that test a guarantee in an
 //! additional way, and they form a separate test.
 
-use redis_conformance_images::EXAMPLES_NEED_LINUX;
 use redis_conformance_report::{Format, RunReport, Style};
 use redis_conformance_scenario::protocol::TestOutcome;
 use redis_conformance_verdicts::{Exit, Outcome, ScenarioResult, Verdict};
 use std::collections::BTreeSet;
 
-/// Judges a run that holds only the scenarios of one test.
-pub(super) fn test_outcome(run: &RunReport, is_variant: bool) -> TestOutcome {
+/// Judges a run that holds only the scenarios of one test. If `is_excused`, the target need not
+/// support any of them.
+pub(super) fn test_outcome(run: &RunReport, is_excused: bool) -> TestOutcome {
     let run_exit = run.exit();
     let verdict = &run.verdict;
 
-    // The guarantee has a test of its own, so the target need not support any of its variants.
     let are_all_unsupported = verdict
         .scenarios
         .iter()
         .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
-    let is_excused = is_variant || verdict.scenarios.iter().any(lacks_example_server);
     let is_optional = is_excused && !run.strict && are_all_unsupported;
     if run_exit.exit != Exit::Conformant && !is_optional {
         let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
@@ -58,11 +56,6 @@ fn why_untested(verdict: &Verdict) -> Option<String> {
 
     let target_limits = Vec::from_iter(target_limits).join("; ");
     Some(format!("{untested} of {} scenarios not tested: {target_limits}", verdict.scenarios.len()))
-}
-
-/// Whether the scenario needs an example server that this machine cannot give to a cluster.
-fn lacks_example_server(scenario: &ScenarioResult) -> bool {
-    matches!(&scenario.outcome, Outcome::Unsupported { reason, .. } if reason.contains(EXAMPLES_NEED_LINUX))
 }
 
 /// Describes the checks that the scenarios left out. `None` if there are none.

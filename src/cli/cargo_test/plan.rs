@@ -3,12 +3,14 @@
 
 use super::outcome::test_outcome;
 use crate::cli::target::TargetArgs;
+use redis_conformance_base::capability::Capability;
+use redis_conformance_images::Programs;
 use redis_conformance_report::RunReport;
 use redis_conformance_scenario::{
     case::{Case, VARIANT_TAG},
     protocol::{RunMessage, TestFilter},
 };
-use redis_conformance_verdicts::{ScenarioResult, survival::Event};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, survival::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -20,6 +22,9 @@ pub(super) struct Test {
     /// Whether its scenarios test a guarantee in an additional way. Such a test is ignored by
     /// default.
     pub(super) is_variant: bool,
+    /// The programs that this machine cannot give to the target. The nodes of a cluster that it
+    /// creates run only Linux programs.
+    unusable_programs: Option<Programs>,
 }
 
 impl Test {
@@ -27,10 +32,22 @@ impl Test {
         let is_variant = case.is_tagged(VARIANT_TAG);
         let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
+        let config = &case.subject.config;
+        let needs_linux = !cfg!(target_os = "linux") && target_args.creates_cluster();
         Self {
             name: format!("{}::{}::{id}{suffix}", target_args.target, case.subject.system.name),
             is_variant,
+            unusable_programs: needs_linux.then(|| Programs::new(config.built_ins, &config.images)),
         }
+    }
+
+    /// Whether the scenario needs an example server that this machine cannot give to the target.
+    fn lacks_example_server(&self, result: &ScenarioResult) -> bool {
+        let Outcome::Unsupported { capability: Capability::Program(image), .. } = &result.outcome
+        else {
+            return false;
+        };
+        self.unusable_programs.as_ref().is_some_and(|programs| programs.has_example_name(image))
     }
 }
 
@@ -91,8 +108,11 @@ impl TestPlan {
             return Ok(());
         }
 
-        let scenarios = std::mem::take(results).into_values().flatten().collect();
-        let outcome = test_outcome(&build_report(scenarios), test.is_variant);
+        let scenarios: Vec<_> = std::mem::take(results).into_values().flatten().collect();
+        // The guarantee has a test of its own, so the target need not support any of its variants.
+        let is_excused =
+            test.is_variant || scenarios.iter().any(|result| test.lacks_example_server(result));
+        let outcome = test_outcome(&build_report(scenarios), is_excused);
         RunMessage::Test { name: test.name.clone(), outcome }.send()
     }
 }

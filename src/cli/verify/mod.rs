@@ -28,7 +28,7 @@ use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{compose, inventory::OnBuildError};
 use redis_conformance_plan::{
     config_file::{Config, Exemption},
-    spec::{Coverage, Scenario, Tags},
+    spec::{Coverage, Tags},
 };
 use redis_conformance_report::{FORMATS, RunReport, plural};
 use redis_conformance_scenario::{
@@ -37,7 +37,7 @@ use redis_conformance_scenario::{
     run::dry_run,
     selection::{EventChoice, Subjects},
 };
-use redis_conformance_verdicts::{Exit, is_generic, survival::Event};
+use redis_conformance_verdicts::{Exit, survival::Event};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
@@ -514,15 +514,14 @@ impl VerifyArgs {
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         // A comparison may list the only scenarios to run, by their fingerprints.
         let fingerprints = self.compare_options().scenarios;
-        let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
-            let is_selected = self.runs_scenario(guarantee, scenario, config)
-                && selection.includes_guarantee(guarantee);
+        let mut cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
             let is_listed = |listed: &BTreeSet<String>| listed.contains(&scenario.fingerprint());
             let matches_tags = |expression: &Tags| expression.take(&scenario.tags);
-            is_selected
+            selection.includes_guarantee(guarantee)
                 && fingerprints.as_ref().is_none_or(is_listed)
                 && self.tags.as_ref().is_none_or(matches_tags)
         });
+        cases.retain(|case| self.runs_case(case, config));
 
         let exemptions = self.exemptions(subjects, config);
         let mut candidates = Vec::new();
@@ -552,7 +551,7 @@ impl VerifyArgs {
         cases.extend(Case::retain_applicable(others).await);
         // A comparison drops the cases of the Redis workloads that the change leaves alone.
         let unchanged_workloads = self.compare_options().unchanged;
-        Case::without_redis(cases, &unchanged_workloads)
+        Case::without_redis(cases, &unchanged_workloads).await
     }
 
     /// Returns the selected guarantees that the config file exempts from testing. A comparison
@@ -598,12 +597,13 @@ impl VerifyArgs {
         self.event_flag_allows(event) && (is_opted_in || !event.is_opt_in())
     }
 
-    /// Whether the flags select this scenario of a guarantee. A scenario's tags name its events.
-    fn runs_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
+    /// Whether the flags select this case. The tags of its scenario name its events.
+    fn runs_case(&self, case: &Case, config: &Config) -> bool {
+        let scenario = &case.scenario;
         let events: Vec<Event> = scenario.tags.iter().filter_map(|tag| tag.parse().ok()).collect();
         // The scenarios of a system's own guarantees all run by default. `--event pod-deleted`
         // narrows them to those with that tag.
-        if !is_generic(guarantee) {
+        if !case.is_generic() {
             return self.runs_default_events()
                 || events.iter().any(|event| self.event_flag_allows(*event));
         }

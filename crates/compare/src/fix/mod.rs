@@ -147,7 +147,7 @@ async fn load_deployments(
     if inventory.deployments.is_empty() {
         return Err(CommandError {
             exit: Exit::Undecided,
-            error: anyhow::anyhow!(inventory.no_redis_messages.join("; ")),
+            error: anyhow::anyhow!(inventory.no_redis_messages().join("; ")),
         });
     }
     Ok(inventory.deployments)

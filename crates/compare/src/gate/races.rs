@@ -171,8 +171,7 @@ fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) 
 
 /// Returns the job that repeats an event, or `None` if the regression is not that of an event.
 fn job_of_event(set_results: &SetResults, regression: &Change) -> Option<TimedJob> {
-    // For an event, `what` is its description, such as `pod deleted`.
-    let event = Event::from_words(&regression.what)?;
+    let event = regression.event?;
     let mut events = vec![EventChoice::One(event)];
     // An upgrade is compared with a rollout of the base.
     if event == Event::Upgrade {

@@ -654,7 +654,8 @@ mod tests {
     fn no_result_names_the_temporary_file_of_the_base() {
         let text = "the volume at redis.yaml:23:9 is gone";
         let upgrade = Survival::sample(Event::Upgrade, Fate::Loses, Some(text));
-        let Verdict { scenarios, .. } = Verdict::of_events([upgrade.with("a", Severity::Error, text)]);
+        let Verdict { scenarios, .. } =
+            Verdict::of_events([upgrade.with("a", Severity::Error, text)]);
         let remarks = vec![text.to_owned().into()];
         let mut results = RunResults { scenarios, remarks, interrupted: false };
 

@@ -22,7 +22,7 @@ use redis_conformance_plan::{
 use redis_conformance_scenario::{
     problem::CommandError, run::shadowing_definition_errors, selection::Selection,
 };
-use redis_conformance_verdicts::{change::Changes, is_generic};
+use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -203,12 +203,13 @@ pub(super) fn check_guarantees(
     let labels: Vec<String> = systems.iter().map(label).collect();
     let mut selection = sides[Side::Base].request.selection.clone();
 
-    // Generic guarantees, whose ids begin with `GEN-`, are tested on plain paths and are in no
-    // system. So such an id is checked only if the user names nothing but systems.
+    // Generic guarantees are tested on plain paths and are in no system. So the id of one is
+    // refused only if the user names nothing but systems.
     let has_only_systems =
         !selection.names.is_empty() && selection.names.iter().all(|name| labels.contains(name));
-    if !has_only_systems {
-        selection.guarantees.retain(|id| !is_generic(&normalize_id(id)));
+    if !has_only_systems && !selection.guarantees.is_empty() {
+        let generic_ids = sides[Side::Change].version.generic_guarantees()?;
+        selection.guarantees.retain(|id| !generic_ids.contains(&normalize_id(id)));
     }
     selection.check_guarantees(&labels, readable_systems.into_iter())
 }

@@ -8,7 +8,7 @@ use super::request::GateRequest;
 use crate::versions::{LeftOut, Repository, VersionError};
 use redis_conformance_base::{argument, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{compose, normalize_path};
-use redis_conformance_plan::config_file::Config;
+use redis_conformance_plan::{config_file::Config, spec::System};
 use redis_conformance_scenario::{
     problem::CommandError,
     selection::{Selection, home::locate_built_ins},
@@ -161,6 +161,15 @@ impl VersionCheckout {
                 .join("features")
                 .join(system)),
         }
+    }
+
+    /// Returns the ids of the guarantees that are tested on any manifests.
+    pub(super) fn generic_guarantees(&self) -> Result<Vec<String>, CommandError> {
+        let root = self.working_folder_as_root();
+        let home = locate_built_ins(&self.built_in_folder, root)?;
+        let documents = System::generic_features(&home, root).map_err(anyhow::Error::from)?;
+        let guarantees = documents.into_iter().flat_map(|document| document.guarantees);
+        Ok(guarantees.map(|guarantee| guarantee.id).collect())
     }
 
     /// Converts a path that is relative to this version's folder into one that is relative to the

@@ -113,7 +113,10 @@ fn prepare_init(plan_file: &Path) -> io::Result<(ContainerPlan, File)> {
 fn mount_error(error: io::Error) -> StartError {
     match error.kind() {
         io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem => {
-            StartError::Impossible(error.to_string())
+            match error.downcast::<mounts::MountPointError>() {
+                Ok(error) => StartError::NoMountPoint(error.to_string()),
+                Err(error) => StartError::Impossible(error.to_string()),
+            }
         }
         _ => error.into(),
     }

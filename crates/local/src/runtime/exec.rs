@@ -109,9 +109,11 @@ impl Running {
             Some(_) if self.exit().is_some() || self.main_process_is_dead() => {
                 Err(ExecError::NotRunning)
             }
-            Some(StartError::Impossible(message) | StartError::Failed(message)) => {
-                Err(ExecError::Failed(io::Error::other(message)))
-            }
+            Some(
+                StartError::Impossible(message)
+                | StartError::NoMountPoint(message)
+                | StartError::Failed(message),
+            ) => Err(ExecError::Failed(io::Error::other(message))),
         }
     }
 

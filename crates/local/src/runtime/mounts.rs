@@ -322,13 +322,23 @@ fn mount_tmpfs(target: &Path, flags: MsFlags, options: &str) -> nix::Result<()> 
     mount(Some("tmpfs"), target, Some("tmpfs"), flags, Some(options))
 }
 
+/// The cause of an [`io::Error`] in making a mount point.
+#[derive(Debug, thiserror::Error)]
+#[error("making the mount point {}: {cause}", .path.display())]
+pub(super) struct MountPointError {
+    path: PathBuf,
+    cause: io::Error,
+}
+
 /// Creates `target` if it is missing: as a directory if `source` is one, and otherwise as a file.
 fn create_mount_point(target: &Path, source: &Path) -> io::Result<()> {
     let source_metadata = fs::metadata(source)
         .map_err(with_action(format!("opening the volume {}", source.display())))?;
-    let action = format!("making the mount point {}", target.display());
+    let failed = |cause: io::Error| {
+        io::Error::new(cause.kind(), MountPointError { path: target.to_owned(), cause })
+    };
     if source_metadata.is_dir() {
-        return fs::create_dir_all(target).map_err(with_action(action));
+        return fs::create_dir_all(target).map_err(failed);
     }
     if target.is_file() {
         return Ok(());
@@ -337,7 +347,7 @@ fn create_mount_point(target: &Path, source: &Path) -> io::Result<()> {
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent).map_err(with_action(format!("making {}", parent.display())))?;
     }
-    fs::File::options().create(true).append(true).open(target).map_err(with_action(action))?;
+    fs::File::options().create(true).append(true).open(target).map_err(failed)?;
     Ok(())
 }
 

@@ -1,10 +1,11 @@
 //! The error for a container that the local target, which runs pods as processes on this machine,
 //! could not start.
 
+use redis_conformance_target::status::RuntimeFault;
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// Why a container was not started. The manifest causes the first three variants, which a
+/// Why a container was not started. The manifest causes the first four variants, which a
 /// kubelet reports as `RunContainerError`.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum StartError {
@@ -18,6 +19,9 @@ pub enum StartError {
     /// here, or a file where a directory should be.
     #[error("{0}")]
     Impossible(String),
+    /// A volume cannot get its mount point, for example in a read-only folder.
+    #[error("{0}")]
+    NoMountPoint(String),
     /// The runtime itself failed.
     #[error("starting the container: {0}")]
     Failed(String),
@@ -30,7 +34,16 @@ impl StartError {
         match self {
             Self::NotFound(_) => 127,
             Self::NotPermitted(_) => 126,
-            Self::Impossible(_) | Self::Failed(_) => 128,
+            Self::Impossible(_) | Self::NoMountPoint(_) | Self::Failed(_) => 128,
+        }
+    }
+
+    /// Returns the fault of this runtime, unless every other runtime would fail too.
+    pub(crate) fn runtime_fault(&self) -> Option<RuntimeFault> {
+        match self {
+            Self::NotFound(_) | Self::NotPermitted(_) | Self::Impossible(_) => None,
+            Self::NoMountPoint(_) => Some(RuntimeFault::NoMountPoint),
+            Self::Failed(_) => Some(RuntimeFault::Failed),
         }
     }
 }

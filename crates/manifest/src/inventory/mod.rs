@@ -68,8 +68,7 @@ pub struct Inventory {
     pub deployments: Vec<DiscoveredDeployment>,
     /// Messages that say which files were skipped, and why.
     pub remarks: Vec<Remark>,
-    /// For each path without a Redis, a message that says what was searched.
-    pub no_redis_messages: Vec<String>,
+    pub paths_without_redis: Vec<PathWithoutRedis>,
     /// The sets that were read and have no Redis. Plain files are among them only if the path has
     /// no deployment for Kubernetes.
     pub sets_without_redis: Vec<ManifestSet>,
@@ -77,7 +76,26 @@ pub struct Inventory {
     pub paths: Vec<PathBuf>,
 }
 
+/// A path in which no Redis was found.
+#[derive(Clone, Debug)]
+pub struct PathWithoutRedis {
+    pub name: String,
+    /// What was searched, and what was skipped.
+    pub searched: String,
+}
+
+impl std::fmt::Display for PathWithoutRedis {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "no Redis in {}: {}", self.name, self.searched)
+    }
+}
+
 impl Inventory {
+    /// Returns a message for each path without a Redis.
+    pub fn no_redis_messages(&self) -> Vec<String> {
+        self.paths_without_redis.iter().map(ToString::to_string).collect()
+    }
+
     /// Finds and loads the deployments, without repairing any that fail to build.
     ///
     /// # Errors
@@ -152,9 +170,10 @@ impl Inventory {
         match deployments.as_mut_slice() {
             [] => {
                 scan.skipped_file_errors.extend(left_out);
-                let mut sentences = vec![scan.no_redis_message(&given_name)];
+                let mut sentences = vec![scan.describe_search()];
                 sentences.extend(turned_off.first().cloned());
-                self.no_redis_messages.push(sentences.join("; "));
+                self.paths_without_redis
+                    .push(PathWithoutRedis { name: given_name, searched: sentences.join("; ") });
             }
             // The only deployment at the user's path is called by that path.
             [sole] if sole.equivalent_overlays.is_empty() => sole.name = given_name,

@@ -282,8 +282,8 @@ impl Scan {
         }
     }
 
-    /// Returns the message for a path that has no Redis: what was searched and what was skipped.
-    pub(super) fn no_redis_message(&self, name: &str) -> String {
+    /// Says what was searched and what was skipped, for a path that has no Redis.
+    pub(super) fn describe_search(&self) -> String {
         let searched = if self.is_named_by_user {
             "none of its containers runs one".to_owned()
         } else {
@@ -298,7 +298,7 @@ impl Scan {
             ),
         };
         let remark = self.remarks.first().map_or_default(|first| format!("; {}", first.text));
-        format!("no Redis in {name}: {searched}{unreadable}{remark}")
+        format!("{searched}{unreadable}{remark}")
     }
 }
 

@@ -165,7 +165,7 @@ pub enum ManifestError {
         /// The kustomization file.
         path: PathBuf,
         /// kustomize's message, with secrets removed.
-        words: String,
+        words: super::tool_message::ToolMessage,
     },
 }
 

@@ -28,6 +28,7 @@ pub(super) mod scalar;
 pub mod schema;
 pub mod selector;
 pub mod setters;
+pub(super) mod tool_message;
 pub(super) mod tree;
 pub(super) mod workload;
 pub(super) mod yaml;

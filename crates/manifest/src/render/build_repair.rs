@@ -3,16 +3,17 @@
 //! Two errors can be repaired: a kustomize generator that clashes with another object of the same
 //! name, and a YAML line that is indented by a tab.
 
-use super::{
-    duplicate_secret::has_all_values, error_redactor::without_remedy, kustomization::Kustomization,
-};
+use super::{duplicate_secret::has_all_values, kustomization::Kustomization};
 use crate::{
     Edit, ManifestError, ManifestSet, Object, Place,
-    object::{files, tree::YamlErrorKind, yaml},
+    object::{files, tool_message::ToolMessage, tree::YamlErrorKind, yaml},
 };
 use redis_conformance_base::root::BaseFolder;
 use serde_json::Value;
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 const REPLACEMENT_RISK: &str = "The generator replaces the object of the same name. Check that it \
                                 has all its keys, with the values that are deployed.";
@@ -51,12 +52,12 @@ pub struct BuildRepair {
 impl BuildRepair {
     /// Returns the repair for a build error, or `None` if no repair is known.
     pub fn for_error(error: &ManifestError, root: &BaseFolder) -> Option<Self> {
-        let ManifestError::Kustomize { path, .. } = error else {
+        let ManifestError::Kustomize { path, words } = error else {
             return Self::for_tab_indent(error, root);
         };
 
         let kustomizations = Kustomization::read_all(path.parent()?, root).ok()?;
-        if let Some(repair) = Self::for_generator_clash(&kustomizations, &error.to_string(), root) {
+        if let Some(repair) = Self::for_generator_clash(&kustomizations, path, words, root) {
             return Some(repair);
         }
 
@@ -69,13 +70,14 @@ impl BuildRepair {
     /// Makes a generator replace the other object of the same name.
     fn for_generator_clash(
         kustomizations: &[Kustomization],
-        error: &str,
+        path: &Path,
+        message: &ToolMessage,
         root: &BaseFolder,
     ) -> Option<Self> {
         let objects: Vec<Object> = referenced_files(kustomizations, root)
             .flat_map(|(file, text)| yaml::documents(&text, &Arc::new(file)))
             .collect();
-        let clash = GeneratorClash::find(kustomizations, &objects, error)?;
+        let clash = GeneratorClash::find(kustomizations, &objects, &message.to_string())?;
         let Kustomization { object, folder, .. } = clash.kustomization;
 
         // Replacing a Secret could change a password, unless the generator is known to have all of
@@ -97,8 +99,9 @@ impl BuildRepair {
         }
 
         let name = clash.generator["name"].as_str().unwrap_or_default();
+        let words = message.with_repair_for(clash.kind, name);
         Some(Self {
-            error: without_remedy(error, clash.kind, name),
+            error: ManifestError::Kustomize { path: path.to_owned(), words }.to_string(),
             place: object.place_of(generator_pointer),
             edits,
             change,

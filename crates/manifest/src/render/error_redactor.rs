@@ -9,7 +9,12 @@
 use super::{kustomization::Kustomization, private::register_ignored_files};
 use crate::{
     Object, Place,
-    object::{files, json::list, yaml},
+    object::{
+        files,
+        json::list,
+        tool_message::{DuplicateObject, ToolMessage},
+        yaml,
+    },
 };
 use redis_conformance_base::{
     redact::{Redactor, names},
@@ -24,18 +29,6 @@ use std::{
 
 /// A message is cut after 64 KiB, which is more than a user will read.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
-/// The advice that ends the note on an object that is defined twice.
-const REMOVE_ONE_ADVICE: &str = ": remove one of them";
-
-/// Removes [`REMOVE_ONE_ADVICE`] from the note that [`ErrorRedactor::redacted`] has added for this
-/// duplicate object. This is for a caller that has found a repair for the duplicate, and gives its
-/// own advice.
-pub(super) fn without_remedy(message: &str, kind: &str, name: &str) -> String {
-    let Some(start) = message.find(&format!("; {kind} {name} is defined at ")) else {
-        return message.to_owned();
-    };
-    format!("{}{}", &message[..start], message[start..].replacen(REMOVE_ONE_ADVICE, "", 1))
-}
 
 /// Cleans up error messages, using the secrets and objects in the files that were being rendered.
 #[derive(Default)]
@@ -170,24 +163,28 @@ impl ErrorRedactor {
 
     /// Returns a message in a form that may be shown. If it mentions an object that is defined
     /// twice, both locations are appended.
-    pub(crate) fn redacted(&self, message: &str) -> String {
+    pub(crate) fn redacted(&self, message: &str) -> ToolMessage {
         let mut offsets = message.char_indices().map(|(offset, _)| offset);
         let end = offsets.find(|offset| *offset >= MAX_MESSAGE_BYTES).unwrap_or(message.len());
-        let mut redacted = self.redactor.quoted(&self.replace_objects(&message[..end]));
+        let text = self.redactor.quoted(&self.replace_objects(&message[..end]));
 
         let mut places_by_object: BTreeMap<(&str, &str), Vec<&Place>> = BTreeMap::new();
         for ObjectDefinition { kind, name, place } in &self.definitions {
             places_by_object.entry((kind.as_str(), name.as_str())).or_default().push(place);
         }
+        let mut duplicates = Vec::new();
         for ((kind, name), places) in places_by_object {
             let [first, second, ..] = places[..] else { continue };
-            if !name.is_empty() && redacted.contains(kind) && redacted.contains(name) {
-                redacted.push_str(&format!(
-                    "; {kind} {name} is defined at {first} and at {second}{REMOVE_ONE_ADVICE}"
-                ));
+            if !name.is_empty() && text.contains(kind) && text.contains(name) {
+                duplicates.push(DuplicateObject {
+                    kind: kind.to_owned(),
+                    name: name.to_owned(),
+                    places: [first.clone(), second.clone()],
+                    has_repair: false,
+                });
             }
         }
-        redacted
+        ToolMessage { text, duplicates }
     }
 
     /// Replaces each Kubernetes object that a message quotes as JSON with its kind and name, and
@@ -228,7 +225,8 @@ mod tests {
     fn passwords_among_helm_s_values_are_not_reported() {
         let values = serde_json::json!({"auth": {"redisPassword": "hunter2-and-more", "user": "app", "existingSecret": "shop-auth"}});
         let redacted = ErrorRedactor::for_documents([&values].into_iter())
-            .redacted("execution error: hunter2-and-more is too short for app of shop-auth");
+            .redacted("execution error: hunter2-and-more is too short for app of shop-auth")
+            .to_string();
         assert!(
             !redacted.contains("hunter2") && redacted.contains("too short for app of shop-auth"),
             "{redacted}"

@@ -271,7 +271,8 @@ impl EventVerdict {
 
         // A bare Pod has no controller, so it is not expected to come back.
         let lost_bare_pod = problems.iter().any(|problem| {
-            problem.kind == ProblemKind::MissingPod && problem.workload.starts_with("Pod ")
+            problem.kind == ProblemKind::MissingPod
+                && observation.before.view.kind_of(&problem.workload) == Some("Pod")
         });
         let severity = error_or_warning(!lost_bare_pod);
 

@@ -127,8 +127,8 @@ impl EventObservation {
 
         // Unlike a StatefulSet, a Deployment starts the new pod while the old one is still shutting
         // down gracefully. The new Redis may then load the files before the old one has saved them.
-        let is_replaced_at_once =
-            self.workload.starts_with("Deployment ") && spec.destroys == Destroys::Pod;
+        let is_deployment = self.before.view.kind_of(&self.workload) == Some("Deployment");
+        let is_replaced_at_once = is_deployment && spec.destroys == Destroys::Pod;
         is_replaced_at_once && spec.graceful && !self.guarantees_failover()
     }
 

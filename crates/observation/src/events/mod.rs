@@ -244,11 +244,6 @@ impl Event {
         matches!(self.traits().fills, Some(FilledResource::Volume | FilledResource::DataSet))
     }
 
-    /// Parses an event's name written with spaces, such as `pod deleted`.
-    pub fn from_words(words: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|event| event.words() == words)
-    }
-
     /// Returns the Docker Compose commands that do the same to a service, if there are any.
     #[must_use]
     pub fn in_compose(self) -> Option<&'static str> {

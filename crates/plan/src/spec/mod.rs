@@ -21,7 +21,7 @@ mod syntax;
 mod system;
 mod tags;
 
-pub use citation::Citation;
+pub use citation::{Citation, CitedSection};
 pub use coverage::{CitationMismatch, Coverage};
 pub use cucumber::gherkin::Step as GherkinStep;
 use cucumber::{feature::Ext as _, gherkin};

@@ -15,6 +15,8 @@ pub struct System {
     pub name: String,
     /// Its feature files.
     pub documents: Vec<Document>,
+    /// Whether those are the generic features, which apply to any manifests.
+    pub is_generic: bool,
     /// The folder with its manifests.
     pub tree: PathBuf,
     /// The part of `tree` that is applied.
@@ -59,7 +61,7 @@ impl System {
             // Keeps only the parts of the features whose conditions hold for these manifests.
             Conditions::for_tree(&tree, &reference_tree, root)?.select(&mut documents);
             let manifests = built_in.path_to_apply(&tree, root);
-            return Ok(Self { name: name.into(), documents, tree, manifests });
+            return Ok(Self { name: name.into(), documents, is_generic: false, tree, manifests });
         }
 
         let path = Path::new(name);
@@ -70,9 +72,23 @@ impl System {
             });
         }
 
+        Ok(Self {
+            name: name.into(),
+            documents: Self::generic_features(home, root)?,
+            is_generic: true,
+            tree: path.into(),
+            manifests: path.into(),
+        })
+    }
+
+    /// Reads the generic features. `home` holds `features/`.
+    ///
+    /// # Errors
+    /// [`SpecError`] when they cannot be read.
+    pub fn generic_features(home: &Path, root: &BaseFolder) -> Result<Vec<Document>, SpecError> {
         let (documents, _remarks) =
             Document::read_all_with_remarks(&home.join("features/generic"), root)?;
-        Ok(Self { name: name.into(), documents, tree: path.into(), manifests: path.into() })
+        Ok(documents)
     }
 }
 

@@ -199,7 +199,7 @@ fn accept_entries(compared: &Compared) -> Vec<String> {
 fn yaml_scalar(text: &str) -> String {
     let is_plain = text.starts_with(char::is_alphabetic)
         && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
-    if is_plain { text.to_owned() } else { escape_for_fence(&json!(text).to_string()) }
+    if is_plain { text.to_owned() } else { escape_for_fence(&serde_json::json!(text).to_string()) }
 }
 
 fn accept_block(entries: &[String]) -> String {
@@ -724,7 +724,7 @@ violated (exit 1): worse than before: StatefulSet shop/redis
                 && !report.contains("[2]"),
             "{report}"
         );
-        assert!(json(&compared, &Style::PLAIN).contains("It has no volume."));
+        assert!(crate::json::gate::render(&compared, &Style::PLAIN).contains("It has no volume."));
         compared.strict = true;
         assert!(text(&compared, &Style::PLAIN).contains("It has no volume."));
     }

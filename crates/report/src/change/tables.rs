@@ -12,7 +12,7 @@ use crate::{
 use redis_conformance_verdicts::{
     Standing,
     change::{Change, Changes, Found, Turn},
-    survival::{Event, Fate},
+    survival::Fate,
 };
 use std::path::Path;
 
@@ -280,8 +280,7 @@ fn keeps_only_earlier_writes(changes: &Changes, change: &Change) -> bool {
 
 /// Describes the result of one version. The text is empty if that version has no result.
 fn result_label(change: &Change, result: Option<Found>) -> String {
-    let is_failover =
-        Event::from_words(&change.what).is_some_and(|event| event.traits().master_fault.is_some());
+    let is_failover = change.event.is_some_and(|event| event.traits().master_fault.is_some());
     match result {
         Some(Found::Fate(Fate::Waits)) if is_failover => {
             "waits for its master, then keeps all writes".into()

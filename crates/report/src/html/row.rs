@@ -11,7 +11,7 @@ use super::{
 use crate::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes};
 use maud::{Html, html};
 use redis_conformance_verdicts::{
-    Guarantee, NoteKind, Reported, ScenarioResult, is_generic, survival::Survivals,
+    Guarantee, NoteKind, Reported, ScenarioResult, survival::Survivals,
 };
 use std::collections::BTreeSet;
 
@@ -89,8 +89,7 @@ pub(super) fn groups<'a>(
 /// row of its own. That is so for a generic guarantee, such as `GEN-1`, which applies to any
 /// manifests and only runs some events.
 fn is_shown_as_events(guarantee: &Guarantee<'_>) -> bool {
-    is_generic(&guarantee.id)
-        && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
+    guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
 }
 
 /// Returns the rows for the events of one Redis. `redis` has the result of each event, and the

@@ -22,7 +22,8 @@ pub(crate) fn render(predicted: &Predicted, _: &Style) -> String {
 }
 
 pub(crate) fn render_list(list: &DeploymentList, _: &Style) -> String {
-    let report = ListJson { deployments: each(&list.deployments), without_redis: &list.without_redis };
+    let report =
+        ListJson { deployments: each(&list.deployments), without_redis: &list.without_redis };
     render_report(build::version(), report)
 }
 

@@ -8,8 +8,13 @@ use serde::Serialize;
 use std::path::PathBuf;
 
 pub(crate) fn render(fixed: &FixReport, _: &Style) -> String {
-    let runs = fixed.results.each_ref().map(|(verdict, ending)| (ending, verdict.findings(), verdict.survivals()));
-    let [before, after] = runs.each_ref().map(|(ending, findings, survivals)| RunJson::new(ending, findings, survivals));
+    let runs = fixed
+        .results
+        .each_ref()
+        .map(|(verdict, ending)| (ending, verdict.findings(), verdict.survivals()));
+    let [before, after] = runs
+        .each_ref()
+        .map(|(ending, findings, survivals)| RunJson::new(ending, findings, survivals));
     let [_, (_, ending_after)] = &fixed.results;
 
     let report = FixReportJson {

@@ -13,7 +13,10 @@ use serde::Serialize;
 pub(crate) fn render(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let account = changes.account();
-    let shared_runs = changes.deployments_sharing_results.iter().map(|(system, shared_by)| SharedRunJson { system, shared_by });
+    let shared_runs = changes
+        .deployments_sharing_results
+        .iter()
+        .map(|(system, shared_by)| SharedRunJson { system, shared_by });
 
     let report = GateJson {
         base: &compared.base,
@@ -62,7 +65,11 @@ struct EditJson<'a> {
 
 impl<'a> From<&'a AccountedEdit> for EditJson<'a> {
     fn from(edit: &'a AccountedEdit) -> Self {
-        Self { system: edit.system.as_deref(), subject: edit.subject.as_deref(), state: &edit.state }
+        Self {
+            system: edit.system.as_deref(),
+            subject: edit.subject.as_deref(),
+            state: &edit.state,
+        }
     }
 }
 

@@ -35,10 +35,24 @@ impl<'a> From<&'a History> for HistoryJson<'a> {
             events: each(&history.events),
             writes: history.writes.as_ref().map(Into::into),
             servers: each(&history.servers),
-            outage: history.outage.as_ref().map(|outage| OutageJson { span: outage.span.into(), recovered: outage.recovered }),
-            loss: history.loss.as_ref().map(|loss| LossJson { span: loss.span.into(), writes: loss.writes, total: loss.total }),
-            two_masters: history.two_masters.as_ref().map(|both| TwoMastersJson { span: both.span.into(), servers: &both.servers }),
-            limit: history.limit.as_ref().map(|limit| LimitJson { span: limit.span.into(), by: &limit.by, place: limit.place.as_ref().map(Into::into) }),
+            outage: history
+                .outage
+                .as_ref()
+                .map(|outage| OutageJson { span: outage.span.into(), recovered: outage.recovered }),
+            loss: history.loss.as_ref().map(|loss| LossJson {
+                span: loss.span.into(),
+                writes: loss.writes,
+                total: loss.total,
+            }),
+            two_masters: history
+                .two_masters
+                .as_ref()
+                .map(|both| TwoMastersJson { span: both.span.into(), servers: &both.servers }),
+            limit: history.limit.as_ref().map(|limit| LimitJson {
+                span: limit.span.into(),
+                by: &limit.by,
+                place: limit.place.as_ref().map(Into::into),
+            }),
             contents: each(&history.contents),
         }
     }
@@ -110,7 +124,8 @@ struct ServerJson<'a> {
 
 impl<'a> From<&'a Server> for ServerJson<'a> {
     fn from(server: &'a Server) -> Self {
-        let stood = server.stood.iter().map(|it| StoodJson { span: it.span.into(), state: it.state });
+        let stood =
+            server.stood.iter().map(|it| StoodJson { span: it.span.into(), state: it.state });
         Self { name: &server.name, stood: stood.collect() }
     }
 }

@@ -5,7 +5,10 @@ use super::{
     survival::ScenarioSurvivalJson,
 };
 use crate::caveats::labelled_note;
-use redis_conformance_base::{assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic}, capability::Capability};
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
+    capability::Capability,
+};
 use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
 use redis_conformance_verdicts::{
     Cause, Guarantee, Outcome, PassedCheck, ScenarioResult, Standing, StepResult, qualifier,
@@ -193,9 +196,7 @@ impl<'a> From<&'a Assumption> for QualifierJson<'a> {
     fn from(assumption: &'a Assumption) -> Self {
         let Assumption { subject, text: reason, .. } = assumption;
         match assumption.kind {
-            _ if qualifier::is_not_asked(assumption) => {
-                Self::NotAsked { member: subject, reason }
-            }
+            _ if qualifier::is_not_asked(assumption) => Self::NotAsked { member: subject, reason },
             AssumptionKind::Added => Self::Added { what: subject },
             AssumptionKind::Removed => Self::Changed { what: subject },
             AssumptionKind::WithoutContainer => Self::WithoutContainer { container: subject },

@@ -8,8 +8,8 @@ use redis_conformance_observation::{
 use redis_conformance_verdicts::{
     doubt::Doubt,
     survival::{
-        Capacity, Cause, Details, Event, Failover, Fate, InFlight, Outcome, RepresentedMember, Rollback,
-        Survival, Survivals,
+        Capacity, Cause, Details, Event, Failover, Fate, InFlight, Outcome, RepresentedMember,
+        Rollback, Survival, Survivals,
     },
     workers::WorkerResult,
 };
@@ -64,7 +64,10 @@ impl<'a> From<&'a Survivals<'a>> for RedisJson<'a> {
             }
         }
 
-        let results = group.results.iter().map(|(event, outcome)| (*event, ResultJson::new(outcome, &causes)));
+        let results = group
+            .results
+            .iter()
+            .map(|(event, outcome)| (*event, ResultJson::new(outcome, &causes)));
         Self {
             system: group.system,
             redis: group.redis,
@@ -80,7 +83,9 @@ impl<'a> RedisJson<'a> {
     /// Returns the entry of a member of a set that had no run, with the results that count for it.
     fn represented(member: &'a RepresentedMember, tested: &'a Survivals<'a>) -> Self {
         let mut entry = Self::from(tested);
-        entry.results.retain(|event, _| tested.results[event].worst.details.represents.contains(member));
+        entry
+            .results
+            .retain(|event, _| tested.results[event].worst.details.represents.contains(member));
         Self {
             redis: &member.redis,
             container: &member.container,
@@ -135,7 +140,6 @@ impl<'a> ResultJson<'a> {
 }
 
 /// The fields that both forms of a result have.
-#[expect(clippy::struct_excessive_bools, reason = "each is a key of the schema")]
 #[derive(Serialize)]
 struct MeasuredJson<'a, CauseEntry> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -332,10 +336,20 @@ impl<'a> From<&'a WorkerResult> for WorkerJson<'a> {
 #[serde(remote = "ListeningResult", tag = "result", rename_all = "kebab-case")]
 enum ListeningJson {
     #[serde(rename = "listens-again")]
-    Again { after_ms: u64, restarts: u64, exit_code: Option<i32> },
-    NoWorker { reason: String },
-    NotTested { reason: String },
-    Exits { exit_code: i32 },
+    Again {
+        after_ms: u64,
+        restarts: u64,
+        exit_code: Option<i32>,
+    },
+    NoWorker {
+        reason: String,
+    },
+    NotTested {
+        reason: String,
+    },
+    Exits {
+        exit_code: i32,
+    },
     #[serde(rename = "never-listens-again")]
     Never,
 }
@@ -351,7 +365,10 @@ mod tests {
         survival.redis = redis.into();
         for name in represents {
             let container = survival.container.clone();
-            survival.details.represents.push(RepresentedMember { redis: (*name).into(), container });
+            survival
+                .details
+                .represents
+                .push(RepresentedMember { redis: (*name).into(), container });
         }
         survival
     }
@@ -371,7 +388,12 @@ mod tests {
             .collect();
         assert_eq!(
             entries,
-            [("master", None, 2), ("odd", None, 1), ("twin", Some("master"), 2), ("odd-twin", Some("odd"), 1)]
+            [
+                ("master", None, 2),
+                ("odd", None, 1),
+                ("twin", Some("master"), 2),
+                ("odd-twin", Some("odd"), 1)
+            ]
         );
     }
 

@@ -39,13 +39,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let server = context.server_after_event();
     let workload = context.facts.workload(server)?;
 
-    // The old workload is known as text, such as `StatefulSet shop/redis`.
-    let old_workload = &context.affected_member()?.workload;
+    let old_member = context.affected_member()?;
     let namespace = &server.id.workload.namespace;
     let change = WorkloadChange {
         has_left_namespace_of_claim: old_shard.persistence.storage == StorageKind::Claim
-            && !old_workload.contains(&format!(" {namespace}/")),
-        is_renamed: *old_workload != server.id.workload.to_string(),
+            && old_member.namespace != *namespace,
+        is_renamed: old_member.workload != server.id.workload.to_string(),
     };
     if keeps_volume(old_shard, new_shard, change) {
         return None;

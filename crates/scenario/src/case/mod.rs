@@ -265,14 +265,23 @@ impl Case {
         }
     }
 
-    /// Drops the cases that [`Self::for_each_redis`] made for these workloads. They are recognized
-    /// by the name that it appended. If that would drop every case, the first one stays, so that
-    /// there is a report.
-    pub fn without_redis(mut cases: Vec<Self>, workloads: &[String]) -> Vec<Self> {
-        let is_skipped = |case: &mut Self| {
-            workloads.iter().any(|name| case.scenario.name.ends_with(&format!(" — {name}")))
-        };
-        let skipped: Vec<Self> = cases.extract_if(.., is_skipped).collect();
+    /// Drops the cases that [`Self::for_each_redis`] made for these workloads. If that would drop
+    /// every case, the first one stays, so that there is a report.
+    pub async fn without_redis(all: Vec<Self>, workloads: &[String]) -> Vec<Self> {
+        if workloads.is_empty() {
+            return all;
+        }
+
+        let mut cases = Vec::new();
+        let mut skipped = Vec::new();
+        for case in all {
+            match case.redis {
+                Some(index) if workloads.contains(&case.subject.redis().await[index]) => {
+                    skipped.push(case);
+                }
+                _ => cases.push(case),
+            }
+        }
         if cases.is_empty() { skipped.into_iter().take(1).collect() } else { cases }
     }
 
@@ -379,7 +388,7 @@ impl Case {
     /// so the manifests alone decide what is guaranteed.
     #[must_use]
     pub fn is_generic(&self) -> bool {
-        redis_conformance_verdicts::is_generic(&self.guarantee)
+        self.subject.system.is_generic
     }
 
     /// Whether the guarantee comes with the program, and not from a user's own feature.

@@ -362,6 +362,7 @@ impl Case {
         let system = System {
             name: "shop".into(),
             documents: Vec::new(),
+            is_generic: false,
             tree: "k8s".into(),
             manifests: "k8s".into(),
         };

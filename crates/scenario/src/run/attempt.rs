@@ -18,9 +18,7 @@ use crate::{
 };
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_observation::result::Severity;
-use redis_conformance_verdicts::{
-    Outcome, ScenarioResult, doubt::Doubt, finding::Finding,
-};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, doubt::Doubt, finding::Finding};
 
 /// A retry after a stall or an overload may use the usual number of jobs divided by this.
 const RETRY_JOBS_DIVISOR: usize = 4;

@@ -152,6 +152,7 @@ mod tests {
         let system = System {
             name: "shop".into(),
             documents: Vec::new(),
+            is_generic: false,
             tree: "k8s".into(),
             manifests: "k8s".into(),
         };

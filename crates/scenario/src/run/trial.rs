@@ -120,11 +120,7 @@ impl Trial {
             return None;
         }
 
-        Some(Fate::Killed {
-            scenario: result.scenario.clone(),
-            step: step.clone(),
-            message,
-        })
+        Some(Fate::Killed { scenario: result.scenario.clone(), step: step.clone(), message })
     }
 }
 

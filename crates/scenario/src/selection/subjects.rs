@@ -212,6 +212,7 @@ impl Selection {
             let system = System {
                 name: name.clone(),
                 documents: documents.to_vec(),
+                is_generic: true,
                 tree: name.clone().into(),
                 manifests: candidate.path().to_owned(),
             };
@@ -228,7 +229,9 @@ impl Selection {
         }
 
         subjects.remarks.extend(inventory.remarks);
-        subjects.without_redis.extend(inventory.no_redis_messages);
+        subjects
+            .without_redis
+            .extend(inventory.paths_without_redis.iter().map(ToString::to_string));
         Ok(())
     }
 
@@ -318,6 +321,7 @@ impl Selection {
         let variant = System {
             name: system.name.clone(),
             documents: Vec::new(),
+            is_generic: false,
             tree: manifests.clone(),
             manifests,
         };
@@ -430,7 +434,13 @@ impl Selection {
         }
 
         let manifests = self.last_manifests_path().unwrap_or(&paths.manifests).to_owned();
-        let system = System { name: name.into(), documents, tree: manifests.clone(), manifests };
+        let system = System {
+            name: name.into(),
+            documents,
+            is_generic: false,
+            tree: manifests.clone(),
+            manifests,
+        };
         Ok(SystemWithRemarks { system, remarks, built_ins_folder: None })
     }
 

@@ -52,6 +52,7 @@ impl Advice {
         let text = message.strip_suffix(&location_suffix).unwrap_or(message).to_owned();
 
         Finding {
+            is_of_guarantee: true,
             title: Some(title),
             fix: self.fix,
             ..Finding::warning(&case.guarantee, case.scenario.name.clone(), text, self.place)

@@ -217,7 +217,7 @@ impl SurvivalRun {
         };
         let pod_spec = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
         let mut persistence = PersistenceSetup::from_pod(&pod_spec, &master.container, setting);
-        if let Some(claim) = persistence.claim().map(str::to_owned) {
+        if let Some(claim) = persistence.claim.clone() {
             persistence.host_volume = Box::pin(self.host_volume(master, claim)).await?;
         }
 

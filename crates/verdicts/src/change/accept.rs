@@ -6,7 +6,7 @@
 
 use super::{Change, Changes, Found, Turn};
 use crate::finding::{Basis, Severity};
-use redis_conformance_observation::{events::Event, result::Fate};
+use redis_conformance_observation::result::Fate;
 use std::{collections::BTreeSet, path::Path};
 
 /// The id that accepts a result or a file that could not be tested.
@@ -37,9 +37,9 @@ impl Changes {
             (Turn::Gone, _) => vec![REDIS_REMOVED],
             (Turn::Unknown, _) if !change.is_explained_by_findings() => vec![NOT_TESTED],
             // Without causes, the id is the name of the event: `pod deleted` becomes `pod-deleted`.
-            _ if causes.is_empty() => vec![
-                Event::from_words(&change.what).map_or(change.what.as_str(), |event| event.name()),
-            ],
+            _ if causes.is_empty() => {
+                vec![change.event.map_or(change.what.as_str(), |event| event.name())]
+            }
             _ => causes,
         }
     }
@@ -124,6 +124,7 @@ impl Changes {
             system: "the change".to_owned(),
             subject: "untested files".to_owned(),
             what: "every event".to_owned(),
+            event: None,
             before: None,
             after: Some(Found::Fate(Fate::NotTried)),
             turn: Turn::Accepted,

@@ -48,6 +48,7 @@ impl Change {
             system: system.to_owned(),
             subject: id.to_owned(),
             what: promise.to_owned(),
+            event: None,
             before: Some(Found::Standing(Standing::NotProven)),
             after: None,
             turn: Turn::Gone,

@@ -281,6 +281,7 @@ impl ComparedEvent {
             system: system.to_owned(),
             subject: self.key.redis,
             what: self.key.event,
+            event: Some(self.event),
             before,
             after: Some(self.result),
             turn,
@@ -458,10 +459,7 @@ fn ids_with_severity(findings: &[&Finding], severity: Severity) -> Vec<String> {
 
 /// Returns the causes of a result. If it has none, its errors serve as causes. So do its findings
 /// about untested things, unless the result already says why the event was not tried.
-fn collect_causes(
-    result: &survival::Outcome<'_>,
-    findings: &[&Finding],
-) -> Vec<survival::Cause> {
+fn collect_causes(result: &survival::Outcome<'_>, findings: &[&Finding]) -> Vec<survival::Cause> {
     if !result.worst.causes.is_empty() {
         return result.worst.causes.clone();
     }

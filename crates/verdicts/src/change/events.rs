@@ -62,7 +62,7 @@ impl Change {
     pub fn replaces_a_harm(&self) -> bool {
         let is_new_loss = self.after == Some(Found::Fate(Fate::Loses))
             && matches!(self.before, None | Some(Found::Fate(Fate::Keeps)));
-        let is_of_full_memory = Event::from_words(&self.what) == Some(Event::MemoryFull);
+        let is_of_full_memory = self.event == Some(Event::MemoryFull);
         self.turn == Turn::Unknown && is_new_loss && is_of_full_memory
     }
 }
@@ -183,6 +183,7 @@ impl Changes {
             system: system.to_owned(),
             subject: redis.clone(),
             what: event.clone(),
+            event: Some(old.event),
             before: Some(old.result),
             after: None,
             turn: if no_longer_applies { Turn::Worse } else { Turn::Gone },

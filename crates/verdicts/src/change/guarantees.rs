@@ -5,8 +5,8 @@
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
-    Outcome, Reported, ScenarioResult, Standing, Verdict, blocked::BLOCKED_LABEL,
-    finding::Finding, mask_numbered_words, qualifier,
+    Outcome, Reported, ScenarioResult, Standing, Verdict, blocked::BLOCKED_LABEL, finding::Finding,
+    mask_numbered_words, qualifier,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -87,6 +87,7 @@ impl Changes {
                 system,
                 subject: finding.subject.clone(),
                 what: APPLYING.into(),
+                event: None,
                 before: None,
                 after: Some(Found::Fate(Fate::NotTried)),
                 turn,

@@ -150,6 +150,8 @@ pub struct Change {
     pub subject: String,
     /// The event, such as `pod deleted`, or the guarantee in a sentence.
     pub what: String,
+    /// The event that was compared, if this is the result of one.
+    pub event: Option<survival::Event>,
     /// The result in the base. `None` if the base does not have it.
     pub before: Option<Found>,
     /// The result in the change. `None` if the change does not have it.
@@ -244,7 +246,7 @@ impl Changes {
 
     /// Returns the event of a result in the words of its system, or else the id of its guarantee.
     pub fn name_of(&self, change: &Change) -> String {
-        match survival::Event::from_words(change.short_name()) {
+        match change.event {
             Some(event) => event.words_in(self.words(&change.system)),
             None => change.short_name().to_owned(),
         }
@@ -298,10 +300,7 @@ impl Changes {
     /// Whether an unrelated fault of the changed manifests, such as a crashing container, keeps
     /// this guarantee from being tried.
     pub fn is_blocked(&self, change: &Change) -> bool {
-        change
-            .findings
-            .iter()
-            .any(|index| self.findings[*index].finding.blocks_guarantees)
+        change.findings.iter().any(|index| self.findings[*index].finding.blocks_guarantees)
     }
 }
 

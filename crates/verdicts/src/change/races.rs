@@ -34,7 +34,7 @@ impl Changes {
 
         // The events that run only on request are too costly to repeat, and their comparison
         // already allows for races.
-        let event = Event::from_words(&change.what);
+        let event = change.event;
         if event.is_some_and(Event::is_opt_in) {
             return false;
         }

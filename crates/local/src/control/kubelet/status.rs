@@ -8,6 +8,7 @@ use super::super::{
     clock,
     json::{self, list, set_condition, text},
 };
+use redis_conformance_target::status::RuntimeFault;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -44,6 +45,8 @@ pub(super) struct ReportedTermination {
     pub(super) id: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) runtime_fault: Option<RuntimeFault>,
 }
 
 /// The status of one container.
@@ -83,6 +86,7 @@ impl ReportedContainer {
             finished_at: clock::now(),
             id: String::new(),
             message: String::new(),
+            runtime_fault: None,
         };
         Self {
             state: ReportedState::Terminated(termination),
@@ -117,6 +121,7 @@ impl ReportedContainer {
             finished_at: now,
             id: self.id.clone(),
             message: String::new(),
+            runtime_fault: None,
         });
     }
 
@@ -415,6 +420,7 @@ mod tests {
             finished_at: now,
             id: String::new(),
             message: String::new(),
+            runtime_fault: None,
         }
     }
 

@@ -97,7 +97,7 @@ impl KustomizeBuild {
         manifest_set.add_file_text(&output.text, &file).map_err(|error| match error {
             ManifestError::NotYaml { words: message, .. }
             | ManifestError::NotAnObject { words: message, .. } => {
-                ManifestError::Kustomize { path: file.clone(), words: message }
+                ManifestError::Kustomize { path: file.clone(), words: message.into() }
             }
             other => other,
         })?;
@@ -194,7 +194,7 @@ fn copy_build_error(build: &KustomizeBuild, copy_root: &Path, message: &str) -> 
     let patches = build.edited.as_ref().map_or_default(Kustomization::patches);
     let redactor = ErrorRedactor::for_documents(patches.iter().map(|patch| &patch.object.json));
     let message = message.replace(&*copy_root.to_string_lossy(), "");
-    build_error(&build.folder, &redactor.redacted(&message), build.trust.root())
+    build_error(&build.folder, &redactor.redacted(&message).to_string(), build.trust.root())
 }
 
 /// Turns kustomize's message into an error. That is [`ManifestError::Kustomize`] for a mistake in
@@ -222,7 +222,7 @@ fn build_error(folder: &Path, message: &str, root: &BaseFolder) -> ManifestError
         ManifestError::Release { place, words }
     } else {
         let words = format!("{problem}; create it, or correct the entry that names it");
-        ManifestError::Kustomize { path, words }
+        ManifestError::Kustomize { path, words: words.into() }
     }
 }
 

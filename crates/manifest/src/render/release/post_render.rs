@@ -67,7 +67,7 @@ async fn run_kustomize(
             build.objects(folder, &output, &rendered_in, charts).map_err(|error| error.to_string())
         }
         Err(ManifestError::Kustomize { words: kustomize_message, .. }) => {
-            let message = redact_secrets(&kustomize_message, &charts);
+            let message = redact_secrets(&kustomize_message.to_string(), &charts);
             Err(format!("{message}; correct the patch"))
         }
         Err(error) => Err(error.to_string()),
@@ -83,5 +83,5 @@ async fn run_kustomize(
 fn redact_secrets(message: &str, charts: &BTreeMap<PathBuf, ManifestSet>) -> String {
     let objects = charts.values().flat_map(|set| &set.objects);
     let secrets = objects.filter(|object| object.kind() == "Secret");
-    ErrorRedactor::for_documents(secrets.map(|secret| &secret.json)).redacted(message)
+    ErrorRedactor::for_documents(secrets.map(|secret| &secret.json)).redacted(message).to_string()
 }

@@ -442,7 +442,7 @@ impl PreparedRelease {
             set_value.register_secrets(&error_redactor.redactor);
         }
         self.register_private_values(&error_redactor.redactor, &[]);
-        let error = error_redactor.redacted(error);
+        let error = error_redactor.redacted(error).to_string();
 
         let is_about_values = !self.stand_ins.keys().is_empty()
             || error.contains("execution error")

@@ -202,13 +202,11 @@ fn find_crash(pod: &Value) -> Option<Obstacle> {
                 "container {} exited with code {}: {}",
                 status.name, exit.code, exit.message
             );
-            let crashed_container = Some(status.name.to_owned());
-            // The obstacle is a crash, and not a missing object such as a Secret.
-            let lacks_object = false;
             return Some(Obstacle {
                 words: message,
-                missing: lacks_object,
-                ending: crashed_container,
+                ending: Some(status.name.to_owned()),
+                runtime_fault: exit.runtime_fault,
+                ..Obstacle::default()
             });
         }
     }

@@ -100,6 +100,7 @@ impl World {
                 row.compose = self.compose_commands(event, &redis);
             }
             row.details.defined_in = self.other_file_of(&redis);
+            row.details.is_stateful_set = redis.workload.kind == "StatefulSet";
             row.redis = redis.workload.to_string();
             row.container = redis.container;
         }

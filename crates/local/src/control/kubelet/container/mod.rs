@@ -364,6 +364,7 @@ impl PodWorker {
             finished_at: clock::now(),
             id,
             message: String::new(),
+            runtime_fault: None,
         })
     }
 
@@ -394,6 +395,7 @@ impl PodWorker {
             finished_at: clock::now(),
             id,
             message,
+            runtime_fault: error.runtime_fault(),
         }
     }
 
