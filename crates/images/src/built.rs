@@ -41,7 +41,8 @@ impl Programs {
         service: &Object,
         outgoing: &mut Value,
     ) -> Option<Assumption> {
-        let mut folders: Vec<&str> = service.mounts_over_code().collect();
+        let over_code = &service.compose()?.mounts.over_code;
+        let mut folders: Vec<&str> = over_code.keys().map(String::as_str).collect();
         if folders.is_empty() {
             return None;
         }

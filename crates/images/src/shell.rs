@@ -286,10 +286,8 @@ mod tests {
             "initContainers": [{"name": "copy", "volumeMounts": [{"name": "files", "mountPath": "/files"}]}],
             "containers": [{"name": "redis"}],
         }});
-        let set = ManifestSet {
-            objects: [files, pod].map(|json| Object::made(json, Place::default())).into(),
-            remarks: Vec::new(),
-        };
+        let set =
+            ManifestSet::of([files, pod].map(|json| Object::made(json, Place::default())).into());
         let redis = Workload::of(&set.objects[1])
             .and_then(|pod| pod.containers().last())
             .expect("a container");
@@ -306,7 +304,7 @@ mod tests {
                 "envFrom": [{"configMapRef": {"name": "options"}}],
             }]}});
             let objects = [variables, pod].map(|json| Object::made(json, Place::default())).into();
-            let set = ManifestSet { objects, remarks: Vec::new() };
+            let set = ManifestSet::of(objects);
             let container = Workload::of(&set.objects[1]).and_then(|pod| pod.containers().next());
             replaced_tools(&ObjectIndex::new(&set), &container.expect("a container"))
         };

@@ -8,7 +8,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_manifest::{
     Object,
-    compose::Restart,
+    compose::{Restart, files_lost_on_cluster},
     json::{list, text},
     roles,
 };
@@ -28,7 +28,7 @@ pub(super) fn check_services(objects: &[Object], applied: &mut Applied) -> Resul
             continue;
         }
 
-        let fixed_address = compose_settings.wiring.uses;
+        let fixed_address = &compose_settings.wiring.uses;
         if let Some(host) = fixed_address {
             let reason = format!(
                 "{} uses {host}, which would lead out of the run; use the target local or docker",
@@ -46,7 +46,7 @@ pub(super) fn check_services(objects: &[Object], applied: &mut Applied) -> Resul
             !list(container, "/command").is_empty() || text(container, "/args/0").ends_with("sh");
         if has_script && mentions_redis(text(container, "/image")) {
             // `Helps` makes the report say that a pass may depend on this difference from Compose.
-            let differences = service.files_lost_on_cluster(VerdictEffect::Helps);
+            let differences = files_lost_on_cluster(service, VerdictEffect::Helps);
             applied.assumed.extend(differences);
         } else if compose_settings.restart == Restart::Never && runs_redis_cli(container) {
             applied.assumed.push(repetition_caveat(service));

@@ -199,7 +199,7 @@ impl Cluster {
 
 /// Returns the workloads that run a Redis or a Sentinel, and the claims that they mount.
 fn servers_and_claims(objects: &[Object]) -> BTreeSet<ObjectKey> {
-    let set = ManifestSet { objects: objects.to_vec(), remarks: Vec::new() };
+    let set = ManifestSet::of(objects.to_vec());
     let mut keys = BTreeSet::new();
     for server in Roles::of(&set).servers() {
         let key = &server.id.workload;

@@ -192,7 +192,7 @@ impl Cluster {
             return;
         }
 
-        let set = ManifestSet { objects: objects.to_vec(), remarks: Vec::new() };
+        let set = ManifestSet::of(objects.to_vec());
         let index = ObjectIndex::new(&set);
         let mut by_image = self.replaced_applets.lock().unwrap_or_else(PoisonError::into_inner);
         for container in set.workloads().flat_map(|workload| workload.containers()) {

@@ -14,6 +14,7 @@
 //! reference must ask `object/guard/`, which finds cycles and keeps the size budget.
 
 pub mod applications;
+mod facts;
 pub mod inventory;
 pub mod object;
 pub mod redis;
@@ -147,7 +148,7 @@ impl fmt::Display for ObjectKey {
 }
 
 /// One object of a manifest set.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[warn(missing_docs)]
 pub struct Object {
     /// The whole object as JSON; namespaced objects always have `metadata.namespace`.
@@ -157,10 +158,11 @@ pub struct Object {
     pub places: BTreeMap<String, Place>,
     /// Where the object begins.
     pub place: Place,
+    facts: facts::ObjectFacts,
 }
 
 /// Objects as `kubectl apply` would send them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[warn(missing_docs)]
 pub struct ManifestSet {
     /// The objects, in the order of the source files.
@@ -168,4 +170,6 @@ pub struct ManifestSet {
     /// Warnings about input that is odd but not fatal, such as YAML 1.1 booleans and duplicates.
     /// Each is one sentence.
     pub remarks: Vec<(Place, String)>,
+    /// The kind of the remarks at each location. Any other remark is a [`RemarkKind::Note`].
+    remark_kinds: Vec<(Place, RemarkKind)>,
 }

@@ -105,7 +105,7 @@ impl ListedDeployment {
         // shows that, as `compose.dev.yaml` does.
         for redis in &roles.redis {
             if let Some(workload) = index.get(&redis.server.id.workload)
-                && workload.development() == Some(Development::Named)
+                && workload.compose().and_then(|it| it.development) == Some(Development::Named)
             {
                 self.uses.push(format!("{} is for development or tests", workload.report_name()));
             }

@@ -59,7 +59,7 @@ impl Applied {
 
 /// Returns the names of the object's containers that run a metrics exporter.
 fn exporter_names(object: &Object) -> Vec<String> {
-    let set = ManifestSet { objects: vec![object.clone()], remarks: Vec::new() };
+    let set = ManifestSet::of(vec![object.clone()]);
     let roles = Roles::of(&set);
     roles.exporters.iter().map(|exporter| exporter.id.name.clone()).collect()
 }

@@ -304,3 +304,31 @@ fn a_project_with_fixed_addresses_is_upgraded(
     output.is(0, &["as good as before: upgrade"]);
     output.is(0, &[edit]);
 }
+
+const WITH_BIND: &str = "services:
+  redis:
+    image: redis:7
+    restart: always
+    command: redis-server --appendonly yes
+    volumes: ['data:/data', './logs:/logs']
+volumes: {data: {}}
+";
+
+#[rstest]
+#[case::a_bind_mount("", ("./logs:", "./journal:"), "volumes changed")]
+#[case::a_restart_policy("", ("always", "on-failure"), "restart is edited")]
+#[case::a_build_argument("build: {context: ., args: {SIZE: small}}", ("small", "large"), "build changed")]
+fn a_compose_redis_runs_again_after_a_change_of_only(
+    #[case] more: &str,
+    #[case] (from, to): (&str, &str),
+    #[case] edit: &str,
+) {
+    let before = WITH_BIND.replace("    restart:", &format!("    {more}\n    restart:"));
+    let (_, output) = between(
+        &[("c/compose.yaml", &before), ("c/Dockerfile", "FROM redis:7\n")],
+        &[("c/compose.yaml", &before.replace(from, to))],
+        &[],
+    );
+    assert!(output.contains(&format!("service redis: {edit}")), "{output}");
+    assert!(output.contains("container killed"), "{output}");
+}

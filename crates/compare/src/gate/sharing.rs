@@ -179,8 +179,10 @@ fn key_of_version(
     let mut servers = Vec::new();
     for redis in Roles::of(&state.needed_objects).redis {
         let key = &redis.server.id.workload;
-        let origin =
-            state.needed_objects.get(key).map(|object| (&object.place.file, object.development()));
+        let origin = state
+            .needed_objects
+            .get(key)
+            .map(|object| (&object.place.file, object.compose().and_then(|it| it.development)));
         let stated_uses = configs.each_ref().map(|config| config.stated_use(key));
         servers.push((origin, stated_uses));
     }
@@ -212,7 +214,7 @@ fn normalised_set(
         }
         objects.push(Object::made(json, object.place.clone()));
     }
-    ManifestSet { objects, remarks: Vec::new() }
+    ManifestSet::of(objects)
 }
 
 /// Returns the JSON of an object with [`ANY_NAMESPACE`] in place of this namespace. With `None`,

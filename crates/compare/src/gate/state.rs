@@ -13,7 +13,7 @@ use super::{
     version::VersionCheckout,
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
+    ManifestSet, Object, ObjectKey, Place, Releases, RemarkKind, Roles, Workload,
     applications::ApplicationAnalysis, compose, inventory::DeploymentCandidate, operator, pointer,
 };
 use redis_conformance_observation::events::Event;
@@ -220,10 +220,12 @@ impl DeploymentState {
         }
 
         let objects_read = if has_guarantees { all_objects.as_ref() } else { needed_objects };
+        let remark_kinds = objects_read.remark_kinds();
         let places = objects_read
             .objects
             .iter()
-            .flat_map(|object| object.places.values())
+            .flat_map(Object::all_places)
+            .chain(remark_kinds.iter().map(|(place, _)| place))
             .chain(connections.iter().map(|connection| &connection.place))
             .chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
         let needed = &needed_objects.objects;
@@ -232,6 +234,8 @@ impl DeploymentState {
             features: &features,
             config_maps: objects_read.of_kind("ConfigMap").map(Object::hash).collect(),
             fields: needed.iter().map(|object| object.places.keys().collect()).collect(),
+            facts: needed.iter().map(Object::facts_fingerprint).collect(),
+            remark_kinds: remark_kinds.iter().map(|(_, kind)| kind).collect(),
             connections: connections
                 .iter()
                 .map(|connection| (&connection.clients[..], &*connection.setting))
@@ -360,6 +364,9 @@ struct CacheKey<'a> {
     config_maps: Vec<String>,
     /// The JSON pointers of the fields of each needed object.
     fields: Vec<Vec<&'a String>>,
+    /// The other facts about each needed object, such as the bind mounts of a Compose service.
+    facts: Vec<String>,
+    remark_kinds: Vec<&'a RemarkKind>,
     /// The clients and the setting of each connection.
     connections: Vec<(&'a [String], &'a str)>,
     /// The user's values for each chart. The flag is true for a `--set-string`.
@@ -545,7 +552,7 @@ fn objects_before_upgrade(
     keys.extend(needed.objects.iter().chain(all_objects.of_kind("Secret")).map(Object::key));
 
     let objects = all_objects.objects.iter().filter(|object| keys.contains(&object.key()));
-    ManifestSet { objects: objects.cloned().collect(), remarks: Vec::new() }
+    ManifestSet::of(objects.cloned().collect())
 }
 
 /// Returns the objects without the fields that each release of an application changes and no event
@@ -565,7 +572,7 @@ fn without_versions(set: &ManifestSet, applications: &ApplicationAnalysis) -> Ma
         }
         objects.push(Object::made(json, object.place.clone()));
     }
-    ManifestSet { objects, remarks: Vec::new() }
+    ManifestSet::of(objects)
 }
 
 fn remove_version_labels(json: &mut Value, labels_pointer: &str) {

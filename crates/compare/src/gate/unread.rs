@@ -185,25 +185,27 @@ pub(super) fn report_builds(
     let [Some(old), Some(new)] = &set.states else { return };
     let [base, change] = sides;
     for service in &new.rendered.manifests.objects {
-        let Some((context, dockerfile)) = service.build_sources() else { continue };
+        let Some(build) = service.compose().and_then(|it| it.build.as_ref()) else { continue };
         if !runs_built_image(service, new, change) {
             continue;
         }
 
-        let edited_dockerfile =
-            change.version.path_in_repository(dockerfile).filter(|file| diff.edits(file));
+        let edited_dockerfile = change
+            .version
+            .path_in_repository(&build.dockerfile.file)
+            .filter(|file| diff.edits(file));
         let has_other_build = has_other_build(service, old, sides);
         let is_undecided = has_other_build || edited_dockerfile.is_some();
 
         // The report names one file: the Dockerfile, or else the Compose file, or else a source.
         let edited_compose_file = if has_other_build {
-            change.version.path_in_repository(&service.place_of("/build").file)
+            change.version.path_in_repository(&build.place.file)
         } else {
             None
         };
         let edited = edited_dockerfile
             .or(edited_compose_file)
-            .or_else(|| edited_code_in(context, change, diff));
+            .or_else(|| edited_code_in(&build.context, change, diff));
         let Some(file) = edited else { continue };
 
         let file = reported_path(&file, change.version);
@@ -233,7 +235,7 @@ fn runs_built_image(service: &Object, state: &DeploymentState, side: &ComparedSi
 
 /// The `build` of a Compose service, in a form that is equal in every copy of the repository.
 #[derive(PartialEq)]
-struct ServiceBuild<'s> {
+struct PortableBuild<'s> {
     /// `None` if the folder is outside the repository.
     context: Option<PathBuf>,
     /// `None` if the file is outside the repository.
@@ -248,12 +250,12 @@ fn has_other_build(service: &Object, old: &DeploymentState, sides: &[ComparedSid
     old_build.is_some() && old_build != build_of(service, sides[Side::Change].version)
 }
 
-fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<ServiceBuild<'s>> {
-    let (context, dockerfile) = service.build_sources()?;
-    Some(ServiceBuild {
-        context: version.path_in_repository(context),
-        dockerfile: version.path_in_repository(dockerfile),
-        options: service.build_options()?,
+fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<PortableBuild<'s>> {
+    let build = service.compose()?.build.as_ref()?;
+    Some(PortableBuild {
+        context: version.path_in_repository(&build.context),
+        dockerfile: version.path_in_repository(&build.dockerfile.file),
+        options: &build.options,
     })
 }
 
@@ -293,7 +295,7 @@ fn is_named_by_script(
     }
 
     // Docker numbers the containers of a service, as in `shop-web-1`.
-    let first_container = service.container_name(1);
+    let first_container = service.compose().map_or_default(|it| it.container_name(1));
     scripts.iter().any(|script| {
         has_word(script, service.written_name()) || has_word(script, &first_container)
     })

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 impl ClusterScenario {
     /// Notes which of the objects run a Redis, a Sentinel or a proxy for them.
     pub(super) fn note_roles(&self, objects: &[Object]) {
-        let set = ManifestSet { objects: objects.to_vec(), remarks: Vec::new() };
+        let set = ManifestSet::of(objects.to_vec());
         let roles = Roles::of(&set);
         let proxies = roles.proxies(&ObjectIndex::new(&set));
 

@@ -135,7 +135,7 @@ fn assumed_docker_desktop(
 /// Returns an assumption if the Compose project names an IP address that this tool takes to be the
 /// Docker host's.
 pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
-    let host = service.compose_lifecycle()?.wiring.assumed_host?;
+    let host = service.compose_lifecycle()?.wiring.assumed_host.as_ref()?;
     Some(host.assumption())
 }
 

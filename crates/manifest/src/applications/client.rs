@@ -5,6 +5,7 @@
 
 use crate::{
     Container, ObjectIndex,
+    compose::ComposeService,
     object::json,
     redis::roles::clients::{settings, settings::ContainerSetting},
 };
@@ -60,7 +61,7 @@ impl<'c> ClientContainer<'c> {
     /// Whether the container is built from the project's code or mounts files. Either may supply
     /// the parts that an address lacks.
     pub(super) fn has_own_files(&self) -> bool {
-        self.container.workload.object.is_built()
+        self.container.workload.object.compose().is_some_and(ComposeService::is_built)
             || mounted_volumes(self.container).any(has_project_files)
     }
 
@@ -74,7 +75,7 @@ impl<'c> ClientContainer<'c> {
 
 fn has_non_client_image(container: &Container<'_>) -> bool {
     let image = container.image();
-    !container.workload.object.is_built()
+    !container.workload.object.compose().is_some_and(ComposeService::is_built)
         && NON_CLIENT_IMAGES.split(' ').any(|name| name == image.base())
 }
 
@@ -123,5 +124,5 @@ pub(super) fn has_hidden_settings(set: &ObjectIndex<'_>, container: &Container<'
 
     let pointer = format!("{}/metadata/annotations", container.workload.template);
     let uses_vault = json::map(&object.json, &pointer).keys().any(|name| name.contains("vault"));
-    uses_vault || object.lacks_env_file()
+    uses_vault || object.compose().is_some_and(|it| it.variables.missing_env_file.is_some())
 }

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     FactSource, Object, ObjectIndex, ObjectKey, Place, Workload,
+    compose::ComposeService,
     object::index::service_selects,
     redis::roles::{
         Redis,
@@ -725,7 +726,8 @@ fn may_be_unused_default(network: &RedisNetwork<'_>, client: &ClientContainer<'_
     let object = client.container.workload.object;
     let has_redis_variable =
         client.settings.iter().any(|setting| !setting.is_in_file && setting.has_product_name());
-    let may_be_overridden = has_redis_variable || client.has_hidden_settings || object.is_built();
+    let is_built = object.compose().is_some_and(ComposeService::is_built);
+    let may_be_overridden = has_redis_variable || client.has_hidden_settings || is_built;
     // Only a Compose service can show that it uses Redis, by naming it in `depends_on`.
     may_be_overridden || network.compose_dependencies(object).is_empty()
 }

@@ -151,7 +151,9 @@ impl ApplicationAnalysis {
             // With `redis://:${PASSWORD}@redis` and `PASSWORD` unset, a fault may come from the
             // missing value alone.
             let object = client.container.workload.object;
-            if object.has_incomplete_variable(&configured.setting.name)
+            if object
+                .compose()
+                .is_some_and(|it| it.has_incomplete_variable(&configured.setting.name))
                 && connection.fault.is_some()
             {
                 connection.fault = None;

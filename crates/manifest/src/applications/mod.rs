@@ -446,7 +446,7 @@ fn add_objects_of_dial(
 fn development_workloads(set: &ManifestSet) -> HashMap<ObjectKey, Development> {
     set.objects
         .iter()
-        .filter_map(|object| object.development().map(|sign| (object.key(), sign)))
+        .filter_map(|object| object.compose()?.development.map(|sign| (object.key(), sign)))
         .collect()
 }
 

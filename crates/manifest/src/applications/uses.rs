@@ -349,7 +349,7 @@ impl ClientContainer<'_> {
 
     /// Returns a queue if a dependency file of the client's source code lists a job library.
     fn queue_from_dependency_file(&self, network: &RedisNetwork<'_>) -> Option<RedisPurpose> {
-        let (library, place) = self.container.workload.object.job_library()?;
+        let (library, place) = self.container.workload.object.compose()?.job_library()?;
         if !self.may_queue_in_redis(network, library.needs_redis) {
             return None;
         }
@@ -373,7 +373,7 @@ impl ClientContainer<'_> {
     }
 
     fn looks_like_worker(&self, network: &RedisNetwork<'_>) -> bool {
-        self.container.workload.object.job_library().is_some()
+        self.container.workload.object.compose().is_some_and(|it| it.job_library().is_some())
             || has_worker_word(&self.name_words())
             || self.queue_from_name(network).is_some()
     }
@@ -390,8 +390,9 @@ impl ClientContainer<'_> {
             return None;
         }
 
-        let program = match self.container.workload.object.dockerfile() {
-            Some(dockerfile) => dockerfile.to_string(),
+        let service = self.container.workload.object.compose();
+        let program = match service.and_then(|service| service.build.as_ref()) {
+            Some(build) => build.dockerfile.to_string(),
             None => self.container.image().repository,
         };
         Some(BundledSetting {

@@ -10,7 +10,7 @@ use super::{
     destination::RedisNetwork,
 };
 use crate::{
-    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, compose,
     object::index::service_selects, redis::roles::clients::settings, render::compose::Dns,
     resources::names_kind,
 };
@@ -45,10 +45,11 @@ impl Object {
         let mut parts = reference.rsplit('/');
         let Some(name) = parts.next() else { return false };
 
-        // `written_name` and `is_of_volume` accept the name in a Compose file, which may differ
+        // `written_name` and `is_claim_of_volume` accept the name in a Compose file, which may differ
         // from the Kubernetes name that it was given.
-        let has_name =
-            name == self.name() || name == self.written_name() || self.is_of_volume(name);
+        let has_name = name == self.name()
+            || name == self.written_name()
+            || compose::is_claim_of_volume(self, name);
         has_name && parts.all(|part| part == self.namespace() || names_kind(part, self.kind()))
     }
 }
@@ -82,7 +83,7 @@ impl Workers {
 
         let started = workers.iter().flat_map(|worker| &worker.needed_workloads);
         let objects = index.relevant_with(&roles, started).cloned().collect();
-        Self { applications: workers, set: ManifestSet { objects, remarks: set.remarks.clone() } }
+        Self { applications: workers, set: set.with_objects(objects) }
     }
 
     /// Returns the workers that use this Redis, or that may use any.
@@ -112,7 +113,7 @@ impl Workers {
             .set
             .objects
             .iter()
-            .map(|object| format!("{}{:?}", object.hash(), object.restart_policy()))
+            .map(|object| format!("{}{:?}", object.hash(), compose::Restart::of(object)))
             .collect();
         hashes.into_iter().collect()
     }

@@ -78,9 +78,12 @@ fn finding_inputs(deployment: &DiscoveredDeployment) -> Vec<FindingInputs> {
             used_as: usage.kind(),
             needs_data: usage.needs_data(),
             is_declared_cache: usage.is_explicit_cache(),
-            stays_down_after_reboot: workload.runs_unattended()
-                && workload.missing_restart_policy().is_some(),
-            has_open_port: workload.published_redis_port_place().is_some(),
+            stays_down_after_reboot: workload
+                .compose()
+                .is_some_and(|it| it.runs_unattended && it.missing_restart_policy.is_some()),
+            has_open_port: workload
+                .compose()
+                .is_some_and(|it| it.network.published_redis_port.is_some()),
         });
     }
     inputs

@@ -217,7 +217,7 @@ impl Inventory {
         if !has_kubernetes_deployment {
             let plain_sets = std::mem::take(&mut scan.parsed_files).into_values();
             let objects = plain_sets.flat_map(|set| set.objects).collect();
-            let mut set = ManifestSet { objects, remarks: Vec::new() };
+            let mut set = ManifestSet::of(objects);
             set.finalize();
             self.sets_without_redis.push(set);
         }

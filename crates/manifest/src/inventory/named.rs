@@ -184,7 +184,7 @@ fn any_overlap(paths: &[&NamedPath]) -> bool {
 /// or if each path is complete by itself.
 fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
     let objects = paths.iter().flat_map(|named| named.set.objects.clone()).collect();
-    let mut set = ManifestSet { objects, remarks: Vec::new() };
+    let mut set = ManifestSet::of(objects);
     set.finalize();
     let index = ObjectIndex::new(&set);
     let roles = Roles::from_index(&index);

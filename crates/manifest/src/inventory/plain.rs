@@ -273,7 +273,7 @@ fn combined_set<'f>(files: impl IntoIterator<Item = &'f PlainFile>) -> ManifestS
         .map(|object| Object::made(object.json.clone(), object.place.clone()))
         .collect();
 
-    let mut set = ManifestSet { objects, remarks: Vec::new() };
+    let mut set = ManifestSet::of(objects);
     set.finalize();
     set
 }

@@ -211,17 +211,11 @@ impl ScratchCopy {
 
     /// Makes every location in what was loaded from the copy point at the original files.
     fn restore_places(&self, set: &mut ManifestSet, releases: &mut Releases) {
-        for object in &mut set.objects {
-            for place in object.places.values_mut() {
-                *place = self.original_place(place);
-            }
-            object.place = self.original_place(&object.place);
+        for place in set.all_places_mut() {
+            *place = self.original_place(place);
         }
         for untested in releases.untested.iter_mut().chain(&mut releases.left_out) {
             untested.place = self.original_place(&untested.place);
-        }
-        for (place, _) in &mut set.remarks {
-            *place = self.original_place(place);
         }
     }
 

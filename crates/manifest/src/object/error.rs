@@ -6,10 +6,6 @@
 use crate::Place;
 use std::{io::ErrorKind, path::PathBuf};
 
-/// The end of the error message for a file that is still an unrendered template.
-pub(crate) const TEMPLATE_HINT: &str =
-    "; this is a template: render it first (`helm template … > rendered.yaml`)";
-
 /// The Linux error number for a loop of symbolic links. It has no stable name in the standard
 /// library.
 const ELOOP: i32 = 40;
@@ -68,6 +64,8 @@ pub enum ManifestError {
         place: Place,
         /// The parser's message.
         words: String,
+        /// Whether the file seems to be an unrendered template.
+        is_template: bool,
     },
     /// kubectl would refuse to send an object.
     #[error("{place}: {words}")]
@@ -183,7 +181,7 @@ impl ManifestError {
     /// Whether the file is invalid YAML because it is an unrendered template.
     #[doc(hidden)]
     pub fn is_template(&self) -> bool {
-        matches!(self, Self::NotYaml { words: message, .. } if message.ends_with(TEMPLATE_HINT))
+        matches!(self, Self::NotYaml { is_template: true, .. })
     }
 
     /// Returns the location that the error is about.

@@ -7,16 +7,8 @@ use super::{json::list, pointer, pointer::field};
 use crate::{Object, ObjectKey, Place};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
 
 impl Object {
-    /// Creates an object that is in no file. Messages about it point to `place`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn made(json: Value, place: Place) -> Self {
-        Self { json, places: BTreeMap::new(), place }
-    }
-
     /// Returns the kind, namespace and name, which identify the object in a cluster.
     #[must_use]
     pub fn key(&self) -> ObjectKey {
@@ -77,6 +69,11 @@ impl Object {
         field(&self.json, "metadata")
             .and_then(|metadata| field(metadata, key)?.as_str())
             .unwrap_or_default()
+    }
+
+    /// Returns the annotation with this key.
+    pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
+        self.at("/metadata/annotations")?[key].as_str()
     }
 
     /// Returns the value at a JSON pointer.

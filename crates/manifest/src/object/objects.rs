@@ -107,16 +107,14 @@ impl ManifestSet {
         for (&replaced_index, &kept_index) in &replacements {
             let replaced = &self.objects[replaced_index];
             let kept = &self.objects[kept_index];
-            let mut marks: Vec<_> =
-                replaced.remark_marks().map(|(kind, place)| (kind, place.clone())).collect();
+            let mut definitions = replaced.facts.replaced_definitions.clone();
             if kept.json != replaced.json {
+                let remark = replacement_remark(replaced, kept);
                 let place = replaced.place.clone();
-                self.remarks.push((place.clone(), replacement_remark(replaced, kept)));
-                marks.push((RemarkKind::Redefined, place));
+                definitions.push(place.clone());
+                self.add_remark((RemarkKind::Redefined, place, remark));
             }
-            for (kind, place) in marks {
-                self.objects[kept_index].mark_remark(&kind, &place);
-            }
+            self.objects[kept_index].facts.replaced_definitions.extend(definitions);
         }
 
         let mut index = 0;
@@ -148,7 +146,7 @@ fn list_item(list: &Object, item_pointer: &str, item: &Value) -> Object {
         .take_while(|(pointer, _)| pointer.starts_with(&prefix))
         .map(|(pointer, place)| (pointer[item_pointer.len()..].to_owned(), place.clone()))
         .collect();
-    Object { json, places, place: list.place_of(item_pointer) }
+    Object::written(json, places, list.place_of(item_pointer))
 }
 
 /// Whether the document is in a file named for Compose, and has its services at the top.

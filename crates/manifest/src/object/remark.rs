@@ -5,16 +5,6 @@ use crate::{ManifestSet, Object, ObjectKey, Place};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The kinds that a remark of a [`ManifestSet`] can have, besides [`RemarkKind::Note`]. The set's
-/// field is released with only a place and a text. So the objects that such a remark is about
-/// record its place under one of these prefixes of [`Object::places`].
-const MARKS: [(RemarkKind, &str); 4] = [
-    (RemarkKind::Deviation, "/remark/deviation/"),
-    (RemarkKind::IgnoredSecrets, "/remark/ignored-secrets/"),
-    (RemarkKind::RepeatedKey, "/remark/repeated-key/"),
-    (RemarkKind::Redefined, "/remark/redefined/"),
-];
-
 /// A remark on the manifests before it is added to a set.
 pub(crate) type InputRemark = (RemarkKind, Place, String);
 
@@ -27,7 +17,7 @@ pub struct Remark {
     pub subject: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum RemarkKind {
     Note,
     /// Something else was tested than the files say.
@@ -80,25 +70,6 @@ impl<T: Into<String>> From<T> for Remark {
     }
 }
 
-impl Object {
-    /// Records that the remark at this place has a kind, and is about this object.
-    pub(crate) fn mark_remark(&mut self, kind: &RemarkKind, place: &Place) {
-        if let Some((_, prefix)) = MARKS.iter().find(|(marked, _)| marked == kind) {
-            let key = format!("{prefix}{}", self.remark_marks().count());
-            self.places.insert(key, place.clone());
-        }
-    }
-
-    pub(crate) fn remark_marks(&self) -> impl Iterator<Item = (RemarkKind, &Place)> {
-        MARKS.into_iter().flat_map(|(kind, prefix)| {
-            let marks = self.places.range(prefix.to_owned()..);
-            marks
-                .take_while(move |(key, _)| key.starts_with(prefix))
-                .map(move |it| (kind.clone(), it.1))
-        })
-    }
-}
-
 #[doc(hidden)]
 impl ManifestSet {
     /// Records a remark on something that is odd but not fatal.
@@ -106,40 +77,85 @@ impl ManifestSet {
         self.remarks.push((place, message.into()));
     }
 
-    /// Records a remark that is about all objects that the set has now.
+    /// Records a remark with its kind. In a set without objects it concerns nothing that is tested,
+    /// and is only a note.
     pub(crate) fn add_remark(&mut self, (kind, place, message): InputRemark) {
-        self.objects.iter_mut().for_each(|object| object.mark_remark(&kind, &place));
+        if kind != RemarkKind::Note && !self.objects.is_empty() {
+            self.remark_kinds.push((place.clone(), kind));
+        }
         self.remark(place, message);
     }
 
-    /// Returns each remark with its kind, and with an object that it is about.
-    pub(crate) fn input_remarks(&self) -> impl Iterator<Item = (InputRemark, Option<&Object>)> {
-        let mut marks = BTreeMap::new();
-        for object in self.objects.iter().filter(|_| !self.remarks.is_empty()) {
-            marks.extend(object.remark_marks().map(|(kind, place)| (place, (kind, Some(object)))));
-        }
+    /// Moves the remarks of another set to the end of this one's.
+    pub(crate) fn append_remarks(&mut self, other: &mut Self) {
+        self.remarks.append(&mut other.remarks);
+        self.remark_kinds.append(&mut other.remark_kinds);
+    }
+
+    /// Returns the locations of the remarks and of their kinds, which must move together.
+    pub(crate) fn remark_places_mut(&mut self) -> impl Iterator<Item = &mut Place> {
+        places_mut(&mut self.remarks).chain(places_mut(&mut self.remark_kinds))
+    }
+
+    /// Returns the locations of all objects, fields, facts and remarks.
+    pub(crate) fn all_places_mut(&mut self) -> impl Iterator<Item = &mut Place> {
+        let of_objects = self.objects.iter_mut().flat_map(Object::all_places_mut);
+        of_objects.chain(places_mut(&mut self.remarks)).chain(places_mut(&mut self.remark_kinds))
+    }
+
+    /// Returns the location and the kind of each remark that is more than a note.
+    pub fn remark_kinds(&self) -> &[(Place, RemarkKind)] {
+        &self.remark_kinds
+    }
+
+    /// Returns each remark with its kind.
+    pub(crate) fn input_remarks(&self) -> impl Iterator<Item = InputRemark> {
+        let kinds: BTreeMap<&Place, &RemarkKind> =
+            self.remark_kinds.iter().map(|(place, kind)| (place, kind)).collect();
         self.remarks.iter().map(move |(place, message)| {
-            let (kind, object) = marks.get(place).cloned().unwrap_or((RemarkKind::Note, None));
-            ((kind, place.clone(), message.clone()), object)
+            let kind = kinds.get(place).map_or(RemarkKind::Note, |&kind| kind.clone());
+            (kind, place.clone(), message.clone())
         })
     }
 
     /// Returns the remarks for a report.
     pub fn remarks_with_kinds(&self) -> impl Iterator<Item = Remark> {
-        self.input_remarks().map(|((kind, place, message), object)| Remark {
-            text: format!("{place}: {message}"),
-            kind,
-            subject: object.map(|object| object.place.file.display().to_string()),
+        self.input_remarks().map(|(kind, place, message)| {
+            let subject = self.definition_concerned(&kind, &place);
+            Remark {
+                text: format!("{place}: {message}"),
+                subject: subject.map(|definition| definition.file.display().to_string()),
+                kind,
+            }
         })
+    }
+
+    /// For a remark on a duplicate, returns a location in the definition that is applied.
+    fn definition_concerned<'s>(
+        &'s self,
+        kind: &RemarkKind,
+        place: &'s Place,
+    ) -> Option<&'s Place> {
+        match kind {
+            RemarkKind::RepeatedKey => Some(place),
+            RemarkKind::Redefined => self
+                .objects
+                .iter()
+                .rfind(|object| object.facts.replaced_definitions.contains(place))
+                .map(|object| &object.place),
+            _ => None,
+        }
     }
 
     /// Returns the remarks about definitions of this object that another definition replaces.
     pub fn replaced_definitions(&self, key: &ObjectKey) -> impl Iterator<Item = &(Place, String)> {
-        let marks: Vec<_> = self.get(key).into_iter().flat_map(Object::remark_marks).collect();
-        self.remarks
-            .iter()
-            .filter(move |(place, _)| marks.contains(&(RemarkKind::Redefined, place)))
+        let replaced = self.get(key).map_or(&[][..], |object| &object.facts.replaced_definitions);
+        self.remarks.iter().filter(move |(place, _)| replaced.contains(place))
     }
+}
+
+fn places_mut<T>(entries: &mut [(Place, T)]) -> impl Iterator<Item = &mut Place> {
+    entries.iter_mut().map(|(place, _)| place)
 }
 
 #[cfg(test)]

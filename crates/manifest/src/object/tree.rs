@@ -24,6 +24,8 @@ pub(crate) struct YamlError {
     pub(crate) place: Place,
     pub(crate) message: String,
     pub(crate) kind: YamlErrorKind,
+    /// Whether the text seems to be an unrendered template.
+    pub(crate) is_template: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +39,7 @@ pub(crate) enum YamlErrorKind {
 
 impl From<YamlError> for crate::ManifestError {
     fn from(error: YamlError) -> Self {
-        Self::NotYaml { place: error.place, words: error.message }
+        Self::NotYaml { place: error.place, words: error.message, is_template: error.is_template }
     }
 }
 
@@ -188,5 +190,6 @@ pub(crate) fn limit_error(
         place: mark.place(file),
         message: format!("this {guard_error}, aliases followed: is it meant to be a manifest?"),
         kind: YamlErrorKind::Limit,
+        is_template: false,
     }
 }

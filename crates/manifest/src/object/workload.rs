@@ -152,7 +152,7 @@ impl<'s> Workload<'s> {
                 places.insert(field_in_job.to_owned(), place.clone());
             }
         }
-        Object { json, places, place: object.place.clone() }
+        Object { json, places, place: object.place.clone(), facts: object.facts.clone() }
     }
 
     /// Returns all containers in order, beginning with `initContainers`.

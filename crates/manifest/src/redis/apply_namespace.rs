@@ -24,15 +24,6 @@ const DEFAULT_NAMESPACE: &str = "default";
 const NAMESPACE_FIELD: &str = "/metadata/namespace";
 const MAX_NAMESPACE_LENGTH: usize = 63;
 
-/// Marks an object whose namespace was inferred.
-///
-/// `Object::places` maps the JSON pointer of each field to its place, which is its file and line.
-/// This key is added there although it is no field. Its place is the evidence: a host name, or an
-/// object that a server needs.
-const INFERRED_FROM: &str = "/inferred-namespace";
-/// Like [`INFERRED_FROM`], but marks an object that a server needs in the server's namespace.
-const NEEDED_BY_SERVER: &str = "/needed-in-namespace";
-
 /// A namespace that the manifests suggest, with the place that suggests it.
 struct NamespaceEvidence {
     namespace: String,
@@ -60,13 +51,13 @@ impl Object {
 
     #[doc(hidden)]
     pub fn has_inferred_namespace(&self) -> bool {
-        self.places.contains_key(INFERRED_FROM)
+        self.facts.namespace_evidence.is_some()
     }
 
     /// Whether the object states no namespace, and a server that states one needs the object there.
     #[doc(hidden)]
     pub fn is_needed_in_server_namespace(&self) -> bool {
-        self.places.contains_key(NEEDED_BY_SERVER)
+        self.facts.is_needed_in_server_namespace
     }
 
     /// Moves the object into an inferred namespace, unless it states its own.
@@ -74,7 +65,7 @@ impl Object {
     pub fn assume_namespace(&mut self, namespace: &str, evidence: &Place) {
         if self.lacks_namespace() {
             pointer::set(&mut self.json, NAMESPACE_FIELD, namespace.into());
-            self.places.insert(INFERRED_FROM.to_owned(), evidence.clone());
+            self.facts.namespace_evidence = Some(evidence.clone());
         }
     }
 }
@@ -158,9 +149,9 @@ impl ManifestSet {
     /// Returns the namespace that was inferred, and the place that it was inferred from.
     #[doc(hidden)]
     pub fn inferred_namespace(&self) -> Option<(&str, &Place)> {
-        self.objects
-            .iter()
-            .find_map(|object| Some((object.namespace(), object.places.get(INFERRED_FROM)?)))
+        self.objects.iter().find_map(|object| {
+            Some((object.namespace(), object.facts.namespace_evidence.as_ref()?))
+        })
     }
 
     fn objects_in_default(&self) -> impl Iterator<Item = &Object> {
@@ -178,8 +169,7 @@ impl ManifestSet {
     fn mark_needed_objects(&mut self) -> Option<NamespaceEvidence> {
         let needed = self.find_needed_objects();
         for needed_object in &needed {
-            let object = &mut self.objects[needed_object.position];
-            object.places.insert(NEEDED_BY_SERVER.to_owned(), object.place.clone());
+            self.objects[needed_object.position].facts.is_needed_in_server_namespace = true;
         }
 
         let first = needed.into_iter().next()?;

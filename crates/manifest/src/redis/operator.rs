@@ -132,7 +132,7 @@ pub fn export(resource: &Object, live_objects: &[Value]) -> Vec<Object> {
         .map(|live| to_manifest(live, resource))
         .collect();
 
-    let mut set = ManifestSet { objects, remarks: Vec::new() };
+    let mut set = ManifestSet::of(objects);
     remove_moving_labels_from_selectors(&mut set);
     mark_unknown_servers_as_redis(&mut set);
     set.objects
@@ -166,7 +166,7 @@ fn to_manifest(live: &Value, resource: &Object) -> Object {
 
     // The empty pointer stands for the whole object, so all its fields get this location.
     let place = resource.place_of("/kind");
-    Object { json: manifest, places: [(String::new(), place.clone())].into(), place }
+    Object::written(manifest, [(String::new(), place.clone())].into(), place)
 }
 
 /// Reduces the selectors of Services to the labels that a pod template has.
@@ -249,10 +249,10 @@ mod tests {
         let spec =
             json!({ "selector": { "app": "a", "role": "master" }, "ports": [{ "port": 6379 }] });
         let service = json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata("baskets"), "spec": spec });
-        let set = ManifestSet {
-            objects: export(&resource(), &[workload("baskets"), workload("other"), service]),
-            remarks: Vec::new(),
-        };
+        let set = ManifestSet::of(export(
+            &resource(),
+            &[workload("baskets"), workload("other"), service],
+        ));
         let found: Vec<_> = Roles::of(&set)
             .servers()
             .map(|server| (server.services.len(), server.id.place.line))

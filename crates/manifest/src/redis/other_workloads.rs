@@ -52,7 +52,7 @@ impl ManifestSet {
 /// form its Cluster. It must not name a host outside the manifests.
 fn is_setup_job(workload: &Workload<'_>, index: &ObjectIndex<'_>, roles: &Roles) -> bool {
     let object = workload.object;
-    let runs_once = object.kind() == "Job" || object.restart_policy() != Restart::Always;
+    let runs_once = object.kind() == "Job" || Restart::of(object) != Restart::Always;
     // Only the known images of Redis and its forks have a `family`.
     let has_redis_tools = workload
         .containers()

@@ -322,7 +322,7 @@ fn is_redis_workload(object: &Object) -> bool {
         return true;
     }
 
-    let set = ManifestSet { objects: vec![object.clone()], remarks: Vec::new() };
+    let set = ManifestSet::of(vec![object.clone()]);
     Roles::of(&set).servers().next().is_some()
 }
 

@@ -5,7 +5,7 @@
 //! mounted scripts.
 
 use super::roles::{Redis, Script, ScriptCommand, Server, Variable, Volume, possible_hosts};
-use crate::{Container, Object, ObjectIndex, Roles, Workload, pointer};
+use crate::{Container, Object, ObjectIndex, Roles, Workload, compose, pointer};
 use redis_conformance_base::products;
 use serde_json::{Value, json};
 use std::mem::discriminant;
@@ -286,7 +286,7 @@ impl Redis {
         };
         let is_read_only =
             object.at(&self.data.mount).is_some_and(|mount| mount["readOnly"] == true);
-        let restart = (object.restart_policy(), object.has_data_in_container());
+        let restart = (compose::Restart::of(object), compose::has_data_in_container(object));
 
         let mut summary = json!([
             object.kind(),

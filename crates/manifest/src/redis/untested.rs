@@ -10,6 +10,8 @@ use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
 
 const REDIS_PORT: u16 = 6379;
+/// The annotation with the reason why the Redis of a workload cannot be tested.
+const OBSTACLE_ANNOTATION: &str = "/metadata/annotations/redis-conformance.io~1obstacle";
 
 /// A Redis, or possible Redis, that cannot be tested.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -256,7 +258,18 @@ impl Object {
     /// show how it behaves when it is deployed.
     #[doc(hidden)]
     pub fn obstacle(&self) -> Option<(Place, String)> {
-        self.compose_obstacle().or_else(|| placeholder_obstacle(self))
+        let Some(reason) = self.str_at(OBSTACLE_ANNOTATION) else {
+            return placeholder_obstacle(self);
+        };
+        // A workload that another run has passed on as YAML has only the annotation.
+        let place = self.facts.obstacle.as_ref().unwrap_or(&self.place);
+        Some((place.clone(), reason.to_owned()))
+    }
+
+    /// Marks the Redis of this workload as untestable, for this reason.
+    pub(crate) fn set_obstacle(&mut self, place: Place, reason: String) {
+        self.facts.obstacle = Some(place);
+        pointer::set(&mut self.json, OBSTACLE_ANNOTATION, reason.into());
     }
 }
 

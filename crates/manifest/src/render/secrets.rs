@@ -4,7 +4,7 @@
 //! were rendered from.
 
 use crate::{
-    ManifestSet,
+    ManifestSet, Object,
     object::{files, yaml},
 };
 use redis_conformance_base::{
@@ -46,8 +46,7 @@ impl ManifestSet {
             .flat_map(|object| [object.name(), object.written_name(), object.namespace()]);
         redactor.learn_names(object_names);
 
-        let places =
-            self.objects.iter().flat_map(|object| object.places.values().chain([&object.place]));
+        let places = self.objects.iter().flat_map(Object::all_places);
         let mut files: Vec<_> = places.map(|place| &place.file).collect();
         files.dedup();
         let path_parts = files.into_iter().flat_map(|file| file.iter());
@@ -59,10 +58,12 @@ impl ManifestSet {
     /// the rest.
     #[doc(hidden)]
     pub fn compose_inputs(&self, root: &BaseFolder) -> Vec<Value> {
-        let services = self.objects.iter().filter(|object| object.is_of_compose());
-        let files: BTreeSet<&Path> = services
-            .flat_map(|object| object.env_files().chain([object.place.file.as_path()]))
-            .collect();
+        let mut files: BTreeSet<&Path> = BTreeSet::new();
+        for object in &self.objects {
+            let Some(service) = object.compose() else { continue };
+            let places = service.variables.project_env_files.iter().chain([&object.place]);
+            files.extend(places.map(|place| place.file.as_path()));
+        }
         files
             .into_iter()
             .filter(|file| file.under(root).is_file())

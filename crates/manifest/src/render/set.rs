@@ -1,6 +1,6 @@
 //! The basic methods of [`ManifestSet`]: parsing it, looking up objects, and writing it as YAML.
 
-use super::{helm, release::STAND_IN_PREFIX};
+use super::{compose, helm, release::STAND_IN_PREFIX};
 use crate::{ManifestError, ManifestSet, Object, ObjectKey, RemarkKind, object::yaml};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
@@ -17,6 +17,20 @@ impl ManifestSet {
         Ok(set)
     }
 
+    /// Returns a set of these objects, without remarks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(objects: Vec<Object>) -> Self {
+        Self { objects, ..Self::default() }
+    }
+
+    /// Returns a set of other objects, with the remarks of this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_objects(&self, objects: Vec<Object>) -> Self {
+        Self { objects, remarks: self.remarks.clone(), remark_kinds: self.remark_kinds.clone() }
+    }
+
     /// Parses the text of a file, and adds its objects and remarks to the set.
     pub(crate) fn add_file_text(&mut self, text: &str, file: &Path) -> Result<(), ManifestError> {
         let manifests = helm::without_report(text);
@@ -25,6 +39,7 @@ impl ManifestSet {
         let mut of_file = Self::default();
         for mut document in documents {
             document.take_private_annotation();
+            compose::read_lifecycle_annotation(&mut document);
             of_file.add_document(document)?;
         }
         remarks.into_iter().for_each(|remark| of_file.add_remark(remark));
@@ -86,11 +101,11 @@ impl ManifestSet {
     #[doc(hidden)]
     pub fn may_lack_due_to_stand_in(&self, name: &str) -> bool {
         name.contains(STAND_IN_PREFIX)
-            || self.input_remarks().any(|((kind, ..), _)| kind == RemarkKind::IgnoredSecrets)
+            || self.input_remarks().any(|(kind, ..)| kind == RemarkKind::IgnoredSecrets)
     }
 
     pub(crate) fn append(&mut self, mut other: Self) {
         self.objects.append(&mut other.objects);
-        self.remarks.append(&mut other.remarks);
+        self.append_remarks(&mut other);
     }
 }

@@ -15,7 +15,7 @@ use super::{
 };
 use redis_conformance_base::redact::names::{SecretKind, names_secret_of_kind};
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, json,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, compose, json,
     roles::{ContainerId, Password, Redis, Volume},
 };
 use serde_json::json;
@@ -363,7 +363,7 @@ fn open_ports(set: &mut ManifestSet) -> bool {
             continue;
         };
         changed |= if !workload.platform().has_services {
-            workload.publish_port()
+            compose::publish_port(workload)
         } else {
             add_node_port(set, redis, index)
         };

@@ -167,8 +167,8 @@ fn has(mistake: &str, set: &ManifestSet, before: &Roles) -> bool {
             services.any(|service| service.str_at("/spec/type") == Some("NodePort"))
                 || set
                     .get(&redis.server.id.workload)
-                    .and_then(Object::published_redis_port_place)
-                    .is_some()
+                    .and_then(Object::compose)
+                    .is_some_and(|it| it.network.published_redis_port.is_some())
         }),
         other => panic!("{other} has no check"),
     }

@@ -4,7 +4,7 @@ use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Expl
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
     Container, FactSource,
-    compose::is_loopback,
+    compose::{ComposeService, is_loopback},
     roles::{Server, Setting},
 };
 use redis_conformance_observation::view::MemberState;
@@ -85,7 +85,9 @@ fn has_local_clients(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     if workload.containers().any(|container| may_be_client_sidecar(&container, server)) {
         return true;
     }
-    if workload.object.shares_loopback() || facts.place_of_field(server, "hostNetwork").is_some() {
+    if workload.object.compose().is_some_and(ComposeService::shares_loopback)
+        || facts.place_of_field(server, "hostNetwork").is_some()
+    {
         return true;
     }
 

@@ -5,7 +5,9 @@
 
 use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind};
-use redis_conformance_manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand};
+use redis_conformance_manifest::{
+    Edit, FactSource, Place, Workload, compose::ComposeService, roles::ScriptCommand,
+};
 use redis_conformance_observation::{
     observation::ContainerLog, result::SymptomKind, view::HealthView,
 };
@@ -124,7 +126,9 @@ fn source_of_failure(
         return FactSource::Observed;
     }
 
-    if setup.object.shares_loopback() || uses_foreign_address(commands, log, view) {
+    if setup.object.compose().is_some_and(ComposeService::shares_loopback)
+        || uses_foreign_address(commands, log, view)
+    {
         // Record that the run ignores these addresses, which may be what hinders the set-up.
         let assumption = Assumption::hindering(
             AssumptionKind::Ignored,

@@ -21,15 +21,16 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// user has stated what Redis is used for, or the project is meant to keep running.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let service = facts.objects.get(&server.id.workload);
-    let Some(place) = service.and_then(Object::missing_restart_policy) else { return Vec::new() };
+    let service = facts.objects.get(&server.id.workload).and_then(Object::compose);
+    let Some(place) = service.and_then(|it| it.missing_restart_policy.clone()) else {
+        return Vec::new();
+    };
 
     let keeps_data = facts.usage.needs_data()
         && facts.is_persistent()
         && server.config.is_on("appendonly", /* default */ false);
-    let outage_matters = keeps_data
-        || facts.usage.is_stated()
-        || facts.redis_workload().is_some_and(Object::runs_unattended);
+    let outage_matters =
+        keeps_data || facts.usage.is_stated() || service.is_some_and(|it| it.runs_unattended);
 
     let why = "Redis would stay down after a reboot of the host: the service has no restart \
                policy that starts it again";
@@ -55,7 +56,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         value: POLICY.into(),
     };
     let change_value = Edit::Set {
-        place: service.missing_restart_policy()?,
+        place: service.compose()?.missing_restart_policy.clone()?,
         is_entry: false,
         keys: Vec::new(),
         value: POLICY.into(),

@@ -5,7 +5,7 @@ use super::data_on_no_volume::with_rollout_advice;
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
-use redis_conformance_manifest::{Edit, FactSource, Vocabulary, roles::Volume};
+use redis_conformance_manifest::{Edit, FactSource, Vocabulary, compose, roles::Volume};
 use redis_conformance_observation::{
     events::Destroys,
     observation::ShardRecord,
@@ -65,7 +65,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         _ if !is_pod_replaced => return None,
         // The test runs a Compose service as a pod, in which an emptyDir stands for the container's
         // own files or for an anonymous volume. Name what the user has in the Compose file.
-        StorageKind::EmptyDir if workload.object.has_data_in_container() => "on no volume",
+        StorageKind::EmptyDir if compose::has_data_in_container(workload.object) => "on no volume",
         StorageKind::EmptyDir => workload.object.platform().words.temporary_volume,
         _ if is_ephemeral => "a volume that is deleted with its pod",
         _ => return None,
@@ -75,7 +75,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = format!("the data directory {directory} is {storage_description}{unused_claim_note}");
     // For example, a Compose service mounts `redis-data:/var/lib/redis`, but Redis writes to
     // `/data`.
-    if let Some((path, place)) = workload.object.misplaced_volume() {
+    if let Some((path, place)) = compose::misplaced_volume(workload.object) {
         let why = format!("{why}; the volume for the data is mounted at {path}");
         return Some(context.explain(why).at(place).fix(mount_advice(directory)).fix_moves_data());
     }
@@ -157,7 +157,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let writes_files = append_only || saves_snapshots;
     // A misplaced volume is one that a Compose service mounts for its data at the wrong path.
-    if let Some((path, place)) = facts.redis_workload()?.misplaced_volume()
+    if let Some((path, place)) = compose::misplaced_volume(facts.redis_workload()?)
         && writes_files
     {
         let why =
@@ -209,7 +209,7 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
         return None;
     }
     if !object.platform().has_claims {
-        return object.edits_for_named_volume(&data.dir, facts.objects.root);
+        return compose::edits_for_named_volume(object, &data.dir, facts.objects.root);
     }
     // This rule also reports a claim that is bound to a hostPath. That is left as it is, because
     // only the cluster knows which node has its data.

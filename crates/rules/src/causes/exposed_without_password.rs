@@ -38,7 +38,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    if let Some(place) = facts.redis_workload()?.published_redis_port_place() {
+    let service = facts.redis_workload()?.compose();
+    if let Some(place) = service.and_then(|it| it.network.published_redis_port.clone()) {
         let why = "the published port opens a Redis without a password to other machines";
         let fix = "Publish the port on `127.0.0.1` only, remove it, or set `requirepass`.";
         return Some(facts.blame_redis(why).at(place).fix(fix));

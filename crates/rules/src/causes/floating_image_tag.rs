@@ -2,6 +2,7 @@
 
 use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 use redis_conformance_base::image::ImageRef;
+use redis_conformance_manifest::Object;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "floating-image-tag",
@@ -31,7 +32,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     // Compose has one host, which keeps its image until the user pulls.
     let is_started_by_hand = facts
         .redis_workload()
-        .is_some_and(|object| !object.platform().has_nodes && !object.runs_unattended());
+        .and_then(Object::compose)
+        .is_some_and(|service| !service.runs_unattended);
     let why = "a restart may bring another major version, whose files the old one cannot read: \
                the image has no version";
     Some(

@@ -87,7 +87,7 @@ fn describe_wrong_login(
     let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
     if !has_auth_variable
         && facts.platform(server).orders_starts
-        && facts.redis_workload()?.is_awaited()
+        && facts.redis_workload()?.compose()?.is_awaited()
     {
         return Some("no password".to_owned());
     }

@@ -77,7 +77,9 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
 /// Warns if another Compose service waits for a healthcheck that passes on any answer.
 fn check_healthcheck(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if !facts.redis_workload()?.is_awaited() || facts.needs_pong("readinessProbe") != Some(false) {
+    if !facts.redis_workload()?.compose()?.is_awaited()
+        || facts.needs_pong("readinessProbe") != Some(false)
+    {
         return None;
     }
 

@@ -5,7 +5,9 @@ use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
 use redis_conformance_manifest::{
-    FactSource, Object, ObjectIndex, compose::is_loopback, roles::Sentinel,
+    FactSource, Object, ObjectIndex,
+    compose::{ComposeService, is_loopback},
+    roles::Sentinel,
 };
 use redis_conformance_observation::{
     observation::ClientRoute,
@@ -140,8 +142,8 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
     // `starts` lists the commands that launch a server. A second one could launch a Redis.
     let is_alone = container_count == 1 && server.starts.len() == 1;
     // On a shared network, loopback may lead to a Redis outside the pod.
-    let shares_network =
-        workload.object.shares_loopback() || facts.place_of_field(server, "hostNetwork").is_some();
+    let shares_network = workload.object.compose().is_some_and(ComposeService::shares_loopback)
+        || facts.place_of_field(server, "hostNetwork").is_some();
     let config_is_known = server.id.image.is_official() && !server.config.has_unknown_lines();
     if !is_alone || shares_network || !config_is_known {
         return None;

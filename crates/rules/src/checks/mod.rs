@@ -177,7 +177,7 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
             "the application uses this host and no other files deploy it",
         ))
         // A Compose service that is only for development gets the lowest severity.
-        .only_hint_if(client.development().is_some())
+        .only_hint_if(client.compose().is_some_and(|it| it.development.is_some()))
         .predicted();
     Some(
         FindingDraft::new(&connections::HOST_NOT_FOUND, explanation, &client.platform().words)

@@ -16,6 +16,7 @@ use redis_conformance_base::assumption::{
 use redis_conformance_manifest::{
     FactSource, Object,
     applications::{AppConnection, ConnectionFaultKind},
+    compose,
     roles::{ParentProcess, Script, ServicePort, Volume},
 };
 use redis_conformance_observation::events::Event;
@@ -45,7 +46,7 @@ pub(super) fn predict_outlook(
     // restart, so in that case the line names the recreate, which loses it.
     let event_names = if workload.platform().has_rollouts {
         ["a container restart", "a kill", "a rollout"]
-    } else if workload.has_data_in_container() {
+    } else if compose::has_data_in_container(workload) {
         ["a recreate", "a kill", "`down`"]
     } else {
         ["a restart", "a kill", "`down`"]
@@ -124,7 +125,8 @@ impl DataRetention {
     /// ignores. A result that such a field can decide becomes unknown. The ignored fields that the
     /// other results may depend on are named in `storage`.
     fn apply_ignored_compose_fields(&mut self, workload: &Object) {
-        let ignored_fields = workload.ignored_fields();
+        let ignored_fields =
+            workload.compose().map_or_default(compose::ComposeService::ignored_fields);
         // If a kill may lose writes, a graceful stop keeps them only because Redis saves then.
         let needs_last_save = self.kill != KeptWrites::All;
         let mut field_names = BTreeSet::new();
@@ -403,7 +405,9 @@ fn retention_on_volume(
         Volume::EmptyDir { memory: true } if workload.is_of_compose() => {
             return Some(DataRetention::nothing("tmpfs"));
         }
-        Volume::EmptyDir { .. } if workload.has_data_in_container() => "no volume".to_owned(),
+        Volume::EmptyDir { .. } if compose::has_data_in_container(workload) => {
+            "no volume".to_owned()
+        }
         Volume::EmptyDir { .. } => platform.words.temporary_volume.to_owned(),
         _ if !platform.has_claims => "a volume".to_owned(),
         // Rendering makes up a value that the files lack, and the claim's name may come from such
@@ -426,7 +430,7 @@ fn retention_on_volume(
     let at_graceful_stop =
         if facts.has_shutdown_flag("nosave") { at_kill } else { KeptWrites::All };
     Some(DataRetention {
-        restart: if workload.has_data_in_container() {
+        restart: if compose::has_data_in_container(workload) {
             KeptWrites::Nothing
         } else {
             at_graceful_stop
@@ -565,10 +569,11 @@ fn is_open_to_other_machines(facts: &ManifestFacts<'_>, workload: &Object) -> bo
         .filter_map(|service| facts.objects.get(&service.key))
         .any(|service| matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")));
 
-    let uses_host_network =
-        workload.is_on_host() || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
+    let network = workload.compose().map(|service| &service.network);
+    let uses_host_network = network.is_some_and(|it| it.on_host.is_some())
+        || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
     // Without a `bind` setting, Redis listens on every address.
     let listens_on_host = uses_host_network && facts.known_setting_or("bind", "") == Some("");
 
-    is_published || listens_on_host || workload.published_redis_port_place().is_some()
+    is_published || listens_on_host || network.is_some_and(|it| it.published_redis_port.is_some())
 }

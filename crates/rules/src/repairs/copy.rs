@@ -26,6 +26,7 @@ pub fn apply_repair_to_copy(set: &ManifestSet, finding: &Finding) -> Option<Mani
     guard::judge(&before, &after, &finding.subject).ok()?;
 
     // Later findings must point at the user's files, so the original locations are put back.
+    // The other facts about an object have kept theirs.
     for (object, original) in after.objects.iter_mut().zip(&set.objects) {
         object.place.clone_from(&original.place);
         object.places.clone_from(&original.places);

@@ -104,7 +104,7 @@ fn objects_to_repair(facts: &ManifestFacts<'_>) -> ManifestSet {
     }
 
     let objects = with_references(facts.objects, objects);
-    ManifestSet { objects: objects.into_iter().cloned().collect(), remarks: Vec::new() }
+    ManifestSet::of(objects.into_iter().cloned().collect())
 }
 
 /// Returns the workloads with the ConfigMaps, Secrets and claims that they name.

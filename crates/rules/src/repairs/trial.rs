@@ -263,10 +263,7 @@ impl<'t> RedisSite<'t> {
         objects.extend(related_keys.filter_map(|key| self.set.get(key)));
         objects.extend(self.deployment.applications.objects_for_connections_to(self.set, redis));
 
-        ManifestSet {
-            objects: with_references(self.set, objects).into_iter().cloned().collect(),
-            remarks: Vec::new(),
-        }
+        ManifestSet::of(with_references(self.set, objects).into_iter().cloned().collect())
     }
 
     /// Returns the line that decides the chart value with this dotted key. `None` if the Redis

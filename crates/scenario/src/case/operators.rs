@@ -397,7 +397,7 @@ async fn await_objects(
 
     wait::poll(POLL_INTERVAL, async || {
         let live = list_exported_kinds(target, resource.namespace()).await?;
-        let created = ManifestSet { objects: export(resource, &live), remarks: Vec::new() };
+        let created = ManifestSet::of(export(resource, &live));
         if created.objects.len() != last_progress.object_count {
             // The objects exist already. They are applied again only because `apply` also brings
             // their images to the nodes. If an image is not available, the pods will never be

@@ -12,7 +12,8 @@ use redis_conformance_base::{
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
-    ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server,
+    ManifestSet, Roles, Surroundings, Workload, complete, compose::ComposeService, json::text,
+    roles::Server,
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::Category;
@@ -102,7 +103,7 @@ fn workload_obstacles(workload: &Workload<'_>) -> Vec<String> {
         lines.push(format!("{place}: {reason}"));
     }
 
-    for ignored_field in workload.object.ignored_fields() {
+    for ignored_field in workload.object.compose().map_or_default(ComposeService::ignored_fields) {
         let concerns_start = matches!(ignored_field.topic, VerdictTopic::Any | VerdictTopic::Start);
         let invalidates_verdict = ignored_field.effect == VerdictEffect::Decides;
         if invalidates_verdict && concerns_start {

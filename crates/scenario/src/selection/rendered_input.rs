@@ -5,27 +5,22 @@
 
 use anyhow::Context as _;
 use redis_conformance_manifest::{
-    LoadOptions, ManifestSet, Object, Place,
+    LoadOptions, ManifestSet,
     inventory::{DeploymentCandidate, DiscoveredDeployment},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{fs, path::Path};
 
 /// The objects of one deployment, and the files that they were rendered from.
 #[derive(Serialize, Deserialize)]
 pub struct RenderedInput {
     candidate: DeploymentCandidate,
-    /// The JSON of each object, the locations of its fields, and its own location.
-    objects: Vec<(Value, BTreeMap<String, Place>, Place)>,
-    remarks: Vec<(Place, String)>,
+    set: ManifestSet,
 }
 
 impl RenderedInput {
     pub fn new(candidate: DeploymentCandidate, set: ManifestSet) -> Self {
-        let objects =
-            set.objects.into_iter().map(|Object { json, places, place }| (json, places, place));
-        Self { candidate, objects: objects.collect(), remarks: set.remarks }
+        Self { candidate, set }
     }
 
     pub fn write(&self, file: &Path) -> anyhow::Result<()> {
@@ -42,12 +37,7 @@ impl RenderedInput {
     pub(super) async fn into_deployment(self, options: &LoadOptions) -> DiscoveredDeployment {
         let mut deployment = self.candidate.load(options).await;
         if let Ok((set, _)) = &mut deployment.loaded {
-            let objects = self.objects.into_iter().map(|(json, places, place)| Object {
-                json,
-                places,
-                place,
-            });
-            *set = ManifestSet { objects: objects.collect(), remarks: self.remarks };
+            *set = self.set;
         }
         deployment
     }

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use redis_conformance_manifest::{
-    ManifestSet, ObjectIndex, Place, Roles, normalize_path, roles::Redis,
+    ManifestSet, Object, ObjectIndex, Place, Roles, normalize_path, roles::Redis,
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
@@ -210,8 +210,8 @@ async fn advise_corrections(
 /// Whether any object of the set comes from the file that `place` is in.
 fn has_file_of(set: &ManifestSet, place: &Place) -> bool {
     let wanted = normalize_path(&place.file);
-    let field_places = set.objects.iter().flat_map(|object| object.places.values());
-    let files: BTreeSet<_> = field_places.map(|field| &field.file).collect();
+    let places = set.objects.iter().flat_map(Object::all_places);
+    let files: BTreeSet<_> = places.map(|place| &place.file).collect();
     files.into_iter().any(|file| normalize_path(file) == wanted)
 }
 

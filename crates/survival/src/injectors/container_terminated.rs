@@ -6,14 +6,14 @@ use crate::{
     Result, fault,
     run::{RedisFaultKind, SurvivalRun},
 };
-use redis_conformance_manifest::Object;
+use redis_conformance_manifest::compose::has_data_in_container;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // Compose has two commands for this event, `restart` and `up --force-recreate`. If the data is
     // in the container itself, recreating the container loses more. That worse case is tested, by
     // deleting the pod gracefully.
     let workload = run.plan.set.get(&run.plan.redis.server.id.workload);
-    if workload.is_some_and(Object::has_data_in_container) {
+    if workload.is_some_and(has_data_in_container) {
         run.begin_fault(&run.victims(), "is terminated");
         return run.delete(&run.victims(), fault::Deletion::InOrder).await;
     }

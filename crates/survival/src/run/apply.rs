@@ -410,7 +410,7 @@ fn explain_refusal(
     let old = old_plan.set.get(&key);
     let new = new_plan.set.get(&key)?;
     let is_unchanged = old.is_some_and(|old| old.json == new.json);
-    if is_unchanged || is_generated_substitute(new) {
+    if is_unchanged || new.is_invented() {
         return None;
     }
 
@@ -437,11 +437,5 @@ fn explain_refusal(
 fn defines_storage_class(plan: &SurvivalPlan, claim: &Object) -> bool {
     let name = claim.str_at("/spec/storageClassName");
     let mut classes = plan.set.of_kind("StorageClass");
-    classes.any(|class| Some(class.name()) == name && !is_generated_substitute(class))
-}
-
-/// Whether this tool generated the object in place of one that the manifests lack. Such an object
-/// has no location in any file.
-fn is_generated_substitute(object: &Object) -> bool {
-    object.places.is_empty()
+    classes.any(|class| Some(class.name()) == name && !class.is_invented())
 }

@@ -16,7 +16,9 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::Poll,
 };
-use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, roles::ScriptCommand};
+use redis_conformance_manifest::{
+    ManifestSet, Object, ObjectKey, compose::without_retries, roles::ScriptCommand,
+};
 use redis_conformance_observation::{
     observation::{ContainerLog, EarlyStart, SettledState},
     topology::SLOTS,
@@ -176,7 +178,7 @@ impl SurvivalRun {
             if has_slots(&nodes) {
                 // It is expected to fail on a formed cluster. A retry, which Docker would not make,
                 // could reset the nodes while their data is read.
-                self.start_setup(&setup.without_retries()).await?;
+                self.start_setup(&without_retries(setup)).await?;
             } else {
                 self.start_setup(setup).await?;
             }

@@ -13,7 +13,7 @@ use crate::{
     own_services::OwnServices,
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
-use redis_conformance_manifest::{Object, Roles, Workload, roles};
+use redis_conformance_manifest::{Object, Roles, Workload, compose::ComposeService, roles};
 use redis_conformance_observation::{
     events::Event,
     view::{HealthView, Member, RedisStatus, RedisTopology},
@@ -108,8 +108,11 @@ pub(super) fn servers(plan: &SurvivalPlan) -> Vec<Rc<DeployedServer>> {
 fn new_server(plan: &SurvivalPlan, role: &roles::Server, is_sentinel: bool) -> DeployedServer {
     let access =
         ServerAccess::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
-    let serves_when_unhealthy =
-        plan.set.get(&role.id.workload).is_some_and(Object::serves_when_unhealthy);
+    let serves_when_unhealthy = plan
+        .set
+        .get(&role.id.workload)
+        .and_then(Object::compose)
+        .is_some_and(ComposeService::serves_when_unhealthy);
     let without_image =
         plan.applied.without_program.iter().filter(|missing| missing.owner == role.id.workload);
     let servers_in_pod = plan.roles.servers().filter(|other| other.id.workload == role.id.workload);

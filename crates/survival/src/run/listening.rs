@@ -10,7 +10,7 @@
 use super::{SurvivalRun, logs};
 use crate::{Result, deployment::POLL_TIMEOUTS, fault::key_of};
 use redis_conformance_base::{wait, wait::Poll};
-use redis_conformance_manifest::{Workload, json};
+use redis_conformance_manifest::{Workload, compose::Restart, json};
 use redis_conformance_observation::{
     check::listening::STEADY_MS,
     events::Event,
@@ -70,7 +70,7 @@ pub fn new_listener(workload: &Workload<'_>, obstacle: Option<String>) -> Listen
 
     ListeningWorkload {
         workload: [object.kind(), object.namespace(), object.name()].map(str::to_owned),
-        restart: object.restart_policy(),
+        restart: Restart::of(object),
         startup_ms: probe_failure_ms(workload, "startupProbe", 0),
         // After a failed liveness probe, the container still gets its grace period.
         liveness_ms: probe_failure_ms(workload, "livenessProbe", grace_s),

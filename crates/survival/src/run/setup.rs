@@ -7,7 +7,9 @@ use super::logs;
 use crate::Result;
 use redis_conformance_base::image::{ImageFamily, ImageRef};
 use redis_conformance_manifest::{
-    Container, ManifestSet, Object, ObjectIndex, Roles, Workload, json,
+    Container, ManifestSet, Object, ObjectIndex, Roles, Workload,
+    compose::Restart,
+    json,
     roles::{Script, ScriptCommand},
 };
 use redis_conformance_observation::observation::ContainerLog;
@@ -270,7 +272,7 @@ impl SetupAttempts {
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
         // An attempt that has not ended yet is treated as if it will fail.
         let exit_code = self.exit_code.unwrap_or(1);
-        if !setup.restart_policy().restarts_after(exit_code) {
+        if !Restart::of(setup).restarts_after(exit_code) {
             return false;
         }
         let failure = self.read_failure(target, setup).await;

@@ -274,7 +274,7 @@ impl SurvivalRun {
     /// Docker keeps that address. Returns `None` unless Sentinels or Cluster nodes store such an
     /// address.
     fn host_address_note(&self) -> Option<String> {
-        let service = self.find_service_with_stored_address(Object::is_on_host)?;
+        let service = self.find_service_with_stored_address(is_on_host)?;
         Some(format!(
             "{} got a new address here, whereas in Docker it keeps the address of the host",
             service.report_name()
@@ -479,10 +479,14 @@ fn has_liveness_probe(pod: &Value) -> bool {
         .any(|container| !container["livenessProbe"].is_null())
 }
 
+fn is_on_host(service: &Object) -> bool {
+    service.compose().is_some_and(|it| it.network.on_host.is_some())
+}
+
 /// Whether Docker chooses the address of this Compose service. On the host's network, a service has
 /// the address of the host.
 fn has_dynamic_address(service: &Object) -> bool {
-    if service.is_on_host() {
+    if is_on_host(service) {
         return false;
     }
     service.compose_lifecycle().is_some_and(|lifecycle| lifecycle.wiring.address.is_none())

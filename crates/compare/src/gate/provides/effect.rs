@@ -181,14 +181,13 @@ fn lost_restart_policy(
     new: &Redis,
 ) -> Option<PredictedLoss> {
     let old_service = pair.old.index.get(&old.server.id.workload)?;
-    let had_restart_policy =
-        old_service.is_of_compose() && old_service.missing_restart_policy().is_none();
+    let had_restart_policy = old_service.compose()?.missing_restart_policy.is_none();
     if !had_restart_policy {
         return None;
     }
 
     let key = &new.server.id.workload;
-    let place = pair.new.index.get(key)?.missing_restart_policy()?;
+    let place = pair.new.index.get(key)?.compose()?.missing_restart_policy.clone()?;
     let text = "Redis loses its restart policy, and would stay down after a reboot of the host.";
     let fix = "Set `restart: unless-stopped`.";
     Some(PredictedLoss::new(

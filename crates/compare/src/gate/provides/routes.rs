@@ -336,7 +336,8 @@ fn known_port(redis: &Redis) -> Option<u16> {
 }
 
 fn has_published_port(view: &DeploymentView<'_>, redis: &Redis) -> bool {
-    view.index.get(&redis.server.id.workload).and_then(Object::published_redis_port_place).is_some()
+    let service = view.index.get(&redis.server.id.workload).and_then(Object::compose);
+    service.is_some_and(|service| service.network.published_redis_port.is_some())
 }
 
 fn is_cluster_ip(service: &Object) -> bool {

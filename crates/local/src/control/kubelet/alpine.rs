@@ -87,7 +87,7 @@ fn replaced_tools(
         }
     }
     objects.push(Object::made(pod.clone(), Place::default()));
-    let set = ManifestSet { objects, remarks: Vec::new() };
+    let set = ManifestSet::of(objects);
 
     let workload = Workload::of(set.objects.last()?)?;
     let container = workload.containers().find(|other| other.json["name"] == container["name"])?;

@@ -76,7 +76,7 @@ impl PodWorker {
         let objects =
             files.into_iter().flatten().map(Arc::unwrap_or_clone).chain([self.pod.clone()]);
         let objects = objects.map(|json| Object::made(json, Place::default())).collect();
-        let roles = Roles::of(&ManifestSet { objects, remarks: Vec::new() });
+        let roles = Roles::of(&ManifestSet::of(objects));
         roles.servers().map(|server| server.id.name.clone()).collect()
     }
 

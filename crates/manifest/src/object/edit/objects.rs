@@ -39,7 +39,8 @@ impl FieldAddress {
 /// Returns a copy of the set in which each place is the address of its field.
 ///
 /// Every field is on line 1. A line inside a string value is counted as if the string began below
-/// its key, as it does after `redis.conf: |`. So the first line of a string is line 2.
+/// its key, as it does after `redis.conf: |`. So the first line of a string is line 2. The facts
+/// about an object keep their locations, and no edit changes them.
 pub fn with_field_addresses(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for (index, object) in set.objects.iter_mut().enumerate() {

@@ -72,8 +72,8 @@ impl Object {
             return None;
         }
 
-        let before = ManifestSet { objects: vec![self.clone()], ..ManifestSet::default() };
-        let after = ManifestSet { objects: vec![new.clone()], ..ManifestSet::default() };
+        let before = ManifestSet::of(vec![self.clone()]);
+        let after = ManifestSet::of(vec![new.clone()]);
         let immutable = immutable_fields(new.kind());
         let mut changes = before.differences(&after);
         changes.retain(|change| immutable.iter().any(|field| change.pointer.starts_with(field)));

@@ -8,7 +8,6 @@
 mod quotes;
 
 use super::{
-    error::TEMPLATE_HINT,
     guard::{Cost, Guard},
     json::bytes,
     pointer::MAX_KEYS_FOR_LINEAR_SEARCH,
@@ -117,6 +116,7 @@ fn check_spaces(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<(),
         place: locate_no_break_space(text).place(file),
         message: message.into(),
         kind: YamlErrorKind::Syntax,
+        is_template: false,
     })
 }
 
@@ -220,7 +220,7 @@ fn expand_document(
 
     let mut places = Vec::new();
     let json = root.to_json(guard, &mut places, file)?;
-    Ok(Object { json, places: places.into_iter().collect(), place })
+    Ok(Object::written(json, places.into_iter().collect(), place))
 }
 
 /// A map or list that has begun and not yet ended.
@@ -303,10 +303,18 @@ impl<'t> YamlTreeBuilder<'t> {
     /// Creates an error, with an added hint if the text seems to be a template.
     fn error_at(&self, mark: YamlMark, message: impl Into<String>) -> YamlError {
         let mut message = message.into();
-        if looks_like_template(self.text, mark.line) {
-            message.push_str(TEMPLATE_HINT);
+        let is_template = looks_like_template(self.text, mark.line);
+        if is_template {
+            message.push_str(
+                "; this is a template: render it first (`helm template … > rendered.yaml`)",
+            );
         }
-        YamlError { place: mark.place(self.file), message, kind: YamlErrorKind::Syntax }
+        YamlError {
+            place: mark.place(self.file),
+            message,
+            kind: YamlErrorKind::Syntax,
+            is_template,
+        }
     }
 
     fn too_deep_at(&self, mark: YamlMark, message: String) -> YamlError {

@@ -50,7 +50,7 @@ impl ManifestSet {
         }
 
         Relevant {
-            set: Self { objects, remarks: self.remarks.clone() },
+            set: self.with_objects(objects),
             left_alone: describe_unrelated_objects(unrelated_kinds.into_iter(), self.platform()),
             missing: needed.missing,
         }

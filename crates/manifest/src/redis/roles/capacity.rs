@@ -38,8 +38,7 @@ impl Redis {
         match &self.data.volume {
             Volume::Claim { object: Some(key), .. } => {
                 let claim = index.get(key)?;
-                let is_in_a_file = !claim.places.is_empty();
-                if is_in_a_file { requested_storage(claim, "") } else { None }
+                if claim.is_invented() { None } else { requested_storage(claim, "") }
             }
             Volume::Template { name } => {
                 let (template_pointer, _) = Workload::of(workload)?.claim_template(name)?;

@@ -230,7 +230,7 @@ impl Data {
         let is_in_tmp = |volume: &&Object| is_within(json::text(&volume.json, &pointer), "/tmp");
         match volumes.first() {
             Some(volume) if volumes.iter().all(is_in_tmp) => Some(volume.place_of(&pointer)),
-            _ => object.host_tmp_bind(&self.mount_path).cloned(),
+            _ => object.compose()?.mounts.in_host_tmp.get(&self.mount_path).cloned(),
         }
     }
 

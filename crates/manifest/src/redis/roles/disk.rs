@@ -233,7 +233,8 @@ impl Machine for ContainerMachine<'_> {
     }
 
     fn has_stand_ins(&self) -> bool {
-        self.container.is_none_or(|container| container.workload.object.may_lack_variables())
+        let Some(container) = self.container else { return true };
+        container.workload.object.compose().is_some_and(|it| it.variables.may_be_lacking())
     }
 
     fn starts_server(&self, words: &[Word]) -> bool {

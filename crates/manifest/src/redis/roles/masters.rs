@@ -91,7 +91,7 @@ impl Server {
 mod tests {
     use crate::{
         ManifestSet, Roles,
-        render::compose::{ContainerLifecycle, LIFECYCLE_ANNOTATION},
+        render::compose::{ContainerLifecycle, LIFECYCLE_ANNOTATION, read_lifecycle_annotation},
     };
 
     const SET: &str = "
@@ -142,6 +142,7 @@ mod tests {
         for object in &mut set.objects {
             object.json["metadata"]["annotations"][LIFECYCLE_ANNOTATION] =
                 serde_json::json!(life).to_string().into();
+            read_lifecycle_annotation(object);
         }
         assert_eq!(Roles::of(&set).redis[0].server.is_reached_by(host), is_behind);
     }

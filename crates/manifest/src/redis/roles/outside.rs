@@ -131,8 +131,9 @@ impl Container<'_> {
         let object = self.workload.object;
         if object.platform().mounts_host_files {
             let mount_path = data::find_storage(index, self, normalize_path(path)).mount_path;
+            let binds = &object.compose()?.mounts.outside_project;
             let (_, place) =
-                object.outside_binds().find(|(target, _)| normalize_path(target) == mount_path)?;
+                binds.iter().find(|(target, _)| normalize_path(target) == mount_path)?;
             return Some(format!(
                 "{path} is bound from outside the project ({place}), so its content is unknown: \
                  test a Compose file that binds it from the project"

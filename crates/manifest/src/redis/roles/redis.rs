@@ -15,7 +15,7 @@ use super::{
     outside, selectors,
 };
 use crate::{
-    Container, ManifestSet, ObjectIndex, ObjectKey, Place, Workload, object::guard::Guard,
+    Container, ManifestSet, ObjectIndex, ObjectKey, Place, Workload, compose, object::guard::Guard,
 };
 use redis_conformance_base::{
     image::ImageFamily,
@@ -149,7 +149,7 @@ fn read_config(
 
     // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
     // value of our own. The user's real value is unknown, so the setting is marked as unresolved.
-    for (name, variable) in container.workload.object.unset_settings() {
+    for (name, variable) in compose::unset_settings(container.workload.object) {
         if let Some(setting) = config.setting(name) {
             let place = setting.place.clone();
             config.append_value(name, &mark_unresolved(variable), &place);
@@ -397,7 +397,8 @@ impl Server {
         let tls = Tls::from_config(container, &config);
         let services =
             selectors::plain_and_tls_services(index, &container.workload, port, tls.as_ref());
-        let wiring = container.workload.object.compose_lifecycle().unwrap_or_default().wiring;
+        let lifecycle = container.workload.object.compose_lifecycle();
+        let wiring = lifecycle.map_or_default(|lifecycle| lifecycle.wiring.clone());
 
         Self {
             id: ContainerId::from_container(container),

@@ -72,8 +72,7 @@ impl ManifestSet {
     /// Returns the first object that holds a generated certificate or key.
     #[doc(hidden)]
     pub fn generated_certificate(&self) -> Option<ObjectKey> {
-        // A stand-in comes from no file, so its fields have no locations (`places`).
-        let mut stand_ins = self.objects.iter().filter(|object| object.places.is_empty());
+        let mut stand_ins = self.objects.iter().filter(|object| object.is_invented());
         stand_ins
             .find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text)))
             .map(Object::key)

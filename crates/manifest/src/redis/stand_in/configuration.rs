@@ -244,10 +244,10 @@ fn encode_entry(key: &ObjectKey, value: String) -> Value {
 /// Returns the objects in which a value was replaced.
 pub fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
     let other = ObjectIndex::new(other);
-    // A stand-in comes from no file, so its fields have no locations (`places`).
-    let stand_ins = set.objects.iter_mut().filter(|object| {
-        object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
-    });
+    let stand_ins = set
+        .objects
+        .iter_mut()
+        .filter(|object| object.is_invented() && matches!(object.kind(), "Secret" | "ConfigMap"));
 
     let mut changed = BTreeSet::new();
     for object in stand_ins {

@@ -10,7 +10,7 @@
 //!
 //! A run is a test in which each service is a Kubernetes Deployment.
 
-use super::{Project, port::ComposePort, service::replicas};
+use super::{Project, port::ComposePort, service::replicas, service_name};
 use crate::{
     ManifestSet, Object, Place, Roles,
     object::json::{bytes, every_text, list, map, text},
@@ -168,7 +168,7 @@ impl Project {
 
         let mut wirings = BTreeMap::new();
         for deployment in set.objects.iter().filter(|object| object.is_of_compose()) {
-            let name = deployment.service_name();
+            let name = service_name(deployment);
             let words = mentioned_words(set, deployment);
             let mut wiring =
                 self.service_wiring(&self.model["services"][name], &words, &pod_addresses);
@@ -237,7 +237,7 @@ impl Project {
             else {
                 continue;
             };
-            let service = object.service_name();
+            let service = service_name(object);
             let hosts = extra_hosts(&self.model["services"][service]);
             for socket in announced_sockets(server) {
                 contacts.push(Contact { service, socket, is_announced: true });

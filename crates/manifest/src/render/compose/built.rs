@@ -4,11 +4,8 @@
 //! application's code. For example, `.:/app` hides the code that the image has in `/app`. A test
 //! run does not copy the subfolders of a bind mount, so the application would lack files there.
 
-use super::Project;
-use crate::{
-    Object,
-    object::json::{list, text},
-};
+use super::{Project, ServiceMounts};
+use crate::object::json::{list, text};
 use redis_conformance_base::{image::ImageRef, products, root::Under as _};
 use serde_json::Value;
 use std::path::Path;
@@ -20,13 +17,6 @@ const REFERENCE_PREFIX: &str = "compose-build:";
 /// an image name, with a host that cannot exist.
 const ANY_SERVICE: &str = "built.invalid/application";
 
-// These facts have no field in a Deployment, so they are extra keys in its map of locations,
-// `Object::places`. Each is followed by a path in the container.
-
-/// The prefix for a path at which a built service mounts its source tree or a volume for libraries.
-const OVER_CODE: &str = "/mounts-over-code/";
-/// The prefix for a path at which a folder with subfolders is bind-mounted. A run leaves these out.
-const PARTLY_BOUND: &str = "/partly-bound/";
 /// Folders that a Dockerfile fills with libraries.
 const LIBRARY_FOLDERS: [&str; 4] = ["node_modules", "vendor", ".venv", "venv"];
 
@@ -121,7 +111,7 @@ impl Project {
         &self,
         name: &str,
         service: &Value,
-        deployment: &mut Object,
+        mounts: &mut ServiceMounts,
     ) {
         let is_server = ImageRef::parse(text(service, "/image")).family().is_some()
             || self.looks_like_redis(name, service);
@@ -138,7 +128,7 @@ impl Project {
                 let source = self.path(text(mount, "/source"));
                 let has_subfolders = self.has_subfolders(&source);
                 if has_subfolders {
-                    deployment.places.insert(format!("{PARTLY_BOUND}{target}"), place.clone());
+                    mounts.partly_bound.insert(target.to_owned(), place.clone());
                 }
                 has_subfolders || build_context.as_ref() == Some(&source)
             } else {
@@ -147,7 +137,7 @@ impl Project {
                 is_anonymous || is_library_folder(target)
             };
             if is_over_code && build_context.is_some() {
-                deployment.places.insert(format!("{OVER_CODE}{target}"), place);
+                mounts.over_code.insert(target.to_owned(), place);
             }
         }
     }
@@ -169,20 +159,6 @@ fn is_library_folder(path: &str) -> bool {
 
 fn is_hidden(path: &Path) -> bool {
     path.file_name().unwrap_or_default().to_string_lossy().starts_with('.')
-}
-
-impl Object {
-    /// Returns the paths at which a built service mounts its source tree or a volume for libraries.
-    #[doc(hidden)]
-    pub fn mounts_over_code(&self) -> impl Iterator<Item = &str> {
-        self.places.keys().filter_map(|key| key.strip_prefix(OVER_CODE))
-    }
-
-    /// Returns the paths at which an application gets a bind mount without its subfolders.
-    #[doc(hidden)]
-    pub fn partly_bound_folders(&self) -> impl Iterator<Item = &str> {
-        self.places.keys().filter_map(|key| key.strip_prefix(PARTLY_BOUND))
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@
 use super::{
     SERVICE_LABEL,
     service::{POD_POINTER, append},
-    storage::{COPIED_FILE, MOUNTS_POINTER, add_volume, new_claim},
+    service_mut,
+    storage::{MOUNTS_POINTER, add_volume, new_claim},
 };
 use crate::{
     ManifestSet, Object, Place, Roles, Workload,
@@ -96,6 +97,12 @@ fn find_implicit_entry(deployment: &Object, list_at: &str) -> Option<String> {
         .items_at(list_at)
         .find(|(_, entry)| entry["name"] == IMAGE_VOLUME || entry["name"] == CONTAINER_LAYER)?;
     Some(at)
+}
+
+/// Whether this is a Redis of a Compose file that keeps its data in the container itself.
+pub fn has_data_in_container(deployment: &Object) -> bool {
+    let volumes = list(&deployment.json, &format!("{POD_POINTER}/volumes"));
+    deployment.is_of_compose() && volumes.iter().any(|volume| volume["name"] == CONTAINER_LAYER)
 }
 
 /// Whether the data directory of a service starts with the owner that it has in the image.
@@ -221,7 +228,7 @@ pub(super) fn replace_sentinel_folder_by_claim(
 
     let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
     // Record that the container works on a copy of the file.
-    deployment.places.insert(format!("{COPIED_FILE}{file}"), place.clone());
+    service_mut(deployment).mounts.copied_files.insert(file.clone(), place.clone());
     if shares_config_file(sentinel, all_sentinels) {
         let reason = format!(
             "several Sentinels rewrite the bound file {file}, and here each would get a copy; \
@@ -310,7 +317,7 @@ pub fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
 /// Replaces the anonymous volume with the data of Redis by a claim, and returns the claim. Returns
 /// `None` if the data is not on an anonymous volume.
 fn replace_anonymous_volume(deployment: &mut Object, redis: &Redis) -> Option<Object> {
-    if !deployment.is_of_compose() || deployment.has_data_in_container() {
+    if !deployment.is_of_compose() || has_data_in_container(deployment) {
         return None;
     }
 

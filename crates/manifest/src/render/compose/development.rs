@@ -1,10 +1,10 @@
 //! Decides whether a Redis of a Compose project is only for development or tests.
 //!
-//! The signs are the names of files, folders and profiles, and the way the services are set up. The
-//! result is recorded as extra keys in `Object::places`, because a Deployment has no field for it.
+//! The signs are the names of files, folders and profiles, and the way the services are set up.
 
+use super::{service_mut, service_name};
 use crate::{
-    ManifestSet, Object,
+    ManifestSet,
     object::{
         files,
         json::{list, map, text},
@@ -12,15 +12,9 @@ use crate::{
     words,
 };
 use redis_conformance_base::root::BaseFolder;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-
-// The keys in `Object::places`, the map of source locations. The first three stand for the variants
-// of `Development`, and the last for `Object::runs_unattended`.
-const NAMED: &str = "/development";
-const DEBUGGED: &str = "/debugged";
-const LIKELY: &str = "/likely-development";
-const UNATTENDED: &str = "/unattended";
 
 const DEVELOPMENT_WORDS: [&str; 12] = [
     "dev",
@@ -56,7 +50,7 @@ const NEUTRAL_WORDS: [&str; 14] = [
 ];
 
 /// The sign that a Redis is for development or tests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Development {
     /// The name of its file, folder or profile, such as `compose.dev.yaml`.
     Named,
@@ -86,38 +80,15 @@ impl Development {
     }
 }
 
-impl Object {
-    /// Returns the strongest sign that this Compose service is for development, if there is one.
-    #[doc(hidden)]
-    pub fn development(&self) -> Option<Development> {
-        if self.places.contains_key(NAMED) {
-            Some(Development::Named)
-        } else if self.places.contains_key(DEBUGGED) {
-            Some(Development::Debugged)
-        } else if self.places.contains_key(LIKELY) {
-            Some(Development::Likely)
-        } else {
-            None
-        }
-    }
-
-    /// Whether its Compose project is meant to keep running: it is named for production, or
-    /// restarts a service after a reboot.
-    #[doc(hidden)]
-    pub fn runs_unattended(&self) -> bool {
-        self.places.contains_key(UNATTENDED)
-    }
-}
-
 /// Records on each Deployment of a Compose project whether it is for development, and whether it
 /// runs unattended.
 pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value, root: &BaseFolder) {
     let project = ProjectSigns::new(files, services, root);
     for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
-        let service = &services[object.service_name()];
-        for key in project.keys_for(service) {
-            object.places.insert(key.to_owned(), object.place.clone());
-        }
+        let definition = &services[service_name(object)];
+        let service = service_mut(object);
+        service.development = project.strongest_sign(definition);
+        service.runs_unattended = project.is_named_for_production || project.survives_reboot;
     }
 }
 
@@ -156,29 +127,24 @@ impl ProjectSigns {
         }
     }
 
-    /// Returns the keys to record for one service.
-    fn keys_for(&self, service: &Value) -> Vec<&'static str> {
+    /// Returns the strongest sign that a service is for development, if there is one.
+    fn strongest_sign(&self, service: &Value) -> Option<Development> {
         let is_named = self.is_named_for_development || has_only_development_profiles(service);
         let has_volumes = !list(service, "/volumes").is_empty();
         let is_customized = has_any_field(service, &["command", "entrypoint", "build"]);
         let is_published = !list(service, "/ports").is_empty();
         let is_disposable = self.is_started_by_hand && !has_volumes;
 
-        let mut keys = Vec::new();
-        if is_named && !self.is_named_for_production {
-            keys.push(NAMED);
-        }
-        if is_disposable && self.is_debugged {
-            keys.push(DEBUGGED);
-        }
         let is_published_stock_image = is_published && !is_customized;
-        if is_disposable && self.builds_image && is_published_stock_image {
-            keys.push(LIKELY);
+        if is_named && !self.is_named_for_production {
+            Some(Development::Named)
+        } else if is_disposable && self.is_debugged {
+            Some(Development::Debugged)
+        } else if is_disposable && self.builds_image && is_published_stock_image {
+            Some(Development::Likely)
+        } else {
+            None
         }
-        if self.is_named_for_production || self.survives_reboot {
-            keys.push(UNATTENDED);
-        }
-        keys
     }
 }
 

@@ -3,6 +3,7 @@
 //! Each Compose service becomes a Kubernetes Service with an annotation that describes its
 //! networks. The answers here come from those annotations; no query is sent.
 
+use super::service_name;
 use crate::{FactSource, ManifestSet, Object};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -179,7 +180,7 @@ impl<'s> Dns<'s> {
 
     /// Returns the Services of the Compose services in a client's `depends_on`.
     pub(crate) fn dependencies(&self, client: &Object) -> Vec<&'s Object> {
-        let Some(endpoint) = self.endpoint(client.service_name()) else { return Vec::new() };
+        let Some(endpoint) = self.endpoint(service_name(client)) else { return Vec::new() };
         let dependencies = endpoint.depends_on.iter().filter_map(|name| self.services.get(name));
         dependencies.map(|service| service.object).collect()
     }
@@ -194,7 +195,7 @@ impl<'s> Dns<'s> {
     ) -> Option<DnsAnswer<'s>> {
         // A client with `network_mode: service:NAME` has the networks and the hosts file of that
         // service.
-        let own_endpoint = self.endpoint(client_object.service_name())?;
+        let own_endpoint = self.endpoint(service_name(client_object))?;
         let joined_endpoint =
             own_endpoint.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner));
         let client = joined_endpoint.unwrap_or(own_endpoint);

@@ -1,12 +1,8 @@
 //! Records how the Docker host treats a Redis: where its data goes without a mount, whether other
 //! machines can reach its port, and whether it starts after a reboot.
-//!
-//! The service has already been converted to a Deployment. Facts that a Deployment has no field for
-//! become extra keys, such as [`OPEN_PORT`], in its map of locations (`Object::places`).
 
 use super::{
-    NO_RESTART, OPEN_LISTENER, OPEN_PORT, Project, Remarks, data_volumes, port::ComposePort,
-    security, storage,
+    Project, Remarks, data_volumes, port::ComposePort, security, service_mut, service_name, storage,
 };
 use crate::{
     ManifestSet, Object,
@@ -28,7 +24,7 @@ impl Project {
         else {
             return;
         };
-        let name = deployment.service_name().to_owned();
+        let name = service_name(deployment).to_owned();
 
         self.mount_unlisted_data_dir(deployment, &name, redis, &mut set.remarks);
         data_volumes::copy_owner_from_image(deployment, redis);
@@ -100,7 +96,7 @@ impl Project {
                 entry.published
             );
             remarks.push((place.clone(), message));
-            deployment.places.insert(OPEN_PORT.to_owned(), place);
+            service_mut(deployment).network.published_redis_port = Some(place);
         }
 
         if text(&self.model["services"][owner], "/network_mode") == "host" {
@@ -118,7 +114,7 @@ impl Project {
         }
 
         let place = self.place(name, "restart", "");
-        deployment.places.insert(NO_RESTART.to_owned(), place.clone());
+        service_mut(deployment).missing_restart_policy = Some(place.clone());
         let message = format!(
             "after a reboot of the host {name} stays down until `docker compose up`: set \
              `restart: unless-stopped`"
@@ -134,12 +130,12 @@ impl Project {
             return;
         };
 
-        let owner = self.network_owner(deployment.service_name()).to_owned();
+        let owner = self.network_owner(service_name(deployment)).to_owned();
         let open =
             self.ports_open_to_others(&owner).find(|port| listener.may_listen_on(port.target));
         if let Some(ComposePort { target, .. }) = open {
             let place = self.place(&owner, "ports", &target.to_string());
-            deployment.places.insert(format!("{OPEN_LISTENER}{target}"), place);
+            service_mut(deployment).network.published_listeners.insert(target, place);
         }
     }
 
@@ -188,6 +184,16 @@ impl Project {
             map(&self.model, "/networks").values().any(|network| network["driver"] == "overlay");
         has_overlay_network || map(&self.model, "/services").values().any(has_swarm_field)
     }
+}
+
+/// Marks the port of a Redis as published, without changing any file. Returns `false` if it is
+/// published already.
+pub fn publish_port(deployment: &mut Object) -> bool {
+    let place = deployment.place.clone();
+    let published = &mut service_mut(deployment).network.published_redis_port;
+    let was_closed = published.is_none();
+    published.get_or_insert(place);
+    was_closed
 }
 
 fn has_swarm_field(service: &Value) -> bool {

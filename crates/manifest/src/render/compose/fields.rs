@@ -12,11 +12,12 @@
 //! - `Decides`: neither a pass nor a failure counts.
 
 use super::{
-    Project, annotate,
+    ComposeService, Project, annotate,
     canonical::scalar,
     command::SplitCommand,
     network::network_keys,
     service::{CONTAINER_POINTER, user_id},
+    service_mut, service_name,
 };
 use crate::{
     Object, Place,
@@ -49,9 +50,6 @@ const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cp
 /// The prefix of the annotations of ignored fields. Each holds a digest of the field's value, so
 /// that the command `gate`, which compares two versions of the files, sees a change.
 const IGNORED_PREFIX: &str = "ignored.redis-conformance.io/";
-/// The prefix of the keys in `Object::places` for the ignored fields of an application, which is
-/// any service other than a Redis or Sentinel.
-const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
 /// The key that is recorded when another service changes the data, the persistence or the
 /// replication of Redis at each `docker compose up`. A run does not repeat that change.
 const SETUP_BY_CLIENT: &str = "setup-by-client";
@@ -82,7 +80,7 @@ impl IgnoredField {
         (self.matters)(value).then_some(value)
     }
 
-    fn assumption(&self, subject: String, service: &Object, place: &Place) -> Assumption {
+    fn assumption(&self, subject: String, service: &ComposeService, place: &Place) -> Assumption {
         let remedy = if matches!(self.effect, VerdictEffect::Decides | VerdictEffect::Hinders) {
             "; test a copy that does without it"
         } else {
@@ -91,7 +89,7 @@ impl IgnoredField {
         let message = format!(
             "{} of {} ({place}) is ignored here{remedy}",
             self.display_name(),
-            service.service_name()
+            service.name
         );
         Assumption::new(AssumptionKind::Ignored, self.effect, subject, message).about(self.topic)
     }
@@ -450,8 +448,8 @@ impl Project {
     ) {
         self.record_ignored_field(server, SETUP_BY_CLIENT, &words.into());
         // Replace the recorded location by that of the service that makes the change.
-        let key = format!("{IGNORED_PREFIX}{SETUP_BY_CLIENT}");
-        server.places.insert(key, self.place(setup_name, "", ""));
+        let place = self.place(setup_name, "", "");
+        service_mut(server).ignored_in_server.insert(SETUP_BY_CLIENT.to_owned(), place);
     }
 
     fn record_ignored_networks(&self, object: &mut Object, service: &Value, server: &Server) {
@@ -476,7 +474,7 @@ impl Project {
 
     /// Records the ignored fields of a service that is not a Redis or Sentinel.
     pub(super) fn record_ignored_in_application(&self, object: &mut Object) {
-        let name = object.service_name().to_owned();
+        let name = service_name(object).to_owned();
         let service = &self.model["services"][&name];
         // The conversion applies `cap_add` only if the service has a `cap_drop` too. It is then
         // enforced, and must not be recorded as ignored.
@@ -487,51 +485,36 @@ impl Project {
             let is_enforced = field.key == "cap_add" && has_capabilities;
             if field.relevant_value(service).is_some() && !is_enforced {
                 let place = self.place(&name, &field_path(field.key), "");
-                object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", field.key), place);
+                service_mut(object).ignored_in_application.insert(field.key.to_owned(), place);
             }
         }
     }
 
     /// Records that the field with this key is ignored, with a digest of `value`.
     pub(super) fn record_ignored_field(&self, object: &mut Object, key: &str, value: &Value) {
-        let annotation = format!("{IGNORED_PREFIX}{key}");
         let digest = hex::encode(&Sha256::digest(value.to_string())[..6]);
-        annotate(object, &annotation, digest);
+        annotate(object, &format!("{IGNORED_PREFIX}{key}"), digest);
 
-        let place = self.place(object.service_name(), &field_path(key), "");
-        object.places.insert(annotation, place);
+        let place = self.place(service_name(object), &field_path(key), "");
+        service_mut(object).ignored_in_server.insert(key.to_owned(), place);
     }
 }
 
-impl Object {
+impl ComposeService {
     /// Returns the ignored fields that were recorded for a Redis or Sentinel, with their locations.
-    fn recorded_server_fields(&self) -> Vec<(&'static IgnoredField, &Place)> {
-        if !self.is_of_compose() {
-            return Vec::new();
-        }
-
-        let mut recorded = Vec::new();
-        for field in SERVER_FIELDS {
-            if let Some(place) = self.places.get(&format!("{IGNORED_PREFIX}{}", field.key)) {
-                recorded.push((field, place));
-            }
-        }
-        recorded
+    fn recorded_server_fields(&self) -> impl Iterator<Item = (&'static IgnoredField, &Place)> {
+        SERVER_FIELDS
+            .iter()
+            .filter_map(|field| Some((field, self.ignored_in_server.get(field.key)?)))
     }
 
     /// Returns an assumption for each ignored field of a Compose service that is not a Redis or
     /// Sentinel. Their effects are those on the service itself.
-    #[doc(hidden)]
     pub fn ignored_fields_of_application(&self) -> Vec<Assumption> {
-        if !self.is_of_compose() {
-            return Vec::new();
-        }
-
         let mut assumptions = Vec::new();
         for field in all_application_fields() {
-            let key = format!("{IGNORED_IN_APPLICATION}{}", field.key);
-            if let Some(place) = self.places.get(&key) {
-                let subject = format!("{} of {}", field.display_name(), self.service_name());
+            if let Some(place) = self.ignored_in_application.get(field.key) {
+                let subject = format!("{} of {}", field.display_name(), self.name);
                 assumptions.push(field.assumption(subject, self, place));
             }
         }
@@ -539,10 +522,8 @@ impl Object {
     }
 
     /// Returns an assumption for each ignored field of a Redis or Sentinel from a Compose file.
-    #[doc(hidden)]
     pub fn ignored_fields(&self) -> Vec<Assumption> {
         self.recorded_server_fields()
-            .into_iter()
             .map(|(field, place)| field.assumption(field.display_name(), self, place))
             .collect()
     }
@@ -551,7 +532,7 @@ impl Object {
     pub(super) fn remarks_on_ignored_fields(&self) -> Vec<(Place, String)> {
         let mut remarks = Vec::new();
         for (field, place) in self.recorded_server_fields() {
-            let message = format!("{} of {} is ignored", field.display_name(), self.service_name());
+            let message = format!("{} of {} is ignored", field.display_name(), self.name);
             remarks.push((place.clone(), message));
         }
         // Two keys of one field, such as `ulimits` and `ulimits-tight`, give the same remark.

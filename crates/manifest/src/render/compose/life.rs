@@ -1,14 +1,13 @@
 //! Records how Docker starts, restarts and connects the container of a service.
 //!
 //! Each Compose service is converted to a Deployment. No field of a pod can express these settings,
-//! so they are stored next to the Deployment, under an extra key of `Object::places` (its map of
-//! source locations). They are enforced where this program starts the containers itself, as on the
-//! local target. A real cluster cannot enforce them.
+//! so they are among its facts. They are enforced where this program starts the containers itself,
+//! as on the local target. A real cluster cannot enforce them.
 
 use super::{
-    Project, Restart, VOLUME_ANNOTATION,
+    Project, Restart,
     addresses::{ProjectWiring, Wiring},
-    storage,
+    service_mut, service_name, storage,
 };
 use crate::{
     ManifestSet, Object, Roles,
@@ -23,11 +22,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The prefix of a key in `Object::places`. The rest of the key is the [`ContainerLifecycle`] as
-/// JSON. Unlike an annotation, the key does not count when two objects are compared.
-const LIFECYCLE_PREFIX: &str = "/compose-life/";
-/// The annotation that holds the [`ContainerLifecycle`] as JSON where `Object::places` is lost: in
-/// a file, a hash or a pod.
+/// The annotation that holds the [`ContainerLifecycle`] as JSON where the facts of an object are
+/// lost: in a file, a hash or a pod.
 pub const LIFECYCLE_ANNOTATION: &str = "redis-conformance.io/compose-life";
 
 /// How the container of a service starts, stops and is reached.
@@ -95,11 +91,11 @@ impl Project {
         let server_profiles: Vec<&Value> = roles
             .servers()
             .filter_map(|server| set.get(&server.id.workload))
-            .flat_map(|object| list(&self.model["services"][object.service_name()], "/profiles"))
+            .flat_map(|object| list(&self.model["services"][service_name(object)], "/profiles"))
             .collect();
 
         for object in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
-            let name = object.service_name();
+            let name = service_name(object);
             let service = &self.model["services"][name];
             let server = roles.servers().find(|server| server.id.workload == object.key());
 
@@ -124,8 +120,7 @@ impl Project {
                 wiring: addresses.for_service(name),
             };
 
-            let key = format!("{LIFECYCLE_PREFIX}{}", json!(lifecycle));
-            object.places.insert(key, object.place.clone());
+            service_mut(object).lifecycle = lifecycle;
         }
     }
 
@@ -192,8 +187,8 @@ impl ManifestSet {
         let mut set = self.clone();
         for object in &mut set.objects {
             let Some(lifecycle) = object.compose_lifecycle() else { continue };
-            object.json["metadata"]["annotations"][LIFECYCLE_ANNOTATION] =
-                json!(lifecycle).to_string().into();
+            let serialized = json!(lifecycle).to_string();
+            object.json["metadata"]["annotations"][LIFECYCLE_ANNOTATION] = serialized.into();
         }
         set
     }
@@ -201,52 +196,47 @@ impl ManifestSet {
 
 impl Object {
     /// Returns the lifecycle settings, or `None` if this is not the Deployment of a Compose
-    /// service.
+    /// service. A Job that runs the service once has the life of a Job.
     #[doc(hidden)]
-    pub fn compose_lifecycle(&self) -> Option<ContainerLifecycle> {
-        if self.kind() != "Deployment" {
-            return None;
-        }
-        let in_places = self.places.keys().find_map(|key| key.strip_prefix(LIFECYCLE_PREFIX));
-        let serialized = in_places.or_else(|| self.annotation(LIFECYCLE_ANNOTATION))?;
-        serde_json::from_str(serialized).ok()
+    pub fn compose_lifecycle(&self) -> Option<&ContainerLifecycle> {
+        let service = self.compose().filter(|_| self.kind() == "Deployment")?;
+        Some(&service.lifecycle)
     }
+}
 
-    /// Returns a copy of a Compose service that only its restart policy starts again after a crash.
-    #[doc(hidden)]
-    pub fn without_retries(&self) -> Self {
-        let mut service = self.clone();
-        if let Some(lifecycle) = self.compose_lifecycle() {
-            let lifecycle = ContainerLifecycle { is_never_retried: true, ..lifecycle };
-            service.places.retain(|key, _| !key.starts_with(LIFECYCLE_PREFIX));
-            let key = format!("{LIFECYCLE_PREFIX}{}", json!(lifecycle));
-            service.places.insert(key, self.place.clone());
-        }
-        service
+/// Restores the name and the lifecycle of a service that another run has written as YAML.
+pub(crate) fn read_lifecycle_annotation(object: &mut Object) {
+    let annotation = object.annotation(LIFECYCLE_ANNOTATION);
+    let Some(Ok(lifecycle)) = annotation.map(serde_json::from_str) else { return };
+
+    let name = service_name(object).to_owned();
+    let service = service_mut(object);
+    service.name = name;
+    service.lifecycle = lifecycle;
+}
+
+/// Returns a copy of a Compose service that only its restart policy starts again after a crash.
+pub fn without_retries(service: &Object) -> Object {
+    let mut copy = service.clone();
+    if copy.compose().is_some() {
+        service_mut(&mut copy).lifecycle.is_never_retried = true;
     }
+    copy
+}
 
-    /// Returns the name of the Docker volume that this claim stands for.
-    #[doc(hidden)]
-    pub fn docker_volume(&self) -> Option<&str> {
-        // The annotation reads `volume NAME`, followed by driver options after commas.
-        self.annotation(VOLUME_ANNOTATION)?.strip_prefix("volume ")?.split(',').next()
-    }
-
-    /// Returns the assumptions for running a service on a cluster, where the kubelet gives a
-    /// container a fresh file system at each start.
-    ///
-    /// The first applies to a pass, with the effect `on_pass`. The second applies to a failure that
-    /// is about a missing file.
-    #[doc(hidden)]
-    pub fn files_lost_on_cluster(&self, on_pass: VerdictEffect) -> [Assumption; 2] {
-        let files = format!("the files of {}", self.report_name());
-        let message = format!(
-            "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use \
+/// Returns the assumptions for running a service on a cluster, where the kubelet gives a
+/// container a fresh file system at each start.
+///
+/// The first applies to a pass, with the effect `on_pass`. The second applies to a failure that
+/// is about a missing file.
+pub fn files_lost_on_cluster(service: &Object, on_pass: VerdictEffect) -> [Assumption; 2] {
+    let files = format!("the files of {}", service.report_name());
+    let message = format!(
+        "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use \
              the target local or docker"
-        );
-        let for_pass = Assumption::new(AssumptionKind::LostFiles, on_pass, &files, &message);
-        let for_failure = Assumption::hindering(AssumptionKind::LostFiles, files, message)
-            .about(VerdictTopic::MissingFile);
-        [for_pass, for_failure]
-    }
+    );
+    let for_pass = Assumption::new(AssumptionKind::LostFiles, on_pass, &files, &message);
+    let for_failure = Assumption::hindering(AssumptionKind::LostFiles, files, message)
+        .about(VerdictTopic::MissingFile);
+    [for_pass, for_failure]
 }

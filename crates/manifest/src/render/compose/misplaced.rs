@@ -5,7 +5,7 @@
 //! that reports and fixes can refer to it.
 
 use super::{
-    Project, service::POD_POINTER, source_map::ComposeFile, storage::MOUNTS_POINTER,
+    Project, service::POD_POINTER, service_name, source_map::ComposeFile, storage::MOUNTS_POINTER,
     unset::VariableUsage,
 };
 use crate::{
@@ -37,7 +37,7 @@ impl Project {
     /// Renames the misplaced volume, if there is one, to [`MISPLACED_VOLUME`]. Call this for a
     /// Redis whose data directory is not on a mount.
     pub(super) fn mark_misplaced_volume(&self, deployment: &mut Object, redis: &Redis) {
-        let name = deployment.service_name();
+        let name = service_name(deployment);
         let data_dir_is_unknown = redis.unknown_dir.is_some()
             || self.unset_variables_in(name).any(|(_, usage)| may_set_data_dir(usage));
         if data_dir_is_unknown {
@@ -142,41 +142,69 @@ fn words(name: &str) -> impl Iterator<Item = &str> {
     name.split(['-', '.', '_', '/'])
 }
 
-impl Object {
-    /// Returns the path in the container and the source line of a Compose service's misplaced
-    /// volume, if it has one.
-    #[doc(hidden)]
-    pub fn misplaced_volume(&self) -> Option<(&str, Place)> {
-        let (mount_pointer, mount) =
-            self.items_at(MOUNTS_POINTER).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;
-        Some((text(mount, "/mountPath"), self.place_of(&mount_pointer)))
-    }
+/// Returns the path in the container and the source line of a Compose service's misplaced
+/// volume, if it has one.
+pub fn misplaced_volume(deployment: &Object) -> Option<(&str, Place)> {
+    let (mount_pointer, mount) =
+        deployment.items_at(MOUNTS_POINTER).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;
+    Some((text(mount, "/mountPath"), deployment.place_of(&mount_pointer)))
+}
 
-    /// Returns the edit of the Compose file that mounts the misplaced volume at `path` instead.
-    pub(super) fn move_misplaced_volume(&self, path: &str, root: &BaseFolder) -> Option<Edit> {
-        let (old_path, place) = self.misplaced_volume()?;
-        let file = ComposeFile::read(&place.file, root).ok()?;
-        let mounts_pointer = pointer::join("/services", self.service_name()) + "/volumes";
+/// Returns the edit of the Compose file that mounts the misplaced volume at `path` instead.
+fn move_misplaced_volume(deployment: &Object, path: &str, root: &BaseFolder) -> Option<Edit> {
+    let (old_path, place) = misplaced_volume(deployment)?;
+    let file = ComposeFile::read(&place.file, root).ok()?;
+    let mounts_pointer = pointer::join("/services", service_name(deployment)) + "/volumes";
 
-        for document in &file.documents {
-            let mut entries = document.items_at(&mounts_pointer);
-            let Some((entry_pointer, entry)) =
-                entries.find(|(entry_pointer, _)| document.place_of(entry_pointer) == place)
-            else {
-                continue;
-            };
-            // The long form is a map with a `target`. The short form is `SOURCE:TARGET:OPTIONS`.
-            let Some(short_form) = entry.as_str() else {
-                return Some(Edit::set(document, &format!("{entry_pointer}/target"), path));
-            };
-            if let Some((source, options)) = short_form.rsplit_once(&format!(":{old_path}")) {
-                return Some(Edit::set(
-                    document,
-                    &entry_pointer,
-                    format!("{source}:{path}{options}"),
-                ));
-            }
+    for document in &file.documents {
+        let mut entries = document.items_at(&mounts_pointer);
+        let Some((entry_pointer, entry)) =
+            entries.find(|(entry_pointer, _)| document.place_of(entry_pointer) == place)
+        else {
+            continue;
+        };
+        // The long form is a map with a `target`. The short form is `SOURCE:TARGET:OPTIONS`.
+        let Some(short_form) = entry.as_str() else {
+            return Some(Edit::set(document, &format!("{entry_pointer}/target"), path));
+        };
+        if let Some((source, options)) = short_form.rsplit_once(&format!(":{old_path}")) {
+            return Some(Edit::set(document, &entry_pointer, format!("{source}:{path}{options}")));
         }
-        None
     }
+    None
+}
+
+/// Returns the edits that give a Compose service a volume at `path`. They move its misplaced
+/// volume if it has one, and otherwise add a named volume.
+///
+/// Returns `None` if the file cannot be read, or if the name for the new volume is taken.
+pub fn edits_for_named_volume(
+    deployment: &Object,
+    path: &str,
+    root: &BaseFolder,
+) -> Option<Vec<Edit>> {
+    if misplaced_volume(deployment).is_some() {
+        return move_misplaced_volume(deployment, path, root).map(|edit| vec![edit]);
+    }
+
+    let file = ComposeFile::read(&deployment.place.file, root).ok()?;
+    // A file may hold several YAML documents. The service is in the last one that starts at or
+    // before its line.
+    let document =
+        file.documents.iter().rfind(|document| document.place.line <= deployment.place.line)?;
+    let volume_name = format!("{}-data", service_name(deployment));
+    let declaration_pointer = pointer::join("/volumes", &volume_name);
+    if document.places.contains_key(&declaration_pointer) {
+        return None;
+    }
+
+    let mounts_pointer = pointer::join("/services", service_name(deployment)) + "/volumes";
+    let entry = Value::from(format!("{volume_name}:{path}"));
+    // An entry that is just the path is an anonymous volume, which the named one replaces.
+    let anonymous_mount = document.items_at(&mounts_pointer).find(|(_, mount)| *mount == path);
+    let mount_edit = match anonymous_mount {
+        Some((mount_pointer, _)) => Edit::set(document, &mount_pointer, entry),
+        None => Edit::push(document, &mounts_pointer, entry),
+    };
+    Some(vec![mount_edit, Edit::set(document, &declaration_pointer, Value::Null)])
 }

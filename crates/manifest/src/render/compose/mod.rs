@@ -2,8 +2,8 @@
 //! its name. It runs no container.
 //!
 //! [`load`] first resolves the files into one model, as `docker compose config` does, and then
-//! converts the services. Facts that no Kubernetes field can express are stored in annotations, or
-//! under special keys of `Object::places`, the map from JSON pointers to source lines.
+//! converts the services. Facts that no Kubernetes field can express are in the [`ComposeService`]
+//! of each Deployment, or in annotations if they must survive a YAML file.
 //!
 //! An obstacle is a reason why a Redis cannot be tested here.
 
@@ -19,6 +19,7 @@ mod docker_host;
 mod dockerfile;
 mod env_file;
 mod environment;
+mod facts;
 mod fields;
 mod identity;
 mod life;
@@ -46,16 +47,17 @@ mod volume_names;
 
 use self::{
     addresses::ProjectWiring,
+    facts::service_mut,
     port::{ComposePort, port_entries},
     resolve::{Resolved, resolve},
     service::ServiceConverter,
-    source_map::{ComposeFile, ComposeSourceMap},
+    source_map::ComposeSourceMap,
     unread::UnreadService,
     unset::VariableUsage,
 };
 pub use super::secrets::STAND_IN_PASSWORD;
 use crate::{
-    Edit, ManifestError, ManifestSet, Object, ObjectIndex, Place, Roles, Untested,
+    ManifestError, ManifestSet, Object, ObjectIndex, Place, Roles, Untested,
     object::{
         files,
         json::{has, list, map, text},
@@ -73,27 +75,29 @@ pub use built::BuiltImage;
 #[cfg(target_os = "linux")]
 pub use data_volumes::directory_of_image;
 pub use data_volumes::{
-    CONTAINER_LAYER, data_directory_has_image_owner, keep_anonymous_volumes, prepares_volume,
-    with_image_volumes,
+    CONTAINER_LAYER, data_directory_has_image_owner, has_data_in_container, keep_anonymous_volumes,
+    prepares_volume, with_image_volumes,
 };
 pub use development::{Development, is_for_development};
 pub use dns::is_loopback;
 pub(crate) use dns::{Dns, DnsAnswer};
+pub use docker_host::publish_port;
+pub use facts::{ComposeService, ServiceBuild, ServiceMounts, ServiceNetwork};
 pub use fields::is_field as is_service_field;
-pub use life::{ContainerLifecycle, DependencyCondition, LIFECYCLE_ANNOTATION};
-pub use misplaced::MISPLACED_VOLUME;
-pub use names::Wording;
+pub(crate) use life::read_lifecycle_annotation;
+pub use life::{
+    ContainerLifecycle, DependencyCondition, LIFECYCLE_ANNOTATION, files_lost_on_cluster,
+    without_retries,
+};
+pub use misplaced::{MISPLACED_VOLUME, edits_for_named_volume, misplaced_volume};
+pub(crate) use names::is_claim_of_volume;
+pub use names::{Wording, docker_volume};
 pub(crate) use paths::{
     ServiceNames, files_named_in_env, has_default_name, has_redis_image, is_named_for_compose,
     mounted_folders, only_changes, override_of, sources,
 };
 pub use paths::{files_of, is_compose_file};
-use redis_conformance_base::{
-    products,
-    products::is_server_name,
-    root::{BaseFolder, Under as _},
-    trust::Trust,
-};
+use redis_conformance_base::{products, products::is_server_name, root::Under as _, trust::Trust};
 pub use resolve::project_name;
 use serde_json::{Value, json};
 use std::{
@@ -115,24 +119,10 @@ pub const VOLUME_ANNOTATION: &str = "redis-conformance.io/compose-volume";
 /// the build.
 pub const BUILD_ANNOTATION: &str = "redis-conformance.io/compose-build";
 
-/// The annotation with the reason why a service cannot run here. `Object::places` has the location
-/// under the same key.
-const OBSTACLE_ANNOTATION: &str = "redis-conformance.io/obstacle";
 /// The annotation with the settings that unset variables decide: `maxmemory=LIMIT,timeout=IDLE`.
 const UNSET_SETTINGS: &str = "redis-conformance.io/unset-settings";
 /// The annotation with the unset variables of a service, other than passwords.
 const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
-
-/// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of
-/// the Deployment stands for it.
-const NO_RESTART: &str = "/restart";
-/// The key in `Object::places` of a Redis whose port other machines can reach.
-const OPEN_PORT: &str = "/open-port";
-/// The prefix of the key of a Redis, Sentinel or proxy that other machines can reach. The port
-/// follows.
-const OPEN_LISTENER: &str = "/open-listener/";
-/// The prefix of the keys of the env files of a Redis's project. An index follows.
-const ENV_FILES: &str = "/env-files/";
 
 const REDIS_PORT: u16 = 6379;
 
@@ -301,7 +291,12 @@ impl Project {
             }
         }
 
-        set.remarks.extend(set.objects.iter().flat_map(Object::remarks_on_ignored_fields));
+        set.remarks.extend(
+            set.objects
+                .iter()
+                .filter_map(Object::compose)
+                .flat_map(ComposeService::remarks_on_ignored_fields),
+        );
         Ok((set, untested))
     }
 
@@ -350,7 +345,7 @@ impl Project {
             set.objects.extend(objects);
             // Remarks on the conversion of other services are dropped.
             if is_redis_service(name, &service) {
-                set.remarks.extend(remarks);
+                remarks.into_iter().for_each(|remark| set.add_remark(remark));
             }
         }
 
@@ -429,14 +424,12 @@ impl Project {
         let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
             return Ok(());
         };
-        let name = object.service_name().to_owned();
+        let name = service_name(object).to_owned();
         let service = &self.model["services"][&name];
         self.validate_service(&name, service)?;
 
         self.annotate_unset_variables(object, &name);
-        if self.is_for_swarm(&object.place.file) {
-            object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
-        }
+        service_mut(object).is_replaced_when_unhealthy = self.is_for_swarm(&object.place.file);
         let redis = roles.redis.iter().find(|redis| redis.server.id == server.id);
         self.apply_security_settings(object, &name, redis);
         self.record_ignored_in_server(object, &name, server);
@@ -461,7 +454,7 @@ impl Project {
         for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
             let is_server = roles.servers().any(|server| server.id.workload.name == object.name());
             if !is_server {
-                let name = object.service_name().to_owned();
+                let name = service_name(object).to_owned();
                 self.apply_security_settings(object, &name, None);
                 self.record_ignored_in_application(object);
             }
@@ -474,9 +467,7 @@ impl Project {
             .env_files
             .iter()
             .filter(|file| file.under(self.trust.root()).is_file() && self.trust.admits_path(file));
-        for (index, file) in readable.enumerate() {
-            object.places.insert(format!("{ENV_FILES}{index}"), Place::of_file(file));
-        }
+        service_mut(object).variables.project_env_files = readable.map(Place::of_file).collect();
     }
 
     /// Returns each use of an unset variable in a service, with the name of the variable. Passwords
@@ -519,138 +510,43 @@ impl Project {
     }
 }
 
+#[doc(hidden)]
 impl Object {
-    /// Whether the object was made from a service of a Compose file.
-    #[doc(hidden)]
+    /// Returns the facts about the Compose service that the object was made from.
+    pub fn compose(&self) -> Option<&ComposeService> {
+        self.facts.compose.as_deref()
+    }
+
+    /// Whether the object stands for a Compose service. Unlike [`Self::compose`], this also holds
+    /// for a pod of the service, and for an object that a target returns.
     #[must_use]
     pub fn is_of_compose(&self) -> bool {
         self.at("/metadata/labels").is_some_and(|labels| labels.get(SERVICE_LABEL).is_some())
     }
 
-    /// If a Redis of a Compose file does not start after a reboot, returns the location for its
-    /// restart policy.
-    #[doc(hidden)]
-    pub fn missing_restart_policy(&self) -> Option<Place> {
-        self.places.get(NO_RESTART).cloned()
-    }
-
-    /// Returns the ports of a Redis, Sentinel or proxy that a Compose file publishes to other
-    /// machines, with their locations.
-    #[doc(hidden)]
-    pub fn published_listener_ports(&self) -> impl Iterator<Item = (u16, &Place)> {
-        self.places.iter().filter_map(|(key, place)| {
-            let port = key.strip_prefix(OPEN_LISTENER)?.parse().ok()?;
-            Some((port, place))
-        })
-    }
-
-    /// Returns the location where a Compose file publishes the port of a Redis to other machines.
-    #[doc(hidden)]
-    pub fn published_redis_port_place(&self) -> Option<Place> {
-        self.places.get(OPEN_PORT).cloned()
-    }
-
-    /// Marks the port of a Redis as published, without changing any file. Returns `false` if it is
-    /// published already.
-    #[doc(hidden)]
-    pub fn publish_port(&mut self) -> bool {
-        if self.published_redis_port_place().is_some() {
-            return false;
-        }
-        self.places.insert(OPEN_PORT.to_owned(), self.place.clone());
-        true
-    }
-
-    /// Returns the edits that give a Compose service a volume at `path`. They move its misplaced
-    /// volume if it has one, and otherwise add a named volume.
-    ///
-    /// Returns `None` if the file cannot be read, or if the name for the new volume is taken.
-    #[doc(hidden)]
-    pub fn edits_for_named_volume(&self, path: &str, root: &BaseFolder) -> Option<Vec<Edit>> {
-        if self.misplaced_volume().is_some() {
-            return self.move_misplaced_volume(path, root).map(|edit| vec![edit]);
-        }
-
-        let file = ComposeFile::read(&self.place.file, root).ok()?;
-        // A file may hold several YAML documents. The service is in the last one that starts at or
-        // before its line.
-        let document =
-            file.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
-        let volume_name = format!("{}-data", self.service_name());
-        let declaration_pointer = pointer::join("/volumes", &volume_name);
-        if document.places.contains_key(&declaration_pointer) {
-            return None;
-        }
-
-        let mounts_pointer = pointer::join("/services", self.service_name()) + "/volumes";
-        let entry = Value::from(format!("{volume_name}:{path}"));
-        // An entry that is just the path is an anonymous volume, which the named one replaces.
-        let anonymous_mount = document.items_at(&mounts_pointer).find(|(_, mount)| *mount == path);
-        let mount_edit = match anonymous_mount {
-            Some((mount_pointer, _)) => Edit::set(document, &mount_pointer, entry),
-            None => Edit::push(document, &mounts_pointer, entry),
-        };
-        Some(vec![mount_edit, Edit::set(document, &declaration_pointer, Value::Null)])
-    }
-
-    /// Whether this is a Redis of a Compose file that keeps its data in the container itself.
-    #[doc(hidden)]
-    pub fn has_data_in_container(&self) -> bool {
-        let volumes = list(&self.json, "/spec/template/spec/volumes");
-        self.is_of_compose() && volumes.iter().any(|volume| volume["name"] == CONTAINER_LAYER)
-    }
-
     /// Returns the name of the object in a report: `Deployment shop/redis`, or `service redis`.
-    #[doc(hidden)]
     pub fn report_name(&self) -> String {
         if self.is_of_compose() {
-            format!("service {}", self.service_name())
+            format!("service {}", service_name(self))
         } else {
             self.key().to_string()
         }
     }
+}
 
-    /// Returns the name of the Compose service, or an empty text for any other object.
-    fn service_name(&self) -> &str {
-        self.json["metadata"]["labels"][SERVICE_LABEL].as_str().unwrap_or_default()
-    }
+/// Returns the name of the Compose service, or an empty text for any other object.
+fn service_name(object: &Object) -> &str {
+    object.json["metadata"]["labels"][SERVICE_LABEL].as_str().unwrap_or_default()
+}
 
-    fn annotation(&self, key: &str) -> Option<&str> {
-        self.at("/metadata/annotations")?[key].as_str()
-    }
+/// Returns the settings whose value is a stand-in, each with the name of its unset variable.
+pub(crate) fn unset_settings(server: &Object) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = server.annotation(UNSET_SETTINGS).unwrap_or_default().split(',');
+    pairs.filter_map(|pair| pair.split_once('='))
+}
 
-    /// Marks the Redis of this workload as untestable, for this reason.
-    pub(crate) fn set_obstacle(&mut self, place: Place, reason: String) {
-        self.places.insert(OBSTACLE_ANNOTATION.into(), place);
-        annotate(self, OBSTACLE_ANNOTATION, reason);
-    }
-
-    /// Returns the location and the reason that [`Self::set_obstacle`] stored.
-    pub(crate) fn compose_obstacle(&self) -> Option<(Place, String)> {
-        let reason = self.annotation(OBSTACLE_ANNOTATION)?;
-        Some((self.place_of(OBSTACLE_ANNOTATION), reason.to_owned()))
-    }
-
-    /// Returns the env files that provide variables for the project of a Redis.
-    pub(crate) fn env_files(&self) -> impl Iterator<Item = &Path> {
-        self.places
-            .iter()
-            .filter(|(key, _)| key.starts_with(ENV_FILES))
-            .map(|(_, place)| place.file.as_path())
-    }
-
-    /// Returns the settings whose value is a stand-in, each with the name of its unset variable.
-    pub(crate) fn unset_settings(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.annotation(UNSET_SETTINGS)
-            .unwrap_or_default()
-            .split(',')
-            .filter_map(|pair| pair.split_once('='))
-    }
-
-    /// Returns the unset variables of a service, separated by commas. Their stand-in values may be
-    /// why it crashes.
-    #[doc(hidden)]
-    pub fn unset_variables(&self) -> Option<&str> {
-        self.annotation(UNSET_VARIABLES)
-    }
+/// Returns the unset variables of a server, separated by commas. Their stand-in values may be why
+/// it crashes.
+pub fn unset_variables(server: &Object) -> Option<&str> {
+    server.annotation(UNSET_VARIABLES)
 }

@@ -3,7 +3,7 @@
 //! Docker allows names that Kubernetes does not, such as `redis_1`. The objects get a substitute,
 //! such as `redis-1`, and reports show the name as the user wrote it.
 
-use super::variables::strings_mut;
+use super::{VOLUME_ANNOTATION, service_name, variables::strings_mut};
 use crate::{Object, Vocabulary, object::json::every_text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -232,22 +232,27 @@ impl Object {
     #[doc(hidden)]
     pub fn written_name(&self) -> &str {
         if self.is_of_compose() {
-            return self.service_name();
+            return service_name(self);
         }
         if let Some(host) = self.annotation(HOST_ANNOTATION) {
             return host;
         }
-        match self.docker_volume() {
+        match docker_volume(self) {
             Some(volume) if to_kubernetes_name(volume) == self.name() => volume,
             _ => self.name(),
         }
     }
+}
 
-    /// Whether this is the claim for the volume with this key in a Compose file.
-    pub(crate) fn is_of_volume(&self, key: &str) -> bool {
-        self.annotation(super::VOLUME_ANNOTATION).is_some()
-            && to_kubernetes_name(key) == self.name()
-    }
+/// Returns the name of the Docker volume that a claim stands for.
+pub fn docker_volume(claim: &Object) -> Option<&str> {
+    // The annotation reads `volume NAME`, followed by driver options after commas.
+    claim.annotation(VOLUME_ANNOTATION)?.strip_prefix("volume ")?.split(',').next()
+}
+
+/// Whether an object is the claim for the volume with this key in a Compose file.
+pub(crate) fn is_claim_of_volume(object: &Object, key: &str) -> bool {
+    object.annotation(VOLUME_ANNOTATION).is_some() && to_kubernetes_name(key) == object.name()
 }
 
 #[cfg(test)]

@@ -4,11 +4,10 @@
 //! the networks on which Docker resolves its names.
 //!
 //! In this file, "Service" is the Kubernetes object and "service" the entry of a Compose file. A
-//! substitute is a valid Kubernetes name for a host name such as `redis_1`. Facts that no
-//! Kubernetes field can hold are extra keys of `Object::places`, the map of source locations.
+//! substitute is a valid Kubernetes name for a host name such as `redis_1`.
 
 use super::{
-    Project, SERVICE_LABEL,
+    ComposeService, Project, SERVICE_LABEL,
     addresses::pod_address,
     annotate,
     dns::{ComposeEndpoint, ENDPOINT, HOST_MODE},
@@ -16,23 +15,15 @@ use super::{
     names::{HOST_ANNOTATION, rename_hosts, reserve_host_substitute, words_with_dash},
     port::{ComposePort, port_entries},
     service::{POD_POINTER, replicas},
+    service_mut, service_name,
 };
 use crate::{
-    Object, Place,
+    Object,
     object::json::{has, list, map, text},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// The key in `Object::places` of a service that shares its loopback interface with other
-/// containers or with the host.
-const SHARED_LOOPBACK: &str = "/network_mode";
-/// The key of a service that another one waits for with `condition: service_healthy`.
-const AWAITED: &str = "/depends_on";
-/// The key of a server in a file for Swarm, which replaces unhealthy containers.
-pub(super) const IN_SWARM: &str = "/in-swarm";
-/// The key of a service that uses the network of the host.
-const ON_HOST: &str = "/on-host";
 /// Generated container names with a higher number are not searched for.
 const MAX_CONTAINER_NUMBER: u64 = 1000;
 
@@ -249,36 +240,35 @@ impl Project {
 
     /// Marks the services that are awaited, use the host's network, or share a loopback interface.
     fn mark_relations(&self, objects: &mut [Object]) {
-        let mut marks: HashMap<String, Vec<(String, Place)>> = HashMap::new();
-        let mut mark = |service_name: &str, key: &str, place: Place| {
-            marks.entry(service_name.to_owned()).or_default().push((key.to_owned(), place));
-        };
+        let mut services: HashMap<String, &mut ComposeService> = objects
+            .iter_mut()
+            .filter(|object| object.is_of_compose())
+            .map(service_mut)
+            .map(|service| (service.name.clone(), service))
+            .collect();
 
-        for (name, service) in map(&self.model, "/services") {
-            for (other, dependency) in map(service, "/depends_on") {
-                if dependency["condition"] == "service_healthy" {
-                    mark(other, AWAITED, self.place(name, "depends_on", other));
+        for (name, definition) in map(&self.model, "/services") {
+            for (other, dependency) in map(definition, "/depends_on") {
+                if dependency["condition"] == "service_healthy"
+                    && let Some(awaited) = services.get_mut(other)
+                {
+                    awaited.awaited_by = Some(self.place(name, "depends_on", other));
                 }
             }
 
+            let mode = text(definition, "/network_mode");
+            // With `network_mode: service:OTHER`, both services share the interface.
+            if let Some(other) = mode.strip_prefix("service:").and_then(|it| services.get_mut(it)) {
+                other.network.shared_loopback = Some(self.place(name, "network_mode", ""));
+            }
+
+            let Some(service) = services.get_mut(name) else { continue };
+            if shares_network_stack(mode) {
+                service.network.shared_loopback = Some(self.place(name, "network_mode", ""));
+            }
             let owner = self.network_owner(name);
             if text(&self.model["services"][owner], "/network_mode") == HOST_MODE {
-                mark(name, ON_HOST, self.place(owner, "network_mode", ""));
-            }
-
-            let mode = text(service, "/network_mode");
-            // With `network_mode: service:OTHER`, both services share the interface.
-            if let Some(other) = mode.strip_prefix("service:") {
-                mark(other, SHARED_LOOPBACK, self.place(name, "network_mode", ""));
-            }
-            if shares_network_stack(mode) {
-                mark(name, SHARED_LOOPBACK, self.place(name, "network_mode", ""));
-            }
-        }
-
-        for object in objects {
-            if let Some(places) = marks.remove(object.service_name()) {
-                object.places.extend(places);
+                service.network.on_host = Some(self.place(owner, "network_mode", ""));
             }
         }
     }
@@ -288,7 +278,7 @@ impl Project {
 /// As in Docker, that name is then in its `/etc/hosts`, and resolves from the start.
 fn add_missing_hostnames(objects: &mut [Object], substitutes_by_service: &HashMap<&str, String>) {
     for object in objects {
-        let Some(substitute) = substitutes_by_service.get(object.service_name()) else { continue };
+        let Some(substitute) = substitutes_by_service.get(service_name(object)) else { continue };
         if let Some(Value::Object(pod)) = object.json.pointer_mut(POD_POINTER) {
             pod.entry("hostname").or_insert_with(|| json!(substitute));
         }
@@ -319,36 +309,4 @@ fn with_aliases<'s>(service: &'s Value, hosts: &'s [String]) -> impl Iterator<It
 /// Returns the strings in the list at a JSON pointer.
 fn strings_at<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v str> + use<'v> {
     list(value, pointer).iter().filter_map(Value::as_str)
-}
-
-impl Object {
-    /// Whether a Compose service has `network_mode: host`.
-    #[doc(hidden)]
-    pub fn is_on_host(&self) -> bool {
-        self.places.contains_key(ON_HOST)
-    }
-
-    /// Returns the location of the `network_mode: host` that applies to a Compose service.
-    #[doc(hidden)]
-    pub fn host_network(&self) -> Option<Place> {
-        self.places.get(ON_HOST).cloned()
-    }
-
-    /// Whether other containers or the host reach a Compose service at `127.0.0.1`.
-    #[doc(hidden)]
-    pub fn shares_loopback(&self) -> bool {
-        self.places.contains_key(SHARED_LOOPBACK)
-    }
-
-    /// Whether this is a Compose service that its clients reach while its health check fails.
-    #[doc(hidden)]
-    pub fn serves_when_unhealthy(&self) -> bool {
-        self.is_of_compose() && !self.is_awaited() && !self.places.contains_key(IN_SWARM)
-    }
-
-    /// Whether another service starts only when this one is healthy.
-    #[doc(hidden)]
-    pub fn is_awaited(&self) -> bool {
-        self.places.contains_key(AWAITED)
-    }
 }

@@ -27,7 +27,7 @@ impl Project {
                 "this key is defined twice, which Docker Compose refuses: merge the two, \
                          or remove one"
                     .to_owned();
-            return Err(ManifestError::NotYaml { place, words: message });
+            return Err(ManifestError::NotYaml { place, words: message, is_template: false });
         }
 
         // An unread file may define a missing service or volume, and an unset variable may name it.

@@ -7,9 +7,10 @@
 use super::{
     Project,
     port::{ComposePort, port_entries},
+    service_name,
 };
 use crate::{
-    ManifestSet, Object, ObjectIndex, Roles,
+    ManifestSet, ObjectIndex, Roles,
     object::json::{map, text},
 };
 use redis_conformance_base::image::ImageRef;
@@ -24,7 +25,7 @@ impl Project {
         let known_servers: Vec<&str> = roles
             .servers()
             .filter_map(|server| set.get(&server.id.workload))
-            .map(Object::service_name)
+            .map(service_name)
             .collect();
         let suspected_sentinel = map(&self.model, "/services")
             .iter()

@@ -4,17 +4,18 @@
 //! comes from, so that findings point to the user's file.
 
 use super::{
-    Project, Remarks, SERVICE_LABEL,
+    Project, SERVICE_LABEL,
     canonical::scalar,
     command::SplitCommand,
     names::to_kubernetes_name,
     port::{ComposePort, port_entries},
 };
 use crate::{
-    Object, Place,
+    Object, Place, RemarkKind,
     object::{
         json::{has, list, map, text},
         pointer,
+        remark::InputRemark,
     },
 };
 use k8s_openapi::jiff::SignedDuration;
@@ -57,7 +58,7 @@ pub(super) struct ServiceConverter<'p> {
     pub(super) deployment: Object,
     /// The claims, ConfigMaps and Secrets that the Deployment mounts.
     pub(super) mounted_objects: Vec<Object>,
-    pub(super) remarks: Remarks,
+    pub(super) remarks: Vec<InputRemark>,
 }
 
 /// Appends an entry to the list at a JSON pointer, and records `place` as its source.
@@ -86,18 +87,18 @@ impl<'p> ServiceConverter<'p> {
         name: &'p str,
         service: &'p Value,
         deployment_name: &str,
-    ) -> (Vec<Object>, Remarks) {
+    ) -> (Vec<Object>, Vec<InputRemark>) {
         let place = project.place(name, "", "");
-        let mut deployment =
-            Object::made(empty_deployment(name, service, deployment_name), place.clone());
-        deployment.places.insert(CONTAINER_POINTER.to_owned(), place);
+        let places = [(CONTAINER_POINTER.to_owned(), place.clone())].into();
+        let deployment =
+            Object::written(empty_deployment(name, service, deployment_name), places, place);
         let mut converter = Self {
             project,
             name,
             service,
             deployment,
             mounted_objects: Vec::new(),
-            remarks: Remarks::new(),
+            remarks: Vec::new(),
         };
 
         converter.set_from_field(
@@ -134,7 +135,7 @@ impl<'p> ServiceConverter<'p> {
     }
 
     pub(super) fn remark(&mut self, field: &str, entry: &str, message: String) {
-        self.remarks.push((self.place(field, entry), message));
+        self.remarks.push((RemarkKind::Note, self.place(field, entry), message));
     }
 
     fn add_environment(&mut self) {

@@ -4,7 +4,7 @@
 //! Docker repeats such a set-up at each `up`. A run starts few services beside the servers, and
 //! takes their layout and persistence from their own settings. So these servers get no verdict.
 
-use super::{Project, addresses::HOST_NAME};
+use super::{Project, addresses::HOST_NAME, service_name};
 use crate::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     redis::roles::{Monitor, ScriptCommand, Server, has_words, possible_hosts},
@@ -93,7 +93,7 @@ impl Setup {
 
         Some(Self {
             kind,
-            service_name: service.service_name().to_owned(),
+            service_name: service_name(service).to_owned(),
             command,
             is_in_server,
             servers,

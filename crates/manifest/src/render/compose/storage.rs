@@ -8,6 +8,7 @@ use super::{
     canonical::is_rooted,
     names::to_kubernetes_name,
     service::{POD_POINTER, ServiceConverter, append},
+    service_mut,
 };
 use crate::{
     ManifestError, Object, Place, RemarkKind,
@@ -30,15 +31,6 @@ use std::{
 /// The JSON pointer to the mounts of a Deployment's only container.
 pub(super) const MOUNTS_POINTER: &str = "/spec/template/spec/containers/0/volumeMounts";
 
-/// Marks a bind-mounted file of which the container gets a copy. The mark is a key in
-/// `Object::places` that consists of this prefix and the file's path in the container. Unlike the
-/// other keys there, it points to no field of the object. [`Object::copied_files`] reads the marks.
-pub(super) const COPIED_FILE: &str = "/copied-file/";
-/// Marks a bind mount of a path outside the project, for which a run has an empty volume. The mark
-/// has the form of [`COPIED_FILE`], and [`Object::outside_binds`] reads it.
-const OUTSIDE_BIND: &str = "/outside-bind/";
-/// Marks a bind mount of a folder in the host's `/tmp`, in the form of [`COPIED_FILE`].
-const HOST_TMP_BIND: &str = "/host-tmp-bind/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE_FILES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 /// The limit for the binary files of one mount, which is that of a ConfigMap.
@@ -373,18 +365,18 @@ impl ServiceConverter<'_> {
         if is_refused {
             let refusal = project.trust.refuse_path(&path);
             let message = format!("{refusal}; an empty volume is mounted at {}", target.path);
-            self.remarks.push((target.place.clone(), message));
+            self.remarks.push((RemarkKind::Note, target.place.clone(), message));
         }
 
         if is_refused || needs_claim(&path, project.trust.root()) {
             let claim_name = format!("folder-{path_in_project}");
             self.mount_claim(&claim_name, &format!("folder {}", path.display()), target);
             if is_refused || is_outside_project(host_path, &project.path(".")) {
-                let mark = format!("{OUTSIDE_BIND}{}", target.path);
-                self.deployment.places.insert(mark, target.place.clone());
+                let mounts = &mut service_mut(&mut self.deployment).mounts;
+                mounts.outside_project.insert(target.path.to_owned(), target.place.clone());
                 if Path::new(host_path).starts_with("/tmp") {
-                    let mark = format!("{HOST_TMP_BIND}{}", target.path.trim_end_matches('/'));
-                    self.deployment.places.insert(mark, target.place.clone());
+                    let folder = target.path.trim_end_matches('/').to_owned();
+                    mounts.in_host_tmp.insert(folder, target.place.clone());
                 }
             }
             return;
@@ -424,11 +416,10 @@ impl ServiceConverter<'_> {
             let content = MountedContent::from_text(name, STAND_IN_PASSWORD, target.place.clone());
             self.mount_content(store, content, &target);
             let message = format!("a stand-in replaces the secret {name}, which is in no file");
-            self.deployment.mark_remark(&RemarkKind::Deviation, &target.place);
-            self.remarks.push((target.place, message));
+            self.remarks.push((RemarkKind::Deviation, target.place, message));
         } else {
             let message = format!("{name} is no file, and {} does not get it", self.name);
-            self.remarks.push((target.place, message));
+            self.remarks.push((RemarkKind::Note, target.place, message));
         }
     }
 
@@ -450,7 +441,7 @@ impl ServiceConverter<'_> {
             Ok(content) => self.mount_content(store, content, target),
             Err(error) => {
                 let message = format!("{} does not get {}: {error}", self.name, target.path);
-                self.remarks.push((target.place.clone(), message));
+                self.remarks.push((RemarkKind::Note, target.place.clone(), message));
             }
         }
     }
@@ -515,7 +506,10 @@ impl ServiceConverter<'_> {
 
         let mount = json!({ "mountPath": target.path, "subPath": key });
         add_volume(&mut self.deployment, json!({ "emptyDir": {} }), mount, place);
-        self.deployment.places.insert(format!("{COPIED_FILE}{}", target.path), place.clone());
+        service_mut(&mut self.deployment)
+            .mounts
+            .copied_files
+            .insert(target.path.to_owned(), place.clone());
     }
 }
 
@@ -540,7 +534,7 @@ impl FileStore {
         let metadata = json!({ "name": name });
         let json =
             json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, text_field: {} });
-        let mut object = Object::made(json, place.clone());
+        let mut object = Object::written(json, BTreeMap::new(), place.clone());
 
         for (key, BoundFile { bytes, source, .. }) in content.files {
             let (field, text) = match String::from_utf8(bytes) {
@@ -552,25 +546,5 @@ impl FileStore {
             object.places.insert(json_pointer, source);
         }
         object
-    }
-}
-
-impl Object {
-    /// Returns the paths of the bind-mounted files that each new container of a service gets as a
-    /// fresh copy from the project.
-    #[doc(hidden)]
-    pub fn copied_files(&self) -> impl Iterator<Item = &str> {
-        self.places.keys().filter_map(|key| key.strip_prefix(COPIED_FILE))
-    }
-
-    /// Returns the location of the bind mount at this path, if its folder is in the host's `/tmp`.
-    pub(crate) fn host_tmp_bind(&self, mount_path: &str) -> Option<&Place> {
-        self.places.get(&format!("{HOST_TMP_BIND}{mount_path}"))
-    }
-
-    /// Returns the mount point and the location of each bind mount whose content only the
-    /// production host has.
-    pub(crate) fn outside_binds(&self) -> impl Iterator<Item = (&str, &Place)> {
-        self.places.iter().filter_map(|(key, place)| Some((key.strip_prefix(OUTSIDE_BIND)?, place)))
     }
 }

@@ -148,13 +148,12 @@ pub(super) struct PrivateUses(Vec<(PrivateValue, ValueOrigin)>);
 impl PrivateUses {
     /// Marks the objects with the values, and takes them out of the messages of the loader.
     pub(super) fn hide_in(&self, set: &mut ManifestSet, untested: &mut [Untested]) {
-        // An object without locations counts as one that is in no file, and must stay so.
-        for object in set.objects.iter_mut().filter(|object| !object.places.is_empty()) {
+        for object in &mut set.objects {
             for (value, origin) in &self.0 {
                 // `gate` caches results by the marks too, and a variable of CI may change in each
                 // run. So only the objects that have its value depend on it.
                 if origin.file().is_some() || object.may_have_value(value) {
-                    object.mark_private_value(value);
+                    object.facts.private_values.insert(value.clone());
                 }
             }
         }

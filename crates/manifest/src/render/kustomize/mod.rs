@@ -101,7 +101,7 @@ impl KustomizeBuild {
             }
             other => other,
         })?;
-        for (place, _) in &mut manifest_set.remarks {
+        for place in manifest_set.remark_places_mut() {
             *place = Place::of_file(&*place.file);
         }
         // An object that was generated without one of its files lacks a key, which would look like

@@ -36,9 +36,9 @@ fn generate(
 
     let document = &kustomization.object;
     let json = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-    let mut config_map = Object::made(json, document.place_of(generator_pointer));
     let name_place = document.place_of(&format!("{generator_pointer}/name"));
-    config_map.places.insert("/metadata/name".to_owned(), name_place);
+    let places = [("/metadata/name".to_owned(), name_place)].into();
+    let mut config_map = Object::written(json, places, document.place_of(generator_pointer));
     apply_options(document, generator_pointer, &mut config_map)?;
 
     let entries = generator["files"].as_array()?;

@@ -96,7 +96,7 @@ pub(crate) fn read(build: &KustomizeBuild) -> Option<ManifestSet> {
     objects.sort_by_cached_key(|object| {
         (object.kind() != "Namespace", object.group().to_owned(), object.key())
     });
-    Some(ManifestSet { objects, remarks: Vec::new() })
+    Some(ManifestSet::of(objects))
 }
 
 /// Returns the objects of the kustomization in a folder. `edited` replaces that kustomization.

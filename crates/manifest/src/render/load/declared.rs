@@ -371,7 +371,7 @@ impl Loader {
         let (set, releases) = match result {
             Ok(loaded) => loaded,
             Err(error) if self.guard.check().is_err() => return Err(error),
-            Err(error) => return Ok(Err(error.to_string().into())),
+            Err(error) => return Ok(Err(error.into())),
         };
         let set = match Releases::refuse_clash(set, installed) {
             Ok(set) => set,
@@ -408,7 +408,7 @@ impl Loader {
                 let guard =
                     self.guard.nest().map_err(|guard_error| guard_error.at(first.place.clone()))?;
                 let mut loader = self.nested(guard);
-                let mut siblings = ManifestSet { objects, remarks: Vec::new() };
+                let mut siblings = ManifestSet::of(objects);
                 let result = loader.install(&declarations, &mut siblings).await;
                 let result = result.map(|set| (set, loader.releases));
 
@@ -538,7 +538,7 @@ fn may_affect_redis(text: &str, needed: &BTreeSet<NeededObject>) -> bool {
 /// their namespaces that the set lacks. `None` if the set has no Redis.
 fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<NeededObject>> {
     let objects = set.objects.iter().map(without_field_places).collect();
-    let mut finalized = ManifestSet { objects, remarks: Vec::new() };
+    let mut finalized = ManifestSet::of(objects);
     finalized.finalize();
     let index = ObjectIndex::new(&finalized);
     let roles = Roles::from_index(&index);

@@ -52,11 +52,9 @@ impl ManifestSet {
     #[doc(hidden)]
     #[must_use]
     pub fn told_below(mut self, copy: &Path, original: &Path) -> Self {
-        for object in &mut self.objects {
-            for place in object.places.values_mut().chain([&mut object.place]) {
-                if let Ok(relative) = place.file.strip_prefix(copy) {
-                    place.file = Arc::new(original.join(relative));
-                }
+        for place in self.all_places_mut() {
+            if let Ok(relative) = place.file.strip_prefix(copy) {
+                place.file = Arc::new(original.join(relative));
             }
         }
         self
@@ -307,8 +305,8 @@ impl Loader {
         // The objects of the releases go between those of the kustomizations and those of the plain
         // files. The set may have shrunk since it was counted, so the position is clamped.
         let position = kustomized_count.min(set.objects.len());
+        set.append_remarks(&mut from_releases);
         set.objects.splice(position..position, from_releases.objects);
-        set.remarks.append(&mut from_releases.remarks);
         Ok(set)
     }
 
@@ -533,8 +531,7 @@ impl Loader {
                     words: failed.reason.clone(),
                 });
             }
-            charts.remarks.extend(set.input_remarks().map(|(remark, _)| remark));
-            set.remarks.clear();
+            charts.remarks.extend(set.input_remarks());
 
             let folder = Path::new(".").join(&kustomization.folder).under(self.options.root());
             let absolute_folder = folder

@@ -1,7 +1,6 @@
 //! Keeps private values with an object whose locations do not show that they are private.
 //!
-//! In memory each is a key of `Object::places`. In a file that another run reads, they are an
-//! annotation.
+//! In memory they are among its facts. In a file that another run reads, they are an annotation.
 
 use crate::{
     Object,
@@ -14,23 +13,16 @@ use redis_conformance_base::redact::PrivateValue;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// The prefix of a key in `Object::places`. The rest of the key is a [`PrivateValue`] as JSON.
-const MARK_PREFIX: &str = "/private-value/";
 const ANNOTATIONS: &str = "/metadata/annotations";
 const ANNOTATION: &str = "/metadata/annotations/redis-conformance.io~1private-values";
 
 pub(super) fn marked_values(objects: &[Object]) -> BTreeSet<PrivateValue> {
-    let keys = objects.iter().flat_map(|object| object.places.keys());
-    let marks: BTreeSet<&str> = keys.filter_map(|key| key.strip_prefix(MARK_PREFIX)).collect();
-    // A manifest may have a field with the name of the prefix, which is no mark.
-    marks.into_iter().filter_map(|mark| serde_json::from_str(mark).ok()).collect()
+    let marked: BTreeSet<&PrivateValue> =
+        objects.iter().flat_map(|object| &object.facts.private_values).collect();
+    marked.into_iter().cloned().collect()
 }
 
 impl Object {
-    pub(in crate::render) fn mark_private_value(&mut self, value: &PrivateValue) {
-        self.places.insert(format!("{MARK_PREFIX}{}", json!(value)), self.place.clone());
-    }
-
     /// Whether a text of the object may have this value, or a part of it.
     pub(in crate::render) fn may_have_value(&self, value: &PrivateValue) -> bool {
         let mut texts = Vec::new();
@@ -56,7 +48,7 @@ impl Object {
         else {
             return;
         };
-        values.iter().for_each(|value| self.mark_private_value(value));
+        self.facts.private_values.extend(values);
 
         pointer::remove(&mut self.json, ANNOTATION);
         if map(&self.json, ANNOTATIONS).is_empty() {

@@ -39,7 +39,7 @@ impl ManifestSet {
     }
 
     /// Returns the set as YAML for another run to read. Unlike [`Self::to_yaml`], it keeps what
-    /// only the locations tell: the lifecycles of Compose services, and which values are private.
+    /// the fields do not tell: the lifecycles of Compose services, and which values are private.
     ///
     /// # Errors
     /// If an object cannot be written as YAML.
@@ -61,7 +61,9 @@ impl ManifestSet {
         for object in &self.objects {
             for NamedValue { name, value, at } in data_of(object) {
                 // A variable of an `env_file` has only the location of its service.
-                let is_located = object.env_files_of(&name).is_empty();
+                let is_located = object
+                    .compose()
+                    .is_none_or(|service| service.variables.env_files_of(&name).is_empty());
                 if is_located && ignored_files.contains(&*object.place_of(&at).file) {
                     private.extend(field_values(&name, &value));
                     values.push((name, value));
@@ -84,8 +86,7 @@ impl ManifestSet {
         let mut workload_files = workloads.map(|object| object.place.file.as_path());
         let folder = workload_files.find(|file| is_source(file)).and_then(Path::parent);
 
-        let places =
-            self.objects.iter().flat_map(|object| object.places.values().chain([&object.place]));
+        let places = self.objects.iter().flat_map(Object::all_places);
         let mut files: Vec<&Path> = places.map(|place| place.file.as_path()).collect();
         files.dedup_by_key(|file| file.as_os_str());
         files.retain(|file| is_source(file));

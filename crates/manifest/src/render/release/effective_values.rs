@@ -73,7 +73,7 @@ impl Releases {
         })?;
 
         // Finalizing fills in the default namespace, so the origin's key is looked up afterwards.
-        let mut set = ManifestSet { objects: installed.objects.clone(), remarks: Vec::new() };
+        let mut set = ManifestSet::of(installed.objects.clone());
         set.finalize();
         let key =
             set.of_kind(origin.kind()).find(|finalized| finalized.name() == origin.name())?.key();
@@ -195,7 +195,7 @@ impl EffectiveValues<'_> {
         // have the location of the document itself.
         let documents = &self.installed.prepared.values;
         let is_encoded =
-            documents.iter().any(|document| document.places.is_empty() && document.place == *place);
+            documents.iter().any(|document| document.is_invented() && document.place == *place);
         if is_encoded {
             return value.is_string() || value.is_array();
         }

@@ -190,8 +190,8 @@ impl FluxKustomizationReader<'_> {
     fn find_and_record(&mut self, reference: &Value) -> Result<Option<Object>, String> {
         let object = find_referred(reference, self.kustomization, self.sets, self.options)?;
         if let Some(object) = &object {
-            let places = object.places.values().chain([&object.place]);
-            let files: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
+            let files: BTreeSet<PathBuf> =
+                object.all_places().map(|place| place.file.to_path_buf()).collect();
             self.referred_files.extend(files);
         }
         Ok(object)

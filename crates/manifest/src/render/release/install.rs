@@ -29,13 +29,30 @@ const MAX_CONCURRENT_RELEASES: usize = 8;
 /// Why the objects of a release are not added to the set.
 pub(crate) struct ReleaseFailure {
     reason: String,
+    cause: FailureCause,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FailureCause {
     /// Its Redis has the same name as that of another release, and would replace it.
-    is_clash: bool,
+    Clash,
+    /// kustomize or kubectl refuses its manifests.
+    Refused,
+    /// It cannot be read, pulled or rendered here.
+    NotRendered,
 }
 
 impl From<String> for ReleaseFailure {
     fn from(reason: String) -> Self {
-        Self { reason, is_clash: false }
+        Self { reason, cause: FailureCause::NotRendered }
+    }
+}
+
+impl From<ManifestError> for ReleaseFailure {
+    fn from(error: ManifestError) -> Self {
+        let cause =
+            if error.is_a_finding() { FailureCause::Refused } else { FailureCause::NotRendered };
+        Self { reason: error.to_string(), cause }
     }
 }
 
@@ -413,7 +430,7 @@ impl Releases {
                 }
                 // For example, an operator's chart cannot be pulled. Its name mentions Redis, but
                 // it runs none, so it is not reported as untested.
-                Err(ReleaseFailure { reason, is_clash: false })
+                Err(ReleaseFailure { reason, cause: FailureCause::NotRendered })
                     if runs_no_redis(declaration, options) =>
                 {
                     self.leave_out_without_redis(
@@ -462,9 +479,8 @@ impl Releases {
         mut failure: ReleaseFailure,
         set: &mut ManifestSet,
     ) {
-        // Our messages give their remedy after a semicolon. One is added if there is none and the
-        // declaration changes the folder, such as by patches, because either may be at fault.
-        if !folder.overlay.is_empty() && !failure.reason.contains("; ") {
+        // If the declaration changes the folder, such as by patches, either may be at fault.
+        if failure.cause == FailureCause::Refused && !folder.overlay.is_empty() {
             failure.reason.push_str("; correct the folder or what this declaration changes in it");
         }
         self.unread_folders.push((folder.clone(), declaration.subject()));
@@ -477,15 +493,16 @@ impl Releases {
         &mut self,
         declaration: &ReleaseDeclaration,
         sibling_objects: &[Object],
-        ReleaseFailure { reason, is_clash }: &ReleaseFailure,
+        ReleaseFailure { reason, cause }: &ReleaseFailure,
         set: &mut ManifestSet,
     ) {
+        let is_clash = *cause == FailureCause::Clash;
         self.has_clash |= is_clash;
 
         let folder_files = declaration.folder().into_iter().flat_map(AppliedFolder::files);
         let mut paths = declaration.paths().into_iter().chain(folder_files);
         let may_have_redis = declaration.suggests_redis
-            || *is_clash
+            || is_clash
             || paths.any(|path| has_redis_below(&path, &declaration.root));
 
         if may_have_redis {
@@ -523,7 +540,7 @@ impl Releases {
                     "another release has the same {} {}; test this file or its folder by itself",
                     workload.kind, workload.name
                 );
-                return Err(ReleaseFailure { reason, is_clash: true });
+                return Err(ReleaseFailure { reason, cause: FailureCause::Clash });
             }
         }
         Ok(set)

@@ -59,7 +59,7 @@ async fn run_kustomize(
 
     let build =
         KustomizeBuild { edited: Some(kustomization), ..KustomizeBuild::new(folder, trust) };
-    let rendered = ManifestSet { objects, remarks: Vec::new() };
+    let rendered = ManifestSet::of(objects);
     // Pass the objects in as if they were the rendered `helmCharts` of that folder.
     let charts = BTreeMap::from([(trust.root().canonicalize(folder), rendered)]);
     let built = match kustomize::render(&build, &charts).await {

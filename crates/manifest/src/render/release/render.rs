@@ -470,7 +470,7 @@ impl PreparedRelease {
         for object in &mut set.objects {
             sources.relocate(object);
         }
-        for (place, _) in &mut set.remarks {
+        for place in set.remark_places_mut() {
             *place = sources.locate_line(place.line);
         }
         Ok(set)
@@ -495,7 +495,7 @@ impl PreparedRelease {
 
     fn explain_parse_error(&self, error: &ManifestError) -> String {
         match error {
-            ManifestError::NotYaml { place, words: message }
+            ManifestError::NotYaml { place, words: message, .. }
             | ManifestError::NotAnObject { place, words: message } => {
                 let line = place.line;
                 self.explain_helm_error(&format!(

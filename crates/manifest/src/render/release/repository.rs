@@ -132,8 +132,9 @@ fn generated_objects(kustomization: &Object, trust: &Trust) -> Vec<Object> {
     let mut objects = Vec::new();
     for (field, kind) in [("/configMapGenerator", "ConfigMap"), ("/secretGenerator", "Secret")] {
         for (generator_pointer, generator) in kustomization.items_at(field) {
-            let mut object = Object::made(
+            let mut object = Object::written(
                 json!({"kind": kind, "metadata": {"name": generator["name"]}}),
+                BTreeMap::new(),
                 kustomization.place_of(&generator_pointer),
             );
             for entry in generator_entries(kustomization, &generator_pointer, trust) {

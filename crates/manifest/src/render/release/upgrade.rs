@@ -69,7 +69,7 @@ fn keys_of_changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
 
 /// Returns the objects as a set, each with the namespace in which it would be applied.
 fn finalized_set(objects: Vec<Object>) -> ManifestSet {
-    let mut set = ManifestSet { objects, remarks: Vec::new() };
+    let mut set = ManifestSet::of(objects);
     set.finalize();
     set
 }

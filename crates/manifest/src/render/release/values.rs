@@ -127,9 +127,7 @@ pub(super) fn inline(object: &Object, json_pointer: &str) -> Result<Option<Value
     let document = match object.at(json_pointer) {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => parse(text, &place)?,
-        Some(json) => {
-            Object { json: json.clone(), places: places_below(object, json_pointer), place }
-        }
+        Some(json) => Object::written(json.clone(), places_below(object, json_pointer), place),
     };
     Ok(Some(ValuesSource::Inline(document)))
 }

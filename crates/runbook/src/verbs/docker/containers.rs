@@ -115,7 +115,9 @@ pub(super) async fn named(
     for service in deployed_services(call).await? {
         let has_name = match name_kind {
             DockerNameKind::ComposeServices => service.written_name() == name,
-            DockerNameKind::DockerContainers => service.container_name(1) == name,
+            DockerNameKind::DockerContainers => {
+                service.compose().is_some_and(|it| it.container_name(1) == name)
+            }
         };
         if has_name && has_lost_its_containers(call, &service).await? {
             return Err(CallError::error(format!("no such container: {name}")));
@@ -228,7 +230,7 @@ pub(super) async fn for_services(
                 container: service.name().into(),
             };
             containers.push(ComposeContainer {
-                name: service.container_name(number),
+                name: service.compose().map_or_default(|it| it.container_name(number)),
                 number,
                 service: service.clone(),
                 pod,

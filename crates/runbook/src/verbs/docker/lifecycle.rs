@@ -19,7 +19,10 @@ use redis_conformance_base::{
     assumption::{Assumption, VerdictEffect},
     wait::{Look, Until},
 };
-use redis_conformance_manifest::{Object, Roles, compose::DependencyCondition};
+use redis_conformance_manifest::{
+    Object, Roles,
+    compose::{DependencyCondition, files_lost_on_cluster},
+};
 use redis_conformance_survival::fault::{
     FaultError, await_container, grace_period, start_container, stop_container, terminate_container,
 };
@@ -348,7 +351,7 @@ async fn restart_containers(
                 // the report say that a pass may depend on this.
                 call.applied
                     .assumed
-                    .extend(container.service.files_lost_on_cluster(VerdictEffect::Helps));
+                    .extend(files_lost_on_cluster(&container.service, VerdictEffect::Helps));
                 restart_on_cluster(call, container, method).await?;
             }
         }
@@ -428,7 +431,7 @@ pub(super) async fn await_dependencies(
     let dependencies = services
         .iter()
         .filter_map(Object::compose_lifecycle)
-        .flat_map(|lifecycle| lifecycle.depends_on);
+        .flat_map(|lifecycle| lifecycle.depends_on.clone());
 
     for (name, dependency) in dependencies {
         for container in &containers {

@@ -261,7 +261,10 @@ pub(super) async fn run_docker(
 
 /// Refuses a `-p` or `-f` that names another project than the one that the scenario runs.
 fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), CallError> {
-    let Some(project) = objects.iter().find_map(Object::project_name) else { return Ok(()) };
+    let Some(project) = objects.iter().find_map(|object| object.compose()?.project.as_deref())
+    else {
+        return Ok(());
+    };
 
     if let Some(other) = flags.value("project-name")
         && other != project
@@ -285,7 +288,8 @@ fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), CallError
 
 /// Compares only file names, because a runbook uses the paths of the server it was written for.
 fn is_project_file(objects: &[Object], file: &Path) -> bool {
-    objects.iter().flat_map(Object::compose_files).any(|own| own.file_name() == file.file_name())
+    let services = objects.iter().filter_map(Object::compose);
+    services.flat_map(|service| &service.files).any(|own| own.file_name() == file.file_name())
 }
 
 impl From<FaultError> for CallError {

@@ -19,7 +19,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     wait::{Look, Until},
 };
-use redis_conformance_manifest::{ManifestSet, Object, ObjectKey};
+use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, compose::docker_volume};
 use redis_conformance_survival::fault::{FaultError, await_pod_gone};
 use serde_json::json;
 
@@ -122,7 +122,7 @@ async fn remove_containers(call: &mut ToolCall, services: &[Object]) -> Result<(
     for service in services {
         // A file that the service binds from the project, such as `redis.conf`, is only a copy
         // here. A new container gets a fresh copy, so whatever the old one wrote to it is lost.
-        for file in service.copied_files() {
+        for file in service.compose().into_iter().flat_map(|it| it.mounts.copied_files.keys()) {
             let message = format!(
                 "Docker keeps what {} writes into the bound file {file}; here a new container \
                  lacks it",
@@ -150,7 +150,7 @@ fn project_claims(set: &ManifestSet) -> Vec<&Object> {
     let external: Vec<&str> = set.objects.iter().flat_map(external_claim_names).collect();
     set.objects
         .iter()
-        .filter(|claim| claim.docker_volume().is_some() && !external.contains(&claim.name()))
+        .filter(|claim| docker_volume(claim).is_some() && !external.contains(&claim.name()))
         .collect()
 }
 

@@ -23,7 +23,11 @@ use redis_conformance_base::{
     products,
 };
 use redis_conformance_images::shell::is_shell;
-use redis_conformance_manifest::{ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer};
+use redis_conformance_manifest::{
+    ManifestSet, Object,
+    compose::{HOST_GATEWAY, docker_volume},
+    expand, pointer,
+};
 use redis_conformance_target::ExecOutput;
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, sync::Arc};
@@ -156,11 +160,10 @@ fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), CallError
 /// Returns the names that Docker gives the project's networks, sorted.
 fn network_names(manifests: &ManifestSet) -> Vec<String> {
     let mut names = Vec::new();
-    for service in &manifests.objects {
-        let Some(compose_settings) = service.compose_lifecycle() else { continue };
-        let project = service.project_name().unwrap_or_default();
-        for (key, explicit_name) in compose_settings.wiring.networks {
-            names.push(explicit_name.unwrap_or_else(|| format!("{project}_{key}")));
+    for service in manifests.objects.iter().filter_map(Object::compose) {
+        let project = service.project.as_deref().unwrap_or_default();
+        for (key, explicit_name) in &service.lifecycle.wiring.networks {
+            names.push(explicit_name.clone().unwrap_or_else(|| format!("{project}_{key}")));
         }
     }
 
@@ -190,7 +193,7 @@ async fn prepare_service_run(
 
     // Record that a command ran in a container of this service.
     call.container_effects.entered.push(service.key());
-    if service.has_bind_mounts() {
+    if service.compose().is_some_and(|it| !it.mounts.binds.is_empty()) {
         let subject = service.report_name();
         let message = format!(
             "the folders that {subject} binds are copies here, and its files do not reach this \
@@ -376,19 +379,19 @@ fn claim_for_volume<'s>(
     name: &str,
     name_kind: DockerNameKind,
 ) -> Result<&'s str, CallError> {
-    let project = manifests.objects.iter().find_map(Object::project_name).unwrap_or_default();
-    let prefixed_name = format!("{project}_{name}");
+    let project = manifests.objects.iter().find_map(|object| object.compose()?.project.as_deref());
+    let prefixed_name = format!("{}_{name}", project.unwrap_or_default());
     let may_omit_prefix = name_kind == DockerNameKind::ComposeServices;
 
     for claim in &manifests.objects {
-        let Some(volume) = claim.docker_volume() else { continue };
+        let Some(volume) = docker_volume(claim) else { continue };
         let matches_with_prefix = may_omit_prefix && volume == prefixed_name;
         if volume == name || matches_with_prefix {
             return Ok(claim.name());
         }
     }
 
-    let known: Vec<&str> = manifests.objects.iter().filter_map(Object::docker_volume).collect();
+    let known: Vec<&str> = manifests.objects.iter().filter_map(docker_volume).collect();
     Err(CallError::refused(
         format!("run -v {name}"),
         format!("the project has no such volume; name one of these: {}", known.join(", ")),

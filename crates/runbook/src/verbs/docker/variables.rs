@@ -50,8 +50,7 @@ pub(super) fn assumptions_for_ignored(call: &ToolCall, services: &[Object]) -> V
 fn read_compose_files(call: &ToolCall, services: &[Object]) -> String {
     let mut files = BTreeSet::new();
     for service in services {
-        files.extend(service.places.values().map(|place| &place.file));
-        files.insert(&service.place.file);
+        files.extend(service.all_places().map(|place| &place.file));
     }
 
     let trust = &call.scope.options.trust;

@@ -188,7 +188,9 @@ fn depends_on_workload<'s>(
     }
 
     let is_configured = |host: &&str| settings.iter().any(|setting| has_words(setting, host));
-    application.object.depends_on(other.object) || host_names(set, other).iter().any(is_configured)
+    let services = application.object.compose().zip(other.object.compose());
+    services.is_some_and(|(service, other)| service.depends_on.contains_key(&other.name))
+        || host_names(set, other).iter().any(is_configured)
 }
 
 /// Describes the first container of the pod that has failed and is not ready again. A container

@@ -365,7 +365,7 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRu
         return Ok(());
     }
 
-    if world.stage.redis_object()?.missing_restart_policy().is_some() {
+    if world.stage.redis_object()?.compose().is_some_and(|it| it.missing_restart_policy.is_some()) {
         add_caveat(
             world,
             "restarted by the test",

@@ -158,7 +158,8 @@ pub(super) async fn inject_fault(
     let ends_process =
         matches!(kind, RedisFaultKind::Kill | RedisFaultKind::Terminate | RedisFaultKind::LoseNode);
     let needs_restart = ends_process && follows_restart_policy && !outcome.stays_down;
-    let missing_policy = world.stage.redis_object()?.missing_restart_policy();
+    let missing_policy =
+        world.stage.redis_object()?.compose().and_then(|it| it.missing_restart_policy.clone());
     if needs_restart && let Some(place) = missing_policy {
         let message =
             "the test starts Redis again, and Docker may not; set `restart: unless-stopped`";

@@ -13,7 +13,9 @@ use crate::steps::{
     stage::services::{container_ports_behind, services},
 };
 use redis_conformance_manifest::{
-    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload,
+    compose::ComposeService,
+    json,
     roles::{ListenerKind, RedisListener, Server, has_words, is_tunnel},
 };
 use redis_conformance_rules::{Exposure, loopback_bind, push_new};
@@ -298,14 +300,15 @@ fn host_openings(pod: &ListeningPod<'_>) -> Vec<Opening> {
 /// Returns the published ports and the host network of a Compose service.
 fn compose_openings(object: &Object) -> Vec<Opening> {
     let mut openings = Vec::new();
-    for (port, place) in object.published_listener_ports() {
+    let Some(ComposeService { network, .. }) = object.compose() else { return openings };
+    for (&port, place) in &network.published_listeners {
         openings.push(published_port(object, Some(port), place.clone()));
     }
-    if let Some(place) = object.published_redis_port_place() {
+    if let Some(place) = network.published_redis_port.clone() {
         openings.push(published_port(object, None, place));
     }
 
-    if let Some(place) = object.host_network() {
+    if let Some(place) = network.on_host.clone() {
         let message = format!("{} uses the network of its host", object.report_name());
         openings.push(Opening { port: None, failure: Failure::violated_at(place, message) });
     }

@@ -300,9 +300,9 @@ fn project_files(world: &World, scratch: &Scratch) -> Vec<ProjectFile> {
     }
     let manifests_for_redis = manifests.relevant(&Roles::of(&manifests)).set;
     for object in manifests_for_redis.objects.iter().chain(services) {
-        files_for_redis.extend(object.places.values().map(|place| place.file.to_path_buf()));
+        files_for_redis.extend(object.all_places().map(|place| place.file.to_path_buf()));
     }
-    let places = manifests.objects.iter().flat_map(|object| object.places.values());
+    let places = manifests.objects.iter().flat_map(Object::all_places);
     let all_files: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
 
     // A run that tests an untrusted change may not read every path.

@@ -22,7 +22,7 @@ use redis_conformance_base::assumption::{
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     Container, ManifestSet, Object, ObjectIndex, ObjectKey, RemarkKind, Workload,
-    compose::BuiltImage,
+    compose::{BuiltImage, ComposeService},
     json::text,
     roles::{Server, Volume},
 };
@@ -311,7 +311,7 @@ pub(crate) fn assumptions_for_applied(
     }
     for object in objects {
         if is_server(object) {
-            assumptions.extend(object.ignored_fields());
+            assumptions.extend(object.compose().map_or_default(ComposeService::ignored_fields));
         }
     }
     // The written manifests are the user's own, without the objects that the run has generated.
@@ -337,7 +337,9 @@ fn ignored_application_fields(applied: &Applied, objects: &[Object]) -> Vec<Assu
         if applied.without_program.iter().any(|left_out| left_out.owner == object.key()) {
             continue;
         }
-        for assumption in object.ignored_fields_of_application() {
+        for assumption in
+            object.compose().map_or_default(ComposeService::ignored_fields_of_application)
+        {
             // On a Redis, such a field would void every verdict. On an application, it only gets a
             // second assumption, which can explain a failure that involves applications.
             let would_void_every_verdict = assumption.effect == VerdictEffect::Decides
@@ -398,7 +400,7 @@ fn image_assumption(
     let service = container.workload.object;
 
     if is_stand_in(stage, applied, image) {
-        if service.is_built() {
+        if service.compose().is_some_and(ComposeService::is_built) {
             return Some(skipped_dockerfile_assumption(stage, service, image));
         }
         let text = format!("programs of this machine ran in place of {image}");
@@ -418,7 +420,8 @@ fn image_assumption(
         return Some(assumption.about(VerdictTopic::Applications));
     }
 
-    let is_built = service.is_built() || BuiltImage::from_reference(image).is_some();
+    let is_built = service.compose().is_some_and(ComposeService::is_built)
+        || BuiltImage::from_reference(image).is_some();
     if !is_built {
         return None;
     }

@@ -13,7 +13,7 @@ use redis_conformance_base::{
     redact::names::{CREDENTIALS, mentions},
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, compose,
     roles::{Server, Variable},
 };
 use redis_conformance_observation::wordings::Logged;
@@ -110,7 +110,7 @@ fn missing_on_volume(
 /// Returns an assumption if a crashing Compose service ran without something that it may need:
 /// variables, files, or a field that the run ignores.
 fn missing_for_service(service: &Object) -> Option<Assumption> {
-    if let Some(names) = service.unset_variables() {
+    if let Some(names) = compose::unset_variables(service) {
         return Some(Assumption::hindering(
             AssumptionKind::Invented,
             service.report_name(),
@@ -118,8 +118,9 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
         ));
     }
 
+    let facts = service.compose()?;
     // Of some bind-mounted folders, a run provides only the files at the top level.
-    if let Some(folder) = service.partly_bound_folders().next() {
+    if let Some(folder) = facts.mounts.partly_bound.keys().next() {
         let text = format!(
             "it got only the top-level files of the folder that is bound at {folder}; put the \
              others into its image"
@@ -127,7 +128,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
         return Some(Assumption::hindering(AssumptionKind::Ignored, service.report_name(), text));
     }
 
-    let ignored_fields = service.ignored_fields_of_application();
+    let ignored_fields = facts.ignored_fields_of_application();
     // The `Err` of this check is the first assumption that can explain a failed start.
     check_against_assumptions(ProposedVerdict::Failure, &[VerdictTopic::Start], &ignored_fields)
         .err()

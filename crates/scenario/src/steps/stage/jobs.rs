@@ -72,7 +72,7 @@ pub(in crate::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> StepResult
 fn can_run_as_job(workload: &Workload<'_>) -> bool {
     let object = workload.object;
     let is_long_running = workload.lasts();
-    !is_long_running || (!object.platform().has_jobs && object.restart_policy() != Restart::Always)
+    !is_long_running || (!object.platform().has_jobs && Restart::of(object) != Restart::Always)
 }
 
 /// Finds the job, and checks that the target can run it. The objects that the job refers to were

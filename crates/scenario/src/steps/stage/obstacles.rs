@@ -13,7 +13,9 @@ use redis_conformance_base::{
     capability::Capability,
 };
 use redis_conformance_manifest::{
-    Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
+    Container, ManifestSet, ObjectKey, Roles, Workload,
+    compose::{BuiltImage, ComposeService},
+    roles::ContainerId,
 };
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::WithoutProgram;
@@ -143,7 +145,7 @@ impl ScenarioStage {
             // its image. With `build` alone, the image gets a generated name, and the message has
             // this advice already.
             if let Some(service) = set.get(workload)
-                && service.is_built()
+                && service.compose().is_some_and(ComposeService::is_built)
                 && BuiltImage::from_reference(&left_out.image).is_none()
             {
                 let advice = format!("run `docker compose build {}`", service.written_name());

@@ -61,7 +61,7 @@ impl SetStandIns {
         // which must not decide a guarantee, so they behave as the cluster's own do.
         let surroundings =
             Surroundings { nodes: &self.nodes, classes: &storage_classes, has_disks: false };
-        complete_set(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
+        complete_set(&ManifestSet::of(objects), &surroundings)
     }
 
     /// Changes the objects that a runbook applies so that they fit the cluster, in the same way as
@@ -118,7 +118,7 @@ impl SetStandIns {
         // The loop has taken the written objects out of `completed`, which leaves the stand-ins.
         self.generated = completed.keys().cloned().collect();
         objects.extend(completed.into_values());
-        ManifestSet { objects, remarks: written.remarks.clone() }
+        written.with_objects(objects)
     }
 }
 

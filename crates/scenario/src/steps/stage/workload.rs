@@ -11,7 +11,8 @@ use crate::steps::{
     },
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectKey, Platform, Roles, Workload, json::holds, roles, roles::Volume,
+    ManifestSet, Object, ObjectKey, Platform, Roles, Workload, compose, json::holds, roles,
+    roles::Volume,
 };
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::ContainerRef;
@@ -123,7 +124,7 @@ impl RedisUnderTest {
             container: id.name.clone(),
             template_pointer: workload.template.to_owned(),
             platform: object.platform(),
-            data_in_container: object.has_data_in_container(),
+            data_in_container: compose::has_data_in_container(object),
         })
     }
 

@@ -194,8 +194,9 @@ fn variable_setting(
     // A value is incomplete if it refers to an unset Compose variable. It then counts as unknown,
     // unless it is a URL: `redis://:${PASSWORD}@cache/1` still shows which Redis is used, and for
     // what.
-    let value = value
-        .filter(|value| value.contains("://") || !object.has_incomplete_variable(&variable.name));
+    let service = object.compose();
+    let is_incomplete = service.is_some_and(|it| it.has_incomplete_variable(&variable.name));
+    let value = value.filter(|value| value.contains("://") || !is_incomplete);
 
     let bundles = match &variable.source {
         // The value is in a ConfigMap or Secret, but `env` does not list it, so `envFrom` brings
@@ -203,7 +204,11 @@ fn variable_setting(
         Some((holder, _)) if !is_listed_in_env(container, &variable.name) => {
             vec![holder.to_string()]
         }
-        _ => object.env_files_of(&variable.name),
+        _ => {
+            let files =
+                service.into_iter().flat_map(|it| it.variables.env_files_of(&variable.name));
+            files.map(ToString::to_string).collect()
+        }
     };
     ContainerSetting {
         holder: variable.source.clone(),
