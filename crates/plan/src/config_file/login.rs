@@ -89,6 +89,14 @@ mod tests {
     use crate::config_file::Config;
 
     #[rstest::rstest]
+    fn an_empty_entry_is_a_login_without_keys(#[values("", "# username: a", "{}")] entry: &str) {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, format!("clients:\n  - {entry}\n")).expect("written");
+        let config = Config::read(file.path()).expect("valid");
+        assert_eq!(config.clients, [super::ClientConfig::default()]);
+    }
+
+    #[rstest::rstest]
     #[case("password-env: A, password-file: a", "not both")]
     #[case("cert-file: a", "together")]
     #[case("ca-file: a", "clients.ca-file names")]

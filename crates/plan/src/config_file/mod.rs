@@ -58,7 +58,7 @@ pub struct Config {
     #[serde(default, deserialize_with = "nullable::value")]
     pub accept: Vec<Acceptance>,
     /// Logins that the manifests do not hold.
-    #[serde(default, deserialize_with = "nullable::value")]
+    #[serde(default, deserialize_with = "nullable::items")]
     pub clients: Vec<login::ClientConfig>,
     /// The memory and disk that the events which fill Redis share. Default: 8 GiB; never more than a third of what is free.
     #[serde(default, rename = "data-budget")]

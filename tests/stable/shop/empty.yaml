@@ -1,0 +1,4 @@
+# Entries whose keys are all commented out.
+clients:
+  -
+  - # username: app
