@@ -7,11 +7,11 @@ use super::{
     diff::Diff,
     set::ComparedSet,
     side::ComparedSide,
-    systems::is_feature,
     version::{Side, VersionCheckout},
 };
 use redis_conformance_base::text;
 use redis_conformance_manifest::{inventory::DeploymentCandidate, is_kustomization_file};
+use redis_conformance_plan::spec::is_feature;
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,

@@ -129,9 +129,14 @@ fn follow_scenarios(old: &ScenarioList, new: &ScenarioList) -> Vec<ScenarioFutur
     }
 
     let mut successor_ids = Vec::new();
+    let mut first_successor_ids = BTreeMap::new();
     for scenario in &old.all {
         let in_same_rule = new.contains(scenario).then_some(&scenario.id);
-        successor_ids.push(in_same_rule.or(gaining_ids.get(&scenario.fingerprint).copied()));
+        let successor_id = in_same_rule.or(gaining_ids.get(&scenario.fingerprint).copied());
+        if let Some(id) = successor_id {
+            first_successor_ids.entry(&scenario.id).or_insert(id);
+        }
+        successor_ids.push(successor_id);
     }
 
     let mut futures = Vec::new();
@@ -139,7 +144,7 @@ fn follow_scenarios(old: &ScenarioList, new: &ScenarioList) -> Vec<ScenarioFutur
         let same_id = new.has_id(&scenario.id).then_some(&scenario.id);
         let rule_id = same_id
             .or(new_ids_by_title.get(&scenario.title).copied())
-            .or_else(|| old.indices_of(&scenario.id).find_map(|sibling| successor_ids[sibling]));
+            .or(first_successor_ids.get(&scenario.id).copied());
         futures.push(ScenarioFuture {
             is_replaced: successor_id.is_none(),
             rule_id: rule_id.cloned(),

@@ -17,7 +17,7 @@ use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::is_manifest_name;
 use redis_conformance_plan::{
     config_file::Config,
-    spec::{Document, Markdown},
+    spec::{Document, Markdown, is_feature},
 };
 use redis_conformance_scenario::{
     problem::CommandError, run::shadowing_definition_errors, selection::Selection,
@@ -349,10 +349,6 @@ fn mark_unreadable_if_steps_are_hidden(side: &mut ComparedSide<'_>, name: &str, 
     if let Some(error) = errors.into_iter().next() {
         side.rendered.insert(name.to_owned(), Err(anyhow::Error::from(error).into()));
     }
-}
-
-pub(super) fn is_feature(file: &Path) -> bool {
-    file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
 }
 
 /// Matches the Rules of both versions. If the features of both can be read, the edits of the Rules

@@ -15,6 +15,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The largest feature file, in MiB.
+const MAX_FEATURE_MIB: u64 = 4;
+
 /// The feature files of a system below a folder.
 #[derive(Debug, Default)]
 pub(super) struct FeatureListing {
@@ -37,7 +40,7 @@ impl FeatureListing {
         // The walk has listed every feature file. Their tags decide which of them stay listed.
         let mut tagged = Vec::new();
         for path in std::mem::take(&mut listing.files) {
-            match fs::read(path.under(root)) {
+            match read_bytes(&path, root) {
                 Ok(bytes) => tagged.push(TaggedFile { path, tags: IdTags::from_bytes(&bytes) }),
                 Err(cause) => listing.unreadable.push((path, cause)),
             }
@@ -164,8 +167,22 @@ fn own_files(files: &[TaggedFile], features_folder: &Path) -> Vec<PathBuf> {
     own
 }
 
-fn is_feature(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
+/// Whether a file's name is that of a feature. A hidden file is none, such as the `._a.feature` that
+/// macOS puts beside `a.feature`.
+pub fn is_feature(path: &Path) -> bool {
+    let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+    !is_hidden && path.extension().is_some_and(|it| it.eq_ignore_ascii_case("feature"))
+}
+
+fn read_bytes(path: &Path, root: &BaseFolder) -> io::Result<Vec<u8>> {
+    let size = fs::metadata(path.under(root))?.len();
+    if size > MAX_FEATURE_MIB << 20 {
+        return Err(io::Error::other(format!(
+            "it has {size} bytes, and a feature may have {MAX_FEATURE_MIB} MiB; split it into \
+             several files"
+        )));
+    }
+    fs::read(path.under(root))
 }
 
 /// Whether an entry of a folder belongs to git, to this tool or to an editor.
@@ -272,7 +289,7 @@ pub(super) fn has_definitions(text: &str) -> bool {
 
 /// Reads the text of a feature file. A byte order mark and Windows line ends are accepted.
 pub(super) fn read_text(path: &Path, root: &BaseFolder) -> Result<String, SpecError> {
-    let bytes = fs::read(path.under(root))
+    let bytes = read_bytes(path, root)
         .map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
     let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
     let text = text::decode(&bytes).map_err(|NotText { line }| SpecError::Form {
@@ -317,6 +334,29 @@ mod tests {
             Some(remark.strip_prefix(top.to_str()?)?.split_once(" was skipped")?.0[1..].to_owned())
         };
         listing.remarks.iter().filter_map(name).collect()
+    }
+
+    #[test]
+    fn hidden_files_are_no_features() {
+        let metadata: &[u8] = b"\0\x05\x16\x07Mac OS X";
+        let hidden = ["._a.feature", ".#a.feature", "__MACOSX/._a.feature"];
+        let (_folder, top) = folder(&hidden.map(|name| (name, metadata)));
+        let listing = FeatureListing::scan(&top, BaseFolder::CURRENT).expect("listed");
+        assert_eq!((listing.files, listing.remarks), (vec![top.join("a.feature")], [].into()));
+    }
+
+    #[test]
+    fn a_feature_beyond_the_limit_is_refused_with_its_name() {
+        let large = OWN.to_owned() + &"# a comment\n".repeat(400_000);
+        let (_folder, top) = folder(&[("large.feature", large.as_bytes())]);
+        for path in [top.clone(), top.join("large.feature")] {
+            let error = anyhow::Error::from(Document::read_all(&path).expect_err("too large"));
+            let message = format!("{error:#}");
+            assert!(
+                message.contains("large.feature") && message.contains("4 MiB; split"),
+                "{message}"
+            );
+        }
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod files;
 mod fingerprint;
 mod intent;
 mod markdown;
+mod outlines;
 mod passwords;
 mod pieces;
 mod properties;
@@ -23,10 +24,11 @@ mod tags;
 
 pub use citation::{Citation, CitedSection};
 pub use coverage::{CitationMismatch, Coverage};
+use cucumber::gherkin;
 pub use cucumber::gherkin::Step as GherkinStep;
-use cucumber::{feature::Ext as _, gherkin};
 use definitions::{Definition, is_definition};
 pub use expansion::{StepLine, StepList, expand};
+pub use files::is_feature;
 pub use intent::normalize_steps;
 pub use markdown::{Markdown, Section};
 pub use properties::{Declaration, Property, StepWording, declare, has_step_function};
@@ -222,7 +224,7 @@ impl Document {
         require_definitions_outside_rules(&feature, &file)?;
         require_rows_in_outlines(&feature, &file)?;
 
-        let mut feature = feature.expand_examples().map_err(|cause| SpecError::Outline {
+        let mut feature = outlines::expand(feature).map_err(|cause| SpecError::Outline {
             path: file.to_path_buf(),
             cause: Box::new(cause),
         })?;
@@ -367,8 +369,9 @@ fn check_scenario_list(
         return Err(form_error(file, rule.position, problem));
     }
 
-    for (index, scenario) in rule.scenarios.iter().enumerate() {
-        if rule.scenarios[..index].iter().any(|earlier| earlier.name == scenario.name) {
+    let mut names = BTreeSet::new();
+    for scenario in &rule.scenarios {
+        if !names.insert(&scenario.name) {
             let problem = format!("{id} has two scenarios named {:?}; rename one", scenario.name);
             return Err(form_error(file, scenario.position, problem));
         }

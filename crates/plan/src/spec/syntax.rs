@@ -1,7 +1,7 @@
 //! Parses the text of a feature, and says in plain words which line is not valid Gherkin.
 
-use super::pieces;
-use cucumber::gherkin::{Feature, ParseError};
+use super::pieces::{self, Line, NotGherkin};
+use cucumber::gherkin::Feature;
 
 pub(super) const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 const HEADINGS: [&str; 7] =
@@ -10,8 +10,8 @@ const HEADINGS: [&str; 7] =
 /// A message quotes at most this many characters of a line.
 const MAX_QUOTED_CHARS: usize = 60;
 
-/// Gherkin's parser gets this many Rules at a time.
-const RULES_PER_PIECE: usize = 32;
+/// Gherkin's parser gets this many Rules or scenarios at a time.
+const HEADINGS_PER_PIECE: usize = 32;
 
 /// A line of a feature file.
 struct SourceLine<'t> {
@@ -72,36 +72,46 @@ fn opening_fence(line: &str) -> Option<&'static str> {
 }
 
 /// Parses a feature. Outside of doc strings, it accepts no-break spaces in place of plain ones.
-pub(super) fn parse(text: &str) -> Result<Feature, ParseError> {
-    parse_in_pieces(text, RULES_PER_PIECE)
+pub(super) fn parse(text: &str) -> Result<Feature, NotGherkin> {
+    parse_in_pieces(text, HEADINGS_PER_PIECE)
 }
 
-fn parse_in_pieces(text: &str, rule_count: usize) -> Result<Feature, ParseError> {
+fn parse_in_pieces(text: &str, heading_count: usize) -> Result<Feature, NotGherkin> {
     let lines = source_lines(text);
-    let plain_lines: Vec<String> = lines.iter().map(SourceLine::with_plain_spaces).collect();
-    pieces::parse(&plain_lines, rule_starts(&lines).skip(rule_count).step_by(rule_count))
+    let plain_lines: Vec<Line> = lines
+        .iter()
+        .map(|line| Line {
+            text: line.with_plain_spaces(),
+            is_in_doc_string: line.is_in_doc_string,
+        })
+        .collect();
+    pieces::parse(&plain_lines, piece_starts(&lines).skip(heading_count).step_by(heading_count))
 }
 
-/// Returns the index of the first line of tags of each Rule. The parser may take a Rule without tags
-/// for a description, so it begins no piece. A feature that names its language has other keywords,
-/// and stays in one piece.
-fn rule_starts(lines: &[SourceLine<'_>]) -> impl Iterator<Item = usize> {
+/// Returns the index of the first line of each Rule and scenario, with its tags. The parser may take
+/// a Rule without tags for a description, so it begins no piece. A feature that names its language
+/// has other keywords, and stays in one piece.
+fn piece_starts(lines: &[SourceLine<'_>]) -> impl Iterator<Item = usize> {
     let is_english = !lines
         .iter()
         .take_while(|line| !line.can_end_feature())
         .any(|line| line.text.contains("language"));
-    let is_heading =
-        |line: &SourceLine<'_>| !line.is_in_doc_string && line.text.trim().starts_with("Rule:");
 
-    (0..lines.len()).filter(move |index| is_english && is_heading(&lines[*index])).filter_map(
-        |heading| {
-            (0..heading)
-                .rev()
-                .take_while(|index| !lines[*index].can_end_feature())
-                .filter(|index| lines[*index].text.trim().starts_with('@'))
-                .last()
+    (0..lines.len()).filter(move |index| is_english && !lines[*index].is_in_doc_string).filter_map(
+        |heading| match lines[heading].text.trim_start().split_once(':')?.0 {
+            "Rule" => first_tags_above(lines, heading),
+            "Scenario" | "Scenario Outline" => first_tags_above(lines, heading).or(Some(heading)),
+            _ => None,
         },
     )
+}
+
+fn first_tags_above(lines: &[SourceLine<'_>], heading: usize) -> Option<usize> {
+    (0..heading)
+        .rev()
+        .take_while(|index| !lines[*index].can_end_feature())
+        .filter(|index| lines[*index].text.trim().starts_with('@'))
+        .last()
 }
 
 fn is_keyword(word: &str) -> bool {
@@ -261,6 +271,11 @@ mod tests {
         "\n# why\n@A-2\n  Rule: r\n  Scenario: s\n  Given é\n  | a | b |\n",
         "@slow\nScenario: s\nGiven a\n\"\"\"\n@A-3\nRule: none\n\"\"\"\n",
         "Scenario Outline: s\nWhen <a>\n@x\nExamples:\n| a |\n| 1 |\n",
+        "Scenario Outline: t\nWhen <a>\nExamples:\n  | a | b |\n  # c | d\n\n  | \\| | | 3 |\n  | | 2 |\n",
+        "| a |\n",
+        "| a \\|\n| b |\n",
+        "@A-4\nRule: r\n  | a | b |\n  |-|-|\n  # why\n  More.\n",
+        "Scenario: s\n# why\nGiven a\n```\n# kept\n\n| a |\n| b |\n```\n",
         "\n",
         "# the end\n",
         "@lone\n",
@@ -279,7 +294,7 @@ mod tests {
 
     #[test]
     fn only_an_english_feature_is_cut() {
-        let starts = |text| rule_starts(&source_lines(text)).collect::<Vec<_>>();
+        let starts = |text| piece_starts(&source_lines(text)).collect::<Vec<_>>();
         assert_eq!(starts("Feature: F\nRule: a\n\n@A-1\nRule: b\n"), [3]);
         assert!(starts("# language: de\nFunktionalität: F\n@A-1\nRule: a\n").is_empty());
     }
