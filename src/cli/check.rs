@@ -404,7 +404,7 @@ impl Checker<'_> {
                 finding.severity = Severity::Warning;
                 finding.accepted = Some(waiver.reason.clone());
             }
-            finding.edit_text(|text| redactor.text(text));
+            finding.edit_text(|text| redactor.message(text));
             finding.basis = Basis::Predicted;
 
             let needs_excerpt = self.quotes_hints || !finding.is_hint;

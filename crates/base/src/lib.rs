@@ -25,6 +25,7 @@ pub mod glob;
 )]
 pub mod host;
 pub mod image;
+pub mod invisible;
 pub mod open_files;
 pub mod output;
 pub mod percent;

@@ -1,6 +1,7 @@
 //! Defines [`CommandError`], which a subcommand returns if it could not do its work. It carries the
 //! exit code of the program.
 
+use redis_conformance_base::invisible;
 use redis_conformance_verdicts::Exit;
 
 /// A subcommand failed before it could say whether the manifests pass.
@@ -36,7 +37,7 @@ impl CommandError {
             let indented = cause.to_string().replace('\n', "\n    ");
             text.push_str(&format!("\n  because: {indented}"));
         }
-        text
+        invisible::show(&text)
     }
 }
 

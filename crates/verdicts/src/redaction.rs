@@ -40,7 +40,7 @@ fn add_excerpt(redactor: &Redactor, excerpts: &mut Excerpts, finding: &mut Findi
 
 fn redact_each(redactor: &Redactor, texts: Vec<&mut String>) {
     for text in texts {
-        *text = redactor.text(text);
+        *text = redactor.message(text);
     }
 }
 

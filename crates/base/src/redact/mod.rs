@@ -182,6 +182,12 @@ impl Redactor {
         String::from_utf8_lossy(&self.bytes(text.as_bytes())).into_owned()
     }
 
+    /// Returns the text as a report shows it: redacted, and with invisible characters as escapes.
+    #[must_use]
+    pub fn message(&self, text: &str) -> String {
+        crate::invisible::show(&self.text(text))
+    }
+
     /// Redacts the keys and values of a JSON value. A number that is a secret becomes a string.
     #[must_use]
     pub fn json(&self, value: Value) -> Value {

@@ -447,7 +447,7 @@ pub(super) fn last_answers(world: &World) -> StepResult<Vec<RecordedAnswer>> {
             json: Hidden(answer.reply.as_ref().map(|(_, json)| json.clone())),
             status: answer.status.code(),
             is_success: answer.status.is_success(),
-            shown: redactor.text(&answer.describe(redactor)),
+            shown: redactor.message(&answer.describe(redactor)),
         });
     }
     Ok(answers)
