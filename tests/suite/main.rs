@@ -25,6 +25,7 @@ mod hub;
 mod images;
 mod installed;
 mod keep;
+mod line_ends;
 mod logins;
 mod long_promises;
 mod machines;

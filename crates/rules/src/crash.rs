@@ -2,6 +2,7 @@
 //! findings both report this diagnosis.
 
 use super::{
+    line_ends,
     logs::message,
     stand_ins::{ImageStandIn, StandInGap},
 };
@@ -10,7 +11,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload, WorkloadReference,
     compose::prepares_volume,
     json::{every_text, list, text},
-    roles::{Config, Server, Setting},
+    roles::{Config, CrlfScript, ScriptRole, Server, Setting},
 };
 use redis_conformance_observation::wordings::{Logged, refused_lines};
 use redis_conformance_target::{Applied, Obstacle, status::RuntimeFault};
@@ -21,6 +22,7 @@ const LOG_LINES: usize = 6;
 
 /// A pod that does not start, with the evidence for its diagnosis.
 pub struct FailedPod<'a> {
+    pub manifests: &'a ManifestSet,
     pub workload: &'a Object,
     pub roles: &'a Roles,
     /// The result of applying the manifests, including the images that were replaced.
@@ -38,6 +40,8 @@ pub enum CrashDiagnosis {
     NotCreated { cause: Cause, place: Place },
     /// The container's program exits or cannot run.
     Exits { cause: Cause, place: Place },
+    /// Windows line ends break a script that the container runs at its start.
+    LineEnds { cause: Cause, place: Place },
     /// The stand-in for the container's image lacks something.
     StandIn { lack: StandInGap, place: Place },
     /// Our own init container of a Compose service needs a tool that the image lacks.
@@ -83,6 +87,14 @@ impl FailedPod<'_> {
             return CrashDiagnosis::Runtime(cause.text);
         }
 
+        if let Some(script) = self.crlf_script(container) {
+            let text = format!("{} does not start: {}", part.name, line_ends::describe(&script));
+            return CrashDiagnosis::LineEnds {
+                cause: Cause { text, ..cause },
+                place: script.place,
+            };
+        }
+
         let (image, place) = image_of(self.workload, container)
             .unwrap_or_else(|| (String::new(), self.workload.place.clone()));
         if let Some(stand_in) = ImageStandIn::for_applied_image(self.applied, &image)
@@ -97,6 +109,17 @@ impl FailedPod<'_> {
         let refused_line =
             part.server.and_then(|server| place_of_directive(&server.config, &self.log));
         CrashDiagnosis::Exits { cause, place: refused_line.unwrap_or(place) }
+    }
+
+    /// Returns the start script of the container if its line ends certainly break it, or if they
+    /// may and the log shows a carriage return.
+    fn crlf_script(&self, container: &str) -> Option<CrlfScript> {
+        let index = ObjectIndex::new(self.manifests);
+        let script = CrlfScript::all_in(&index, &Workload::of(self.workload)?)
+            .into_iter()
+            .find(|script| script.container == container && script.role == ScriptRole::Start)?;
+        let is_in_log = self.log.iter().any(|line| line_ends::shows_carriage_return(line));
+        (script.is_fatal || is_in_log).then_some(script)
     }
 
     /// Whether this is the init container that we add to prepare a volume of a Compose service. The
@@ -370,6 +393,7 @@ spec:
         };
         let applied = Applied { pulled: ["redis:7".to_owned()].into(), ..Applied::default() };
         let failed = FailedPod {
+            manifests: &set,
             workload,
             roles: &roles,
             applied: &applied,

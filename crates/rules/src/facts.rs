@@ -7,7 +7,7 @@ use redis_conformance_manifest::{
     applications::RedisUsage,
     compose::Wording,
     roles,
-    roles::{Script, ScriptCommand, Server, Setting},
+    roles::{CrlfScript, Script, ScriptCommand, Server, Setting},
 };
 use redis_conformance_observation::{
     observation::{EventObservation, ShardRecord},
@@ -31,6 +31,7 @@ pub struct ManifestFacts<'a> {
     pub(crate) usage: &'a RedisUsage,
     /// The scripts of the Redis under test. They are cached because many rules ask for them.
     own_scripts: OnceLock<Arc<[Script]>>,
+    pub(crate) crlf_scripts: OnceLock<Vec<CrlfScript>>,
 }
 
 impl<'a> ManifestFacts<'a> {
@@ -40,7 +41,14 @@ impl<'a> ManifestFacts<'a> {
         redis: &'a roles::Redis,
         usage: &'a RedisUsage,
     ) -> Self {
-        Self { objects: set, roles, redis, usage, own_scripts: OnceLock::new() }
+        Self {
+            objects: set,
+            roles,
+            redis,
+            usage,
+            own_scripts: OnceLock::new(),
+            crlf_scripts: OnceLock::new(),
+        }
     }
 
     /// Returns the server in this container. Falls back to the first server of the workload, and

@@ -23,6 +23,7 @@ mod draft;
 mod explanation;
 mod exporter;
 mod facts;
+mod line_ends;
 pub mod logs;
 mod manual;
 mod not_restarted;
@@ -50,6 +51,7 @@ pub use category::Category;
 pub use causes::{Exposure, container_does_not_start::crash_advice, loopback_bind};
 pub use checks::{check, check_without_redis, predict};
 pub use facts::ManifestFacts;
+pub use line_ends::CRLF_ADVICE;
 pub use manual::{explain, ids};
 use redis_conformance_manifest::{Edit, FactSource, LooseEnd, Place, Vocabulary, roles::Redis};
 use redis_conformance_observation::{
@@ -283,6 +285,10 @@ fn explain_symptoms(
 
 /// Returns the first rule that confirms its cause for the symptom, and that rule's explanation.
 fn first_confirmation(context: &SymptomContext<'_>) -> Option<(&'static CauseRule, Explanation)> {
+    // A carriage return makes Redis refuse a value or miss a file, which other rules would blame.
+    if let Some(explanation) = causes::container_does_not_start::confirm_line_ends(context) {
+        return Some((&causes::CONTAINER_DOES_NOT_START, explanation));
+    }
     for rule in causes::RULES {
         if let Some(explanation) = (rule.confirm)(context) {
             return Some((rule, explanation));

@@ -4,7 +4,7 @@
 //! *gap* in logs and records it as an assumption. `base::assumption` decides whether the failure
 //! then counts as "not tested".
 
-use crate::{causes::meant_setting, context::SymptomContext};
+use crate::{causes::meant_setting, context::SymptomContext, line_ends};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     image::{FileCompatibility, ImageRef},
@@ -243,6 +243,11 @@ fn is_plausible_setting(name: &str) -> bool {
 /// Returns the command that a shell or the container runtime reports as not found in this line,
 /// such as `curl` in `sh: 1: curl: not found`.
 fn missing_command(line: &str) -> Option<&str> {
+    // No image has such a command.
+    if line_ends::misses_command_with_carriage_return(line) {
+        return None;
+    }
+
     let shell_error = [": not found", ": command not found"]
         .iter()
         .find_map(|suffix| line.trim_end().strip_suffix(suffix));
@@ -329,7 +334,7 @@ fn missing_probe_tool(context: &SymptomContext<'_>) -> Option<StandInGap> {
     }
     let member = context.affected_member()?;
     // A failing probe makes the kubelet stop the container. A crash has some other cause.
-    if failed_by_itself(member) {
+    if failed_by_itself(member) || line_ends::breaks_a_handler(context.facts, context.server()) {
         return None;
     }
 

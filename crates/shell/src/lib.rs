@@ -24,6 +24,6 @@ pub use unresolved::{
 };
 pub use variables::{VariableReference, is_name, leading_name, variable_references};
 pub use walk::{
-    Command, Entry, Files, Limit, Machine, Output, ParentProcess, Runs, Walk, file_name, is_shell,
-    normalize_path, resolve_path, walk,
+    CarriageReturn, CarriageReturnEffect, Command, Entry, Files, Limit, Machine, Output,
+    ParentProcess, Runs, Walk, file_name, is_shell, normalize_path, resolve_path, walk,
 };

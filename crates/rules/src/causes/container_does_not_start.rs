@@ -5,8 +5,12 @@
 
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    line_ends,
 };
-use redis_conformance_manifest::Edit;
+use redis_conformance_manifest::{
+    Edit,
+    roles::{CrlfScript, ScriptRole},
+};
 use redis_conformance_observation::{
     view::ProblemKind,
     wordings::{Logged, refused_lines},
@@ -18,8 +22,9 @@ pub(super) const RULE: CauseRule = CauseRule {
     title: "A container does not start",
     category: Category::Start,
     explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet \
-                  cannot run it. The finding quotes the error.",
-    check: crate::exporter::explain_bare_password_file,
+                  cannot run it. The finding quotes the error. A script with Windows line ends \
+                  (CRLF) is named with the line that fails.",
+    check,
     // No fix suits every crash. `advise` chooses one from the log.
     fix: "",
     confirm,
@@ -29,6 +34,20 @@ pub(super) const RULE: CauseRule = CauseRule {
 
 /// Part of the kubelet's error if the user of an image is root, or has no number.
 const KUBELET_REFUSES_USER: &str = "has runAsNonRoot and image";
+
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let broken_script = line_ends::predict(facts, &[ScriptRole::Start]).into_iter().next();
+    broken_script.or_else(|| crate::exporter::explain_bare_password_file(facts))
+}
+
+/// Explains a crash that its diagnosis has traced to the line ends of a script.
+pub(crate) fn confirm_line_ends(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let crash = context.crash()?;
+    let workload = context.facts.workload(context.server())?;
+    let scripts = CrlfScript::all_in(context.facts.objects, &workload);
+    let script = scripts.into_iter().find(|script| crash.place.as_ref() == Some(&script.place))?;
+    Some(context.explain(&crash.text).at(script.place).fix(line_ends::CRLF_ADVICE))
+}
 
 /// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
@@ -134,6 +153,10 @@ fn monitored_host(line: &str) -> Option<&str> {
 /// Returns the fix for an exporter or another sidecar that exits with this log, or `None` if the
 /// error is not a known one.
 pub fn crash_advice(log: &str) -> Option<String> {
+    // The image may run a script that the manifests only mount.
+    if log.lines().any(line_ends::misses_command_with_carriage_return) {
+        return Some(line_ends::CRLF_ADVICE.to_owned());
+    }
     if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
         let requirement =
             if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
@@ -158,6 +181,8 @@ mod tests {
         Some("must be a JSON map")
     )]
     #[case("flag provided but not defined: -redis.adr", Some("`redis.adr`"))]
+    #[case("/a.sh: line 2: $'\\r': command not found", Some("LF line ends"))]
+    #[case("/a.sh: 2: \r: not found", Some("LF line ends"))]
     #[case("panic: out of range", None)]
     fn only_a_crash_that_is_understood_gets_advice(#[case] log: &str, #[case] words: Option<&str>) {
         assert_eq!(

@@ -6,13 +6,13 @@ use crate::{
     CauseRule, ImageStandIn, ManifestFacts,
     context::SymptomContext,
     explanation::Explanation,
-    signs,
+    line_ends, signs,
     signs::{Sign, SignKind},
 };
 use redis_conformance_manifest::{
     Container,
     json::{list, text},
-    roles::{ScriptCommand, Server, commands_of},
+    roles::{ScriptCommand, ScriptRole, Server, commands_of},
 };
 use redis_conformance_observation::{events::EventNeeds, view::ProblemKind};
 
@@ -24,6 +24,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   it restarts the container.",
     fix: "Check the hook's command, port and password. To see its output on a cluster, run it \
           with `kubectl exec`.",
+    predict: |facts| line_ends::predict(facts, &[ScriptRole::PostStart, ScriptRole::PreStop]),
     confirm,
     explain_sign,
     ..CauseRule::FALLBACK
@@ -88,6 +89,22 @@ fn is_failed_post_start(sign: &Sign<'_>, pod: &str) -> bool {
 /// other sign.
 fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::FailedHook(hook_name, warning) = sign.kind else { return None };
+    let role = if hook_name == "postStart" { ScriptRole::PostStart } else { ScriptRole::PreStop };
+    if let Some(member) = sign.member
+        && let Some(explanation) = line_ends::explain_failed(
+            facts,
+            facts.server_of(member),
+            sign.container.as_deref(),
+            role,
+        )
+    {
+        return Some(Explanation {
+            event: sign.observation.event,
+            evidence: vec![sign.description()],
+            ..explanation
+        });
+    }
+
     let outcome = HookOutcome::parse(&warning.message);
     let exit_note = match outcome.exit_code {
         Some(code) => format!(" with exit code {code}"),

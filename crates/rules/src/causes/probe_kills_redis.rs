@@ -1,7 +1,9 @@
 //! Rule: a liveness or startup probe restarts a working server, typically while it loads its data.
 
-use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
-use redis_conformance_manifest::Edit;
+use crate::{
+    CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, line_ends,
+};
+use redis_conformance_manifest::{Edit, roles::ScriptRole};
 use redis_conformance_observation::{
     capacity::format_size, events::Event, result::CapacityLimit, view::ProblemKind,
     wordings::Logged,
@@ -17,6 +19,9 @@ pub(super) const RULE: CauseRule = CauseRule {
                   the same effect.",
     fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept \
           `LOADING`.",
+    predict: |facts| {
+        line_ends::predict(facts, &[ScriptRole::StartupProbe, ScriptRole::LivenessProbe])
+    },
     confirm,
     check,
     // With this cause, only a run can show whether Redis keeps its data at these events.
@@ -92,6 +97,14 @@ fn explain_restart(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (probe, warning) = newest_first
         .filter(|warning| warning.object == member.pod)
         .find_map(|warning| Some((warning.killing_probe(&member.container)?, warning)))?;
+
+    let role =
+        if probe == "startup" { ScriptRole::StartupProbe } else { ScriptRole::LivenessProbe };
+    if let Some(explanation) =
+        line_ends::explain_failed(context.facts, context.server(), Some(&member.container), role)
+    {
+        return Some(explanation.quote(warning.message.as_str()));
+    }
 
     // Each start of the container has its own log, so the killed process may be the last but one.
     // Redis loads its data between the log lines `Initialized` and `Ready`.

@@ -1,6 +1,9 @@
 //! Rule: a server answers, but its readiness probe or Compose healthcheck fails.
 
-use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
+use crate::{
+    CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, line_ends,
+};
+use redis_conformance_manifest::roles::ScriptRole;
 use redis_conformance_observation::{observation::EventObservation, view::ProblemKind};
 
 pub(super) const RULE: CauseRule = CauseRule {
@@ -9,6 +12,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "The server answers, but its readiness probe fails, so Services leave the pod \
                   out.",
     fix: "Check the probe's command, port and password.",
+    predict: |facts| line_ends::predict(facts, &[ScriptRole::ReadinessProbe]),
     confirm,
     inspect: |facts, observation| Vec::from_iter(explain_unhealthy_service(facts, observation)),
     ..CauseRule::FALLBACK
@@ -24,6 +28,13 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let warning = context.observation.warnings.iter().rfind(|warning| {
         warning.object == member.pod && warning.message.starts_with("Readiness probe")
     })?;
+
+    let role = ScriptRole::ReadinessProbe;
+    if let Some(explanation) =
+        line_ends::explain_failed(context.facts, context.server(), None, role)
+    {
+        return Some(explanation.quote(warning.message.as_str()));
+    }
 
     // That Event does not name the container, so with several probes it is unknown which one
     // failed.
@@ -53,6 +64,11 @@ fn explain_unhealthy_service(
     }
 
     let server = facts.server_of(member);
+    if let Some(explanation) =
+        line_ends::explain_failed(facts, server, None, ScriptRole::ReadinessProbe)
+    {
+        return Some(explanation);
+    }
     let why = "the server answers, but its healthcheck fails";
     Some(Explanation::new(server, why).at(facts.place_of_field(server, "readinessProbe")))
 }

@@ -41,21 +41,25 @@ pub(crate) struct ParsedScript {
     pub(crate) root: Node,
     /// Whether the tree ends early, because the script is nested too deeply.
     pub(crate) is_too_deep: bool,
+    /// The first carriage return that spoils a reserved word or a line continuation. The tree is
+    /// that of the script without it.
+    pub(crate) spoiled_syntax: Option<usize>,
 }
 
 pub(crate) fn parse(script: &str) -> ParsedScript {
-    let mut parser =
-        Parser { text: script, offset: 0, depth: 0, is_too_deep: false, here_documents: None };
+    let mut parser = Parser { text: script, ..Parser::default() };
     let root = parser.script();
-    ParsedScript { root, is_too_deep: parser.is_too_deep }
+    ParsedScript { root, is_too_deep: parser.is_too_deep, spoiled_syntax: parser.spoiled_syntax }
 }
 
+#[derive(Default)]
 struct Parser<'t> {
     /// The script, up to the end of the backquotes or the here-document that is being read.
     text: &'t str,
     offset: usize,
     depth: usize,
     is_too_deep: bool,
+    spoiled_syntax: Option<usize>,
     /// The here-documents below the current line, which have been read already.
     here_documents: Option<std::ops::Range<usize>>,
 }
@@ -92,7 +96,18 @@ impl<'t> Parser<'t> {
     }
 
     fn eat_keyword(&mut self, keyword: &str) -> bool {
-        self.is_at_keyword(keyword) && self.eat(keyword)
+        let is_next = self.is_at_keyword(keyword) && self.eat(keyword);
+        if is_next && self.peek() == Some('\r') {
+            self.spoiled_syntax.get_or_insert(self.offset);
+        }
+        is_next
+    }
+
+    fn eat_line_continuation(&mut self) -> bool {
+        if self.rest().starts_with("\\\r\n") {
+            self.spoiled_syntax.get_or_insert(self.offset);
+        }
+        self.eat("\\\n") || self.eat("\\\r\n")
     }
 
     /// Skips blanks, line continuations and a comment.
@@ -100,7 +115,7 @@ impl<'t> Parser<'t> {
         while let Some(letter) = self.peek() {
             match letter {
                 ' ' | '\t' | '\r' => self.offset += 1,
-                '\\' if self.eat("\\\n") => {}
+                '\\' if self.eat_line_continuation() => {}
                 // The text may be one line of a command that goes on.
                 '\\' if self.rest().len() == 1 => self.offset += 1,
                 '#' => self.offset += self.rest().find('\n').unwrap_or(self.rest().len()),
@@ -141,7 +156,7 @@ impl<'t> Parser<'t> {
     fn list(&mut self) -> Node {
         let mut commands = Vec::new();
         loop {
-            self.skip_lines();
+            commands.extend(self.skip_to_command());
             if self.is_at_end_of_list() {
                 return Node::Sequence(commands);
             }
@@ -155,6 +170,23 @@ impl<'t> Parser<'t> {
                     self.eat(";");
                 }
             }
+        }
+    }
+
+    /// Skips empty lines and comments. A shell takes a lone carriage return for a command, so the
+    /// last one is returned as a command without words.
+    fn skip_to_command(&mut self) -> Option<Node> {
+        let mut lone_return = None;
+        loop {
+            if self.rest().trim_start_matches([' ', '\t']).starts_with('\r') {
+                lone_return = Some(self.offset..self.offset);
+            }
+            self.skip_blanks();
+            if self.peek() != Some('\n') {
+                let command = SimpleCommand { span: lone_return?, ..Default::default() };
+                return Some(Node::Simple(command));
+            }
+            self.advance();
         }
     }
 

@@ -68,6 +68,7 @@ impl<'t> Parser<'t> {
         while let Some(letter) = self.peek().filter(|letter| !context.ends_at(*letter)) {
             let start = self.offset;
             match letter {
+                '\\' if context == Context::Word && self.eat_line_continuation() => {}
                 '\\' if self.eat("\\\n") => {}
                 '\\' => {
                     self.advance();

@@ -9,6 +9,7 @@ mod conditions;
 mod control;
 mod expansion;
 mod files;
+mod line_ends;
 mod parent;
 mod scripts;
 mod sed;
@@ -21,6 +22,7 @@ use crate::{
     text::{Location, Text, Word},
 };
 pub use files::{Entry, Files, file_name, normalize_path, resolve_path};
+pub use line_ends::{CarriageReturn, CarriageReturnEffect};
 pub use parent::ParentProcess;
 use parent::ShellBehavior;
 pub use scripts::is_shell;
@@ -82,6 +84,8 @@ pub struct Walk {
     pub files: Files,
     /// The limit at which the walk has ended early.
     pub exceeded: Option<Limit>,
+    /// The carriage return that does the most harm to a script that runs.
+    pub carriage_return: Option<CarriageReturn>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,7 +154,12 @@ pub fn walk(machine: &dyn Machine, command: Vec<Word>, files: Files) -> Walk {
         walker = Walker { files_at_reentry, ..Walker::new(machine, files) };
         walker.run(command, parent::Launch::REPLACES_SHELL);
     }
-    Walk { commands: walker.commands, files: walker.state.files, exceeded: walker.exceeded.get() }
+    Walk {
+        commands: walker.commands,
+        files: walker.state.files,
+        exceeded: walker.exceeded.get(),
+        carriage_return: walker.carriage_return,
+    }
 }
 
 struct Walker<'m> {
@@ -172,6 +181,7 @@ struct Walker<'m> {
     calls: Vec<Call>,
     /// The files with which each script has called itself.
     files_at_reentry: BTreeMap<Call, Files>,
+    carriage_return: Option<CarriageReturn>,
     branch_count: usize,
     depth: usize,
     spent: Cell<usize>,
@@ -185,6 +195,9 @@ struct Scope {
     shell: ShellBehavior,
     /// Whether the shell has `[[`, `==`, `+=` and `source`. Debian's `sh` fails at each.
     has_bash_forms: bool,
+    is_bash: bool,
+    /// Whether the script's first line names an interpreter that is no shell.
+    is_other_language: bool,
     sink: Sink,
     branch: Option<usize>,
     parent: ParentProcess,
@@ -268,6 +281,7 @@ impl<'m> Walker<'m> {
             tested_files: BTreeSet::new(),
             calls: Vec::new(),
             files_at_reentry: BTreeMap::new(),
+            carriage_return: None,
             branch_count: 0,
             depth: 0,
             spent: Cell::new(0),

@@ -53,7 +53,7 @@ impl ShellBehavior {
 
     /// Returns how a command is started. `rest` is the script after the command.
     pub(super) fn launch(self, rest: &str, is_in_block: bool) -> Launch {
-        let next = rest.trim_start_matches([' ', '\t', ';', '\n']);
+        let next = rest.trim_start_matches([' ', '\t', ';', '\r', '\n']);
         let is_last = next.is_empty();
         let parent = match self {
             _ if next.starts_with(['&', '|']) => ParentProcess::Shell,

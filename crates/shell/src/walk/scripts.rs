@@ -1,7 +1,7 @@
 //! Follows the calls of functions and of other scripts.
 
 use super::{
-    Call, Function, Limit, Source, Walker,
+    Call, CarriageReturnEffect, Function, Limit, Source, Walker,
     files::{Entry, file_name},
     parent::ShellBehavior,
     state::{ARGUMENTS, DIRECTORY, Process},
@@ -108,6 +108,9 @@ impl Walker<'_> {
         }
 
         let script = parse(&source.text);
+        if let Some(offset) = script.spoiled_syntax {
+            self.record_carriage_return(&source, offset, CarriageReturnEffect::StopsShell, true);
+        }
         self.calls.push(call);
         self.scoped(|walker| {
             walker.scope.source = Rc::new(source);
@@ -178,9 +181,16 @@ impl Walker<'_> {
             return false;
         };
 
-        let first_line = text.all_lines().first().and_then(|(lines, _)| lines.lines().next());
-        let is_bash =
-            first_line.is_some_and(|line| line.starts_with("#!") && line.contains("bash"));
+        let first_line = text.all_lines().first().and_then(|(lines, _)| lines.split('\n').next());
+        let interpreter = first_line.and_then(|line| line.strip_prefix("#!"));
+        if interpreter.is_some_and(|line| line.ends_with('\r') && !line.contains("env -S")) {
+            let source = Source::new(&text, false);
+            self.record_carriage_return(&source, 0, CarriageReturnEffect::NoInterpreter, true);
+        }
+
+        let is_bash = interpreter.is_some_and(|line| line.contains("bash"));
+        self.scope.is_other_language |=
+            interpreter.is_some_and(|line| !line.split_whitespace().any(is_shell));
         self.scope.shell = ShellBehavior::Stays;
         self.walk_child(if is_bash { "bash" } else { "sh" }, &text, &[], words, index);
         true
@@ -247,6 +257,7 @@ impl Walker<'_> {
 
             walker.scope.is_in_block = false;
             walker.scope.handles_failure = false;
+            walker.scope.is_bash = shell == "bash";
             walker.scope.has_bash_forms = matches!(shell, "ash" | "bash" | "busybox")
                 || (shell == "sh" && walker.machine.has_busybox_shell() == Some(true));
             walker.walk_script(text);

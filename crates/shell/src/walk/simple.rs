@@ -74,6 +74,7 @@ impl Walker<'_> {
 
         let status_before = self.state.status.replace(true);
         if DECLARATIONS.contains(&program) {
+            self.check_line_end(command, &mut Vec::new());
             return self.declare(program, &arguments[1..]);
         }
         let mut words = Vec::new();
@@ -85,6 +86,7 @@ impl Walker<'_> {
                 words.extend(self.expand(word));
             }
         }
+        self.check_line_end(command, &mut words);
         if self.scope.source.is_outermost {
             self.scope.spans = command.words.iter().map(|word| word.span.clone()).collect();
         }

@@ -17,9 +17,27 @@ use super::{
 use crate::{Container, ObjectIndex, Workload, object::guard::Guard};
 use redis_conformance_shell::{Files, ParentProcess, file_name, has_words};
 
-/// The fields of a container that hold a hook or a probe.
-const HANDLER_FIELDS: [&str; 5] =
-    ["lifecycle/postStart", "lifecycle/preStop", "startupProbe", "readinessProbe", "livenessProbe"];
+/// When a container runs a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScriptRole {
+    Start,
+    PostStart,
+    PreStop,
+    StartupProbe,
+    ReadinessProbe,
+    LivenessProbe,
+}
+
+impl ScriptRole {
+    /// The hooks and probes, each with its field in a container.
+    pub(super) const HANDLERS: [(Self, &str); 5] = [
+        (Self::PostStart, "lifecycle/postStart"),
+        (Self::PreStop, "lifecycle/preStop"),
+        (Self::StartupProbe, "startupProbe"),
+        (Self::ReadinessProbe, "readinessProbe"),
+        (Self::LivenessProbe, "livenessProbe"),
+    ];
+}
 
 /// The commands that one container runs.
 pub struct Script {
@@ -62,7 +80,7 @@ impl Script {
 
         let start = ScriptWalk::new(&machine, start_command.words, Files::default());
         let mut commands = start.commands();
-        for field in HANDLER_FIELDS {
+        for (_, field) in ScriptRole::HANDLERS {
             commands.extend(handler_walk(&machine, container, field, &start).commands());
         }
         commands
@@ -198,7 +216,7 @@ fn containers_up_to<'s>(main_container: &Container<'s>) -> Vec<Container<'s>> {
 }
 
 /// Walks the `exec` command of a hook or a probe, which finds the files that the start has written.
-fn handler_walk(
+pub(super) fn handler_walk(
     machine: &ContainerMachine<'_>,
     container: &Container<'_>,
     field: &str,

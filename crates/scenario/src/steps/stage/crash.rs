@@ -19,7 +19,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload};
 use redis_conformance_observation::wordings::Logged;
 use redis_conformance_rules::{
-    ImageStandIn, StandInGap,
+    CRLF_ADVICE, ImageStandIn, StandInGap,
     crash::{CrashDiagnosis, FailedPod, image_of, log_excerpt, operator_key_assumption},
 };
 use redis_conformance_survival::fault::key_of;
@@ -113,9 +113,9 @@ impl ScenarioStage {
         pod: &str,
         obstacle: &Obstacle,
     ) -> Failure {
-        let roles = match self.roles() {
-            Ok(roles) => roles,
-            Err(failure) => return failure,
+        let (manifests, roles) = match (self.set(), self.roles()) {
+            (Ok(manifests), Ok(roles)) => (manifests, roles),
+            (Err(failure), _) | (_, Err(failure)) => return failure,
         };
         // `None` if the kubelet could not even create the container.
         let crashing_container = &obstacle.ending;
@@ -128,8 +128,14 @@ impl ScenarioStage {
             if crashing_container.is_some() { self.log_tail(&container).await } else { Vec::new() };
 
         let applied = self.applied().cloned().unwrap_or_default();
-        let failed =
-            FailedPod { workload: object, roles: &roles, applied: &applied, obstacle, log };
+        let failed = FailedPod {
+            manifests: &manifests,
+            workload: object,
+            roles: &roles,
+            applied: &applied,
+            obstacle,
+            log,
+        };
         self.failure_for_pod(&failed, &container.container).await
     }
 
@@ -146,6 +152,13 @@ impl ScenarioStage {
 
         match failed.diagnose() {
             CrashDiagnosis::Runtime(text) => Failure::broken(text),
+            CrashDiagnosis::LineEnds { cause, place } => {
+                Failure::violated(format!("{}, at {place}; {}", cause.text, quote_log(&failed.log)))
+                    .titled(&title)
+                    .standing_at([place])
+                    .caused_by(cause)
+                    .fixed_by(CRLF_ADVICE)
+            }
             CrashDiagnosis::StandIn { lack, place } => needs_image_failure(lack, &place),
             CrashDiagnosis::NoTools { image, place } => needs_tools_failure(&image, &place),
             // The container refers to something that the manifests lack, such as a Secret. It may

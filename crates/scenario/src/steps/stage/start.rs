@@ -210,7 +210,9 @@ impl ScenarioStage {
                     && let Some(cause) = failure.cause()
                 {
                     let place = failure.places().first().cloned();
-                    let error = rules::crash_loop_finding(id.workload.to_string(), cause, place);
+                    let mut error =
+                        rules::crash_loop_finding(id.workload.to_string(), cause, place);
+                    error.fix = failure.fix().cloned().or(error.fix);
                     self.case.subject.start_history.record_error(error, Some(cause.clone()));
                 }
             }

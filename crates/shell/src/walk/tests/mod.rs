@@ -1,3 +1,4 @@
+mod line_ends;
 mod real_shells;
 
 use super::*;
@@ -24,6 +25,7 @@ impl Machine for Plain {
     fn entry(&self, path: &str) -> Entry {
         match path {
             "/conf/a" => Entry::File(Text::new("k a\n", Location::default())),
+            "/conf/crlf" => Entry::File(Text::new("#!/bin/sh\r\necho a\r\n", Location::default())),
             "/conf" | "/data" => Entry::Folder,
             _ if path.starts_with("/data/") => Entry::Leftover,
             _ if path.starts_with("/etc/") => Entry::Unknown,
@@ -57,8 +59,12 @@ impl Machine for Plain {
 }
 
 fn walk_script(script: &str) -> Walk {
-    let words = ["sh", "-c", script].map(|text| Word::new(text, &Location::default()));
-    walk(&Plain, words.to_vec(), Files::default())
+    walk_words(&["sh", "-c", script])
+}
+
+fn walk_words(words: &[&str]) -> Walk {
+    let words = words.iter().map(|text| Word::new(*text, &Location::default()));
+    walk(&Plain, words.collect(), Files::default())
 }
 
 /// Returns the values that the last line `NAME value` of a text may have, given those before it.
