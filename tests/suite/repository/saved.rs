@@ -218,11 +218,11 @@ fn a_config_file_is_understood_as_redis_reads_it(
 ) {
     let repository = with_config_file(mount);
     Saved::Windows1252.write(&repository, "conf/redis.conf", REDIS_CONF);
-    repository.run("check .").is(0, &["out-of-memory", "redis.conf:2"]);
+    repository.run("check .").is(0, &["maxmemory is 900 MiB"]);
 
     for saved in [Saved::Utf8WithMark, Saved::Utf16LittleEndian] {
         saved.write(&repository, "conf/redis.conf", REDIS_CONF);
-        repository.run("check .").is(1, &["byte-order-mark"]);
+        repository.run("check .").is(1, &["byte-order-mark", "conf/redis.conf:1"]);
     }
 }
 
