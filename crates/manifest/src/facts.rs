@@ -56,14 +56,14 @@ impl ObjectFacts {
 impl Object {
     /// Creates an object that the user's files define.
     pub(crate) fn written(json: Value, places: BTreeMap<String, Place>, place: Place) -> Self {
-        Self { json, places, place, facts: ObjectFacts::default() }
+        Self { json, places, place, facts: Box::default() }
     }
 
     /// Creates an object that is in no file. Messages about it point to `place`.
     #[must_use]
     pub fn made(json: Value, place: Place) -> Self {
         let facts = ObjectFacts { origin: ObjectOrigin::Invented, ..ObjectFacts::default() };
-        Self { json, places: BTreeMap::new(), place, facts }
+        Self { json, places: BTreeMap::new(), place, facts: Box::new(facts) }
     }
 
     /// Whether the object is in no file, such as a stand-in.

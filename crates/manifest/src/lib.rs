@@ -158,7 +158,7 @@ pub struct Object {
     pub places: BTreeMap<String, Place>,
     /// Where the object begins.
     pub place: Place,
-    facts: facts::ObjectFacts,
+    facts: Box<facts::ObjectFacts>,
 }
 
 /// Objects as `kubectl apply` would send them.

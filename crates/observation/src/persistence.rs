@@ -42,6 +42,7 @@ pub struct PersistenceSetup {
     /// `hostPath /srv/redis`.
     pub source: Option<String>,
     /// The name of the claim that holds the directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub claim: Option<String>,
     /// The `PersistentVolume` of the manifests that the claim is bound to, if that is a hostPath
     /// without node affinity.

@@ -219,6 +219,7 @@ impl ScenarioResult {
             steps: Vec::new(),
             last_step: None,
             step_lines: Vec::new(),
+            mutant_changed_nothing: false,
             checks: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),

@@ -132,6 +132,9 @@ pub struct ScenarioResult {
     /// The line of the step that failed. If a feature defines that step in terms of other steps,
     /// the line of each definition follows, down to the innermost step.
     pub step_lines: Vec<StepLine>,
+    /// Whether the scenario has no verdict because its mutant found nothing to change.
+    #[serde(default)]
+    pub mutant_changed_nothing: bool,
     /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     pub notes: Vec<Note>,
     /// The causes of a violation, as errors, and the recommendations that the manifests do not

@@ -93,7 +93,7 @@ pub(super) fn write_to_template(service: &Object, outgoing: &mut Value) -> Optio
         prefer_host_node(&mut template["spec"]);
     }
 
-    assumed_docker_desktop(service, &lifecycle, &template["spec"])
+    assumed_docker_desktop(service, lifecycle, &template["spec"])
 }
 
 fn prefer_host_node(pod_spec: &mut Value) {

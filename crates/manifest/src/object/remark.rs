@@ -49,6 +49,15 @@ impl RemarkKind {
     pub fn remark(self, text: impl Into<String>) -> Remark {
         Remark { text: text.into(), kind: self, subject: None }
     }
+
+    /// Whether a remark of this kind at `place` may be about the object.
+    pub(crate) fn concerns(&self, place: &Place, object: &Object) -> bool {
+        match self {
+            Self::RepeatedKey => object.all_places().any(|other| other.file == place.file),
+            Self::Redefined => object.facts.replaced_definitions.contains(place),
+            _ => true,
+        }
+    }
 }
 
 impl Remark {
@@ -174,5 +183,9 @@ mod tests {
         kinds.sort();
         assert_eq!(kinds, [RemarkKind::Note, RemarkKind::RepeatedKey, RemarkKind::Redefined]);
         assert_eq!(set.replaced_definitions(&set.objects[0].key()).count(), 1);
+
+        let other = ManifestSet::parse(&map("data: {}"), "b.yaml").expect("a set");
+        assert_eq!(set.with_objects(set.objects.clone()).remark_kinds().len(), 2);
+        assert_eq!(set.with_objects(other.objects).remark_kinds(), []);
     }
 }

@@ -24,11 +24,15 @@ impl ManifestSet {
         Self { objects, ..Self::default() }
     }
 
-    /// Returns a set of other objects, with the remarks of this one.
+    /// Returns a set of other objects, with the remarks of this one. A remark on a duplicate that
+    /// concerns none of them becomes a note.
     #[doc(hidden)]
     #[must_use]
     pub fn with_objects(&self, objects: Vec<Object>) -> Self {
-        Self { objects, remarks: self.remarks.clone(), remark_kinds: self.remark_kinds.clone() }
+        let mut remark_kinds = self.remark_kinds.clone();
+        remark_kinds
+            .retain(|(place, kind)| objects.iter().any(|object| kind.concerns(place, object)));
+        Self { objects, remarks: self.remarks.clone(), remark_kinds }
     }
 
     /// Parses the text of a file, and adds its objects and remarks to the set.

@@ -244,7 +244,7 @@ pub(crate) fn describe_change(changes: &Changes, change: &Change) -> String {
         Turn::Unknown => describe_unknown(change, &before, after),
         Turn::Better => transition(&before, after),
 
-        Turn::Accepted if change.is_predicted_loss() => "ACCEPTED".into(),
+        Turn::Accepted if change.is_predicted_loss => "ACCEPTED".into(),
         Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => {
             "ACCEPTED; no longer tested".into()
         }
@@ -312,7 +312,7 @@ fn describe_worse(change: &Change, before: &str, after: String) -> String {
 /// Describes a result that could not be compared with that of the base.
 fn describe_unknown(change: &Change, before: &str, after: String) -> String {
     let was_tried = change.after != Some(Found::Fate(Fate::NotTried));
-    if change.is_predicted_loss() {
+    if change.is_predicted_loss {
         "UNDECIDED".into()
     } else if change.after == Some(Found::Fate(Fate::NeverStarts)) {
         "not tested: NEVER STARTS".into()

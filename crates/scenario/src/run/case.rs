@@ -4,7 +4,7 @@
 //! deployment and write the result. The `World` owns the deployment.
 
 use super::{
-    NOTHING_TO_CHANGE, Round, Runner,
+    Round, Runner,
     attempt::{CaseAttempt, Retry},
     blocking,
     end::ScenarioEnd,
@@ -347,7 +347,11 @@ async fn discard_if_blocked(world: &mut World, end: &mut ScenarioEnd) {
 fn discard_verdict_if_not_mutated(case: &Case, world: &World, end: &mut ScenarioEnd) {
     let has_verdict = matches!(end.outcome, Outcome::Passed | Outcome::Failed { .. });
     if has_verdict && case.mutant.is_some() && !world.mutated() {
-        end.outcome = Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() };
+        end.outcome = Outcome::Broken {
+            step: String::new(),
+            message: "the mutant found nothing to change".into(),
+        };
+        end.mutant_changed_nothing = true;
     }
 }
 

@@ -28,6 +28,7 @@ pub(super) struct ScenarioEnd {
     failed_lines: Vec<StepLine>,
     /// The limits of what a pass proves. They are used only if the scenario passes.
     pub(super) pass: QualifiedPass,
+    pub(super) mutant_changed_nothing: bool,
 }
 
 impl ScenarioEnd {
@@ -38,6 +39,7 @@ impl ScenarioEnd {
             failure: None,
             steps: Vec::new(),
             checks: Vec::new(),
+            mutant_changed_nothing: false,
             last_step: None,
             failed_lines: Vec::new(),
             pass: QualifiedPass::default(),
@@ -89,6 +91,7 @@ impl ScenarioEnd {
         result.steps = self.steps;
         result.checks = self.checks;
         result.last_step = self.last_step;
+        result.mutant_changed_nothing = self.mutant_changed_nothing;
 
         if let Some(failure) = &self.failure {
             result.step_lines = self.failed_lines;

@@ -10,7 +10,6 @@
 //! from being tested.
 
 use super::{
-    NOTHING_TO_CHANGE,
     blocking::{ended_in_precondition, ended_on_unchanged_manifests},
     experiment::{Experiment, ExperimentResults, is_same_scenario},
     interrupted::keep_only_proven,
@@ -663,7 +662,7 @@ fn classify_reaction(case: &Case, scenario_name: &str, result: &ScenarioResult) 
             message: message.into(),
         },
         // A mistake that found nothing to change also ends as `Broken`, but is merely untested.
-        Outcome::Broken { .. } if message != NOTHING_TO_CHANGE => Reaction::Broken { reason },
+        Outcome::Broken { .. } if !result.mutant_changed_nothing => Reaction::Broken { reason },
         Outcome::Broken { .. } | Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
             Reaction::NotTested { reason }
         }

@@ -59,7 +59,7 @@ use std::{
 pub use targeted::TargetedMutant;
 use tokio::sync::{mpsc::UnboundedSender, watch};
 use tokio_util::sync::CancellationToken;
-pub use trial::{NOTHING_TO_CHANGE, Trial};
+pub use trial::Trial;
 
 /// The shortest time between two progress reports about the clients' writes.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -270,6 +270,7 @@ impl Runner {
             steps: Vec::new(),
             last_step: None,
             step_lines: Vec::new(),
+            mutant_changed_nothing: false,
             checks: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),

@@ -15,9 +15,6 @@ use redis_conformance_verdicts::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// The message of a case whose mutant did not find the thing that it changes.
-pub const NOTHING_TO_CHANGE: &str = "the mutant found nothing to change";
-
 /// A mutant with the cases that must notice it.
 #[derive(Debug)]
 pub struct Trial {
@@ -190,7 +187,7 @@ fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
                 let reason = format!("{step}: {}", result.labelled_message());
                 return Fate::Stillborn { reason };
             }
-            Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => {
+            Outcome::Broken { message, .. } if result.mutant_changed_nothing => {
                 return Fate::Stillborn { reason: message.clone() };
             }
             // `Broken` means that the test itself failed, so there is no verdict.

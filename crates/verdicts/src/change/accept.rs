@@ -131,6 +131,7 @@ impl Changes {
             why,
             place: None,
             findings: Vec::new(),
+            is_predicted_loss: false,
         });
     }
 }

@@ -55,6 +55,7 @@ impl Change {
             why: Vec::new(),
             place: None,
             findings: Vec::new(),
+            is_predicted_loss: false,
         }
     }
 }

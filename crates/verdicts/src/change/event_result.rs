@@ -288,6 +288,7 @@ impl ComparedEvent {
             why: self.reasons,
             place: self.place,
             findings,
+            is_predicted_loss: false,
         }
     }
 

@@ -190,6 +190,7 @@ impl Changes {
             why: Vec::new(),
             place: None,
             findings: Vec::new(),
+            is_predicted_loss: false,
         });
     }
 

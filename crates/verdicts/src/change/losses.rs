@@ -15,13 +15,6 @@ use redis_conformance_manifest::normalize_path;
 /// `pod deleted`.
 const APPLYING: &str = "applying the change";
 
-impl Change {
-    /// Whether this result was added for a predicted loss, and does not come from a run.
-    pub fn is_predicted_loss(&self) -> bool {
-        self.what == APPLYING
-    }
-}
-
 impl Changes {
     /// Adds the finding for a predicted loss. Unless the user has accepted the finding, an error
     /// fails the change, and the severity `Untested` leaves it undecided. A warning gets no result
@@ -94,6 +87,7 @@ impl Changes {
                 why: vec![finding.text.clone()],
                 place: finding.place.clone(),
                 findings: vec![finding_index],
+                is_predicted_loss: true,
             });
         }
     }

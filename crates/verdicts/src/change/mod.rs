@@ -164,13 +164,15 @@ pub struct Change {
     pub place: Option<Place>,
     /// Indices into [`Changes::findings`].
     pub findings: Vec<usize>,
+    /// Whether the result is for a loss that the files predict, and does not come from a run.
+    pub is_predicted_loss: bool,
 }
 
 impl Change {
     /// Whether its findings say why an undecided result is undecided. For any other one, a test is
     /// missing.
     pub fn is_explained_by_findings(&self) -> bool {
-        self.is_predicted_loss() || self.replaces_a_harm()
+        self.is_predicted_loss || self.replaces_a_harm()
     }
 
     /// Whether the two results alone show a regression, without regard to the findings.

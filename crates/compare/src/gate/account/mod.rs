@@ -100,7 +100,7 @@ fn why_untested(
         ));
     }
 
-    let is_from_its_runs = |change: &Change| change.system == *name && !change.is_predicted_loss();
+    let is_from_its_runs = |change: &Change| change.system == *name && !change.is_predicted_loss;
     if planned.set.rules.is_some() || changes.changes.iter().any(is_from_its_runs) {
         None
     } else if planned.jobs.iter().all(GateJob::is_only_upgrade) {

@@ -195,7 +195,7 @@ impl EffectiveValues<'_> {
         // have the location of the document itself.
         let documents = &self.installed.prepared.values;
         let is_encoded =
-            documents.iter().any(|document| document.is_invented() && document.place == *place);
+            documents.iter().any(|document| document.places.is_empty() && document.place == *place);
         if is_encoded {
             return value.is_string() || value.is_array();
         }
