@@ -80,7 +80,8 @@ fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] i
             fs::metadata(images.join("blobs")).and_then(|blobs| blobs.modified()).expect("a time")
         };
         let before = changed();
-        assert_eq!((pull(), changed()), ((code, output), before));
+        let again = pull();
+        assert_eq!((again.code, again.output, changed()), (code, output, before));
     }
 }
 

@@ -245,6 +245,20 @@ fn an_unreadable_runbook_violates_nothing() {
 }
 
 #[test]
+fn a_start_script_with_a_byte_order_mark_is_not_tested() {
+    let compose = "services:\n  jobs:\n    image: redis:7\n    entrypoint: /start.sh\n    \
+                   volumes: [./start.sh:/start.sh]\n";
+    let script = "#!/bin/sh\nexec redis-server --appendonly yes\n";
+    let repository = Repository::of(&[("compose.yaml", compose), ("start.sh", script)]);
+    repository.run("check .").is(0, &[]);
+
+    for saved in [Saved::Utf8WithMark, Saved::Utf16LittleEndian] {
+        saved.write(&repository, "start.sh", script);
+        repository.run("check .").is(4, &["start.sh"]);
+    }
+}
+
+#[test]
 fn a_password_file_may_have_a_byte_order_mark() {
     let users = "--user, default, 'off', --user, app, 'on', '#5e884898da28047151d0e56f8dc6292773603d0d6aabbdd62a11ef721d1542d8', '~*', '&*', +@all";
     Repository::of(&[

@@ -13,14 +13,18 @@ use crate::{
 };
 
 /// The options of Redis whose value may be any text.
-const TEXT_OPTIONS: [&str; 7] = [
+const TEXT_OPTIONS: [&str; 11] = [
+    "--appenddirname",
     "--appendfilename",
+    "--cluster-announce-ip",
+    "--cluster-config-file",
     "--dbfilename",
     "--logfile",
     "--masterauth",
     "--masteruser",
     "--pidfile",
     "--requirepass",
+    "--unixsocket",
 ];
 
 /// A carriage return that changes what a script does.

@@ -293,10 +293,13 @@ impl Walker<'_> {
             .find_map(|folder| self.script_at(&format!("{}/{name}", folder.trim_end_matches('/'))))
     }
 
-    /// A script whose text depends on a branch counts as one that cannot be read.
+    /// A script whose text depends on a branch counts as one that cannot be read. So does one with
+    /// a byte-order mark, which hides its `#!` and may mean UTF-16.
     fn script_at(&self, absolute: &str) -> Option<Text> {
         match self.entry(absolute) {
-            Entry::File(text) if text.certain().is_some() => Some(text),
+            Entry::File(text) if text.certain().is_some_and(|it| !it.starts_with('\u{feff}')) => {
+                Some(text)
+            }
             _ => None,
         }
     }

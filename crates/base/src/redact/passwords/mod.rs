@@ -110,19 +110,29 @@ impl PasswordSearch {
         for (key, entry) in entries {
             let Some(text) = scalar_text(entry) else { continue };
             let bytes = if data_field == DataField::SecretText {
-                text.into_bytes()
+                text.clone().into_bytes()
             } else {
                 // If the author forgot to encode the value, it is still a password.
                 STANDARD
                     .decode(text.replace(['\r', '\n'], ""))
-                    .unwrap_or_else(|_| text.into_bytes())
+                    .unwrap_or_else(|_| text.clone().into_bytes())
             };
 
-            self.search_field(key, &crate::text::searchable(&bytes));
+            let content = crate::text::searchable(&bytes);
+            self.search_field(key, &content);
             if data_field != DataField::ConfigMapBase64 {
                 self.secret_values.push(bytes);
+            } else if Self::has_password(key, &content) {
+                // A short password cannot be found inside the base64 of a whole file.
+                self.secret_values.push(text.into_bytes());
             }
         }
+    }
+
+    fn has_password(name: &str, text: &str) -> bool {
+        let mut search = Self::default();
+        search.search_field(name, text);
+        !search.passwords().is_empty()
     }
 
     /// Searches a list as if it were a command line.

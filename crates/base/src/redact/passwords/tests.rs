@@ -153,6 +153,18 @@ fn a_password_is_learned_from_every_source() {
 }
 
 #[test]
+fn a_binary_entry_with_a_password_is_hidden_whole() {
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+    for (file, is_hidden) in
+        [(&b"# f\xfcr\nrequirepass x7Q\n"[..], true), (b"# f\xfcr\nappendonly yes\n", false)]
+    {
+        let map = json!({"kind": "ConfigMap", "binaryData": {"redis.conf": STANDARD.encode(file)}});
+        let written = knowing(&map).json(map.clone());
+        assert_eq!(written["binaryData"]["redis.conf"] == REDACTED, is_hidden, "{written}");
+    }
+}
+
+#[test]
 fn a_password_in_source_code_is_hidden_and_the_code_stays() {
     let lines = [
         "define(\n  \"AUTH_KEY\" ,\n  \"§\"\n);",

@@ -256,8 +256,8 @@ pub(super) fn new_claim(name: &str, place: &Place) -> Object {
     Object::made(claim, place.clone())
 }
 
-/// Whether a bind-mounted path becomes a claim, because it is a folder for data, a folder with a
-/// snapshot, or a folder whose files cannot be copied.
+/// Whether a bind-mounted path becomes a claim, because it is a folder for data, a folder with
+/// Redis's data files, or a folder whose files cannot be copied.
 fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
     // This fails for a path that cannot be listed, such as a single file.
     let Ok(is_for_data) = is_data_folder(path, root) else { return false };
@@ -266,7 +266,10 @@ fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
     }
 
     let Ok(content) = MountedContent::read(path, root) else { return true };
-    content.files.keys().any(|name| Path::new(name).extension().is_some_and(|it| it == "rdb"))
+    content
+        .files
+        .keys()
+        .any(|name| Path::new(name).extension().is_some_and(|it| it == "rdb" || it == "aof"))
 }
 
 /// Whether a bound path is absolute, and not in the project's folder as `${PWD}/conf` is.
