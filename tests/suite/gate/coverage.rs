@@ -324,11 +324,12 @@ fn a_compose_redis_runs_again_after_a_change_of_only(
     #[case] edit: &str,
 ) {
     let before = WITH_BIND.replace("    restart:", &format!("    {more}\n    restart:"));
-    let (_, output) = between(
+    let output = between(
         &[("c/compose.yaml", &before), ("c/Dockerfile", "FROM redis:7\n")],
         &[("c/compose.yaml", &before.replace(from, to))],
         &[],
-    );
+    )
+    .output;
     assert!(output.contains(&format!("service redis: {edit}")), "{output}");
     assert!(output.contains("container killed"), "{output}");
 }
