@@ -822,17 +822,17 @@ mod tests {
     }
 
     #[rstest]
-    #[case::noticed("persistence-off", &[("before", 2), ("RUN-1", 2)], [Proof::TurnsRed, Proof::NeverRed], "killed", "RUN-1")]
-    #[case::unnoticed("persistence-off", &[("before", 2)], [Proof::NeverRed; 2], "survived", "")]
-    #[case::blocks("open-port", &[("RUN-1", 1)], [Proof::NotTested, Proof::NeverRed], "stillborn", "only blocks RUN-1")]
-    #[case::fatal("open-port", &[("after", 1), ("RUN-1", 2)], [Proof::NotTested, Proof::NeverRed], "stillborn", "from starting")]
-    #[case::fatal_and_read("open-port", &[("after", 1), ("READ-1", 2)], [Proof::NotTested, Proof::TurnsRed], "killed", "READ-1")]
-    #[case::never_starts_plainly("open-port", &[("before", 1), ("after", 1), ("RUN-1", 2)], [Proof::TurnsRed, Proof::NeverRed], "killed", "")]
-    #[case::overridden("persistence-off", &[("before", 2), ("after", 2)], [Proof::NotTested; 2], "no-effect", "overrides")]
-    #[case::made_already("persistence-off", &[], [Proof::NotTested; 2], "no-effect", "already")]
-    #[case::harmless("other-eviction-policy", &[("before", 2)], [Proof::NeverRed; 2], "no-effect", "without maxmemory")]
-    #[case::harmless_and_noticed("other-eviction-policy", &[("before", 2), ("RUN-1", 2)], [Proof::TurnsRed, Proof::NeverRed], "killed", "")]
-    #[case::absent("wrong-quorum", &[], [Proof::NotTested; 2], "not-applicable", "Sentinel")]
+    #[case::noticed("persistence-off", &[("before", 2), ("RUN-1", 2)], [Proof::TurnsRed, Proof::NeverRed], "Killed", "RUN-1")]
+    #[case::unnoticed("persistence-off", &[("before", 2)], [Proof::NeverRed; 2], "Survived", "")]
+    #[case::blocks("open-port", &[("RUN-1", 1)], [Proof::NotTested, Proof::NeverRed], "Stillborn", "only blocks RUN-1")]
+    #[case::fatal("open-port", &[("after", 1), ("RUN-1", 2)], [Proof::NotTested, Proof::NeverRed], "Stillborn", "from starting")]
+    #[case::fatal_and_read("open-port", &[("after", 1), ("READ-1", 2)], [Proof::NotTested, Proof::TurnsRed], "Killed", "READ-1")]
+    #[case::never_starts_plainly("open-port", &[("before", 1), ("after", 1), ("RUN-1", 2)], [Proof::TurnsRed, Proof::NeverRed], "Killed", "")]
+    #[case::overridden("persistence-off", &[("before", 2), ("after", 2)], [Proof::NotTested; 2], "NoEffect", "overrides")]
+    #[case::made_already("persistence-off", &[], [Proof::NotTested; 2], "NoEffect", "already")]
+    #[case::harmless("other-eviction-policy", &[("before", 2)], [Proof::NeverRed; 2], "NoEffect", "without maxmemory")]
+    #[case::harmless_and_noticed("other-eviction-policy", &[("before", 2), ("RUN-1", 2)], [Proof::TurnsRed, Proof::NeverRed], "Killed", "")]
+    #[case::absent("wrong-quorum", &[], [Proof::NotTested; 2], "NotApplicable", "Sentinel")]
     fn only_a_violation_of_the_guarantee_itself_counts(
         #[case] mistake: &str,
         #[case] failures: &[(&str, usize)],
@@ -841,9 +841,9 @@ mod tests {
         #[case] words: &str,
     ) {
         let (proofs, fate, _) = challenge(mistake, failures, false);
-        let fate = serde_json::json!(fate);
+        let fate = format!("{fate:?}");
         assert!(
-            proofs == expected && fate["fate"] == kind && fate.to_string().contains(words),
+            proofs == expected && fate.starts_with(kind) && fate.contains(words),
             "{proofs:?} {fate}"
         );
     }
