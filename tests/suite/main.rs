@@ -47,6 +47,7 @@ mod traffic;
 mod twins;
 mod unproven;
 mod variant_advice;
+mod verdict_facts;
 mod vocabulary;
 mod waits;
 mod workers;
