@@ -142,6 +142,7 @@ fn a_file_gives_the_same_result_or_is_refused_with_the_cause(
 #[rstest]
 #[case::given_values("prod.yaml", "check chart --values prod.yaml")]
 #[case::default_values("chart/values.yaml", "check .")]
+#[case::template("chart/templates/jobs.yaml", "check .")]
 #[case::description("chart/Chart.yaml", "check .")]
 fn a_file_rendered_by_helm_gives_the_same_result_or_is_refused_with_the_cause(
     #[case] name: &str,
@@ -240,6 +241,8 @@ fn a_pod_gets_the_bytes_of_its_files(#[values("generator", "./conf:/conf")] moun
 #[test]
 fn an_unreadable_runbook_violates_nothing() {
     let repository = Repository::of(&SYSTEM);
+    // A declared queue without a volume would fail the run by itself.
+    repository.write(&[("redis-conformance.yaml", &CONFIG.replace("jobs: queue", ""))]);
     Saved::Windows1252.write(&repository, "k8s/README.md", RUNBOOK);
     repository.run("verify").is(3, &["README.md", "UTF-8"]);
 }

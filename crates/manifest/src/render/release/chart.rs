@@ -760,8 +760,8 @@ fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Opti
     {
         return Some(revision.rewrite(&merged).unwrap_or(merged));
     }
-    // Helm splits values into lines before it decodes them, which fails for UTF-16.
-    let is_converted = is_values && text.as_bytes() != content;
+    // Helm reads templates and default values only in UTF-8.
+    let is_converted = text.as_bytes() != content;
     revision.rewrite(text).or_else(|| is_converted.then(|| text.clone()))
 }
 
