@@ -1,6 +1,7 @@
 //! Files as other editors and systems save them.
 
 use super::Repository;
+use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use std::fs;
 
@@ -141,21 +142,50 @@ fn a_file_gives_the_same_result_or_is_refused_with_the_cause(
 
 #[rstest]
 #[case::given_values("prod.yaml", "check chart --values prod.yaml")]
-#[case::default_values("chart/values.yaml", "check .")]
-#[case::template("chart/templates/jobs.yaml", "check .")]
 #[case::description("chart/Chart.yaml", "check .")]
 fn a_file_rendered_by_helm_gives_the_same_result_or_is_refused_with_the_cause(
     #[case] name: &str,
     #[case] command: &str,
 ) {
-    let files = [
+    let template = REDIS.replace("900mb", "{{ .Values.maxmemory }}");
+    is_read_or_refused_by_name(&chart(&template), name, command);
+}
+
+fn chart(template: &str) -> [(&str, &str); 5] {
+    [
         ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n"),
         ("chart/values.yaml", "maxmemory: 900mb\n"),
-        ("chart/templates/jobs.yaml", &REDIS.replace("900mb", "{{ .Values.maxmemory }}")),
+        ("chart/templates/jobs.yaml", template),
         ("prod.yaml", "maxmemory: 800mb\n"),
         OTHER_REDIS,
-    ];
-    is_read_or_refused_by_name(&files, name, command);
+    ]
+}
+
+/// Helm 3 reads default values in UTF-16, and Helm 4 does not. Neither reads such a template.
+#[rstest]
+#[case::default_values("values.yaml")]
+#[case::template("templates/jobs.yaml")]
+fn a_chart_that_cannot_be_rendered_by_helm_for_its_encoding_does_not_pass(#[case] name: &str) {
+    let template = REDIS.replace("900mb", "{{ .Values.maxmemory }}");
+    let (files, path) = (chart(&template), format!("chart/{name}"));
+    let (_, text) = files.iter().find(|(file, _)| *file == path).expect("one of the files");
+    let repository = Repository::of(&files);
+    let clean = repository.run("check .");
+    let version = std::process::Command::new("helm").args(["version", "--short"]).finish();
+
+    for saved in [Saved::Utf8WithMark, Saved::Crlf, Saved::Utf16LittleEndian] {
+        saved.write(&repository, &path, text);
+        let answer = repository.run("check .").on_one_line();
+        let is_read = !matches!(saved, Saved::Utf16LittleEndian)
+            || (name == "values.yaml" && version.stdout.starts_with("v3."));
+        if is_read {
+            assert_eq!(answer.code, clean.code, "{saved:?}: {}", answer.output);
+            assert!(answer.output.contains("900 MiB"), "{saved:?}: {}", answer.output);
+        } else {
+            let is_explained = answer.output.contains(name) && answer.output.contains("UTF-");
+            assert!(answer.code > Some(0) && is_explained, "{}", answer.output);
+        }
+    }
 }
 
 #[rstest]

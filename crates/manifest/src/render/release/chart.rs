@@ -201,6 +201,16 @@ impl Chart {
         if let Some(values) = files.get(Path::new("values.yaml")) {
             decode("values.yaml", values)?;
         }
+        // Helm finds no `{{` in UTF-16, and its error does not name the cause.
+        let templates = files.iter().filter(|(name, _)| name.starts_with("templates"));
+        for (name, content) in templates.filter(|(name, _)| files::is_manifest_name(name)) {
+            let is_hidden =
+                name.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"."));
+            if !is_hidden && content.contains(&0) {
+                let error = text::NotText { line: 1 };
+                return Err(io::Error::other(format!("in {}, {error}", name.display())));
+            }
+        }
 
         let mut subcharts = Vec::new();
         for (name, subchart_files) in files_by_subchart {
@@ -750,7 +760,8 @@ fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Opti
     if !is_values && !name.starts_with("templates") {
         return None;
     }
-    let text = &text::decode(content).ok()?;
+    // Another encoding stays, so that Helm accepts or refuses it as it does for the team.
+    let text = &str::from_utf8(content).ok().and_then(|_| text::decode(content).ok())?;
 
     // The search for a separator saves parsing a large file.
     if is_values
@@ -760,9 +771,7 @@ fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Opti
     {
         return Some(revision.rewrite(&merged).unwrap_or(merged));
     }
-    // Helm reads templates and default values only in UTF-8.
-    let is_converted = text.as_bytes() != content;
-    revision.rewrite(text).or_else(|| is_converted.then(|| text.clone()))
+    revision.rewrite(text)
 }
 
 /// Decodes a file of a chart. The error names the file.
