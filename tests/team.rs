@@ -1,7 +1,7 @@
 //! `cargo_test` as a team uses it. Under any other name, this program is the team's test program.
 //!
-//! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are
-//! released.
+//! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are in
+//! the manual, so they keep working.
 
 #[expect(dead_code, reason = "these tests start the program only through the library")]
 #[path = "support/executable.rs"]

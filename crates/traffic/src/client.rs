@@ -67,13 +67,6 @@ impl Reply {
         if let Answer::Value(value) = &self.answer { value.text() } else { None }
     }
 
-    /// Whether the server is in protected mode, and so refuses clients from other hosts. If the
-    /// client finds the server through Sentinels, the refusal may also come from one of those.
-    #[must_use]
-    pub fn is_denied(&self) -> bool {
-        matches!(&self.answer, Answer::Refused(reason) if reason.contains("DENIED"))
-    }
-
     /// Whether the client reached no server: the name did not resolve, or no connection was
     /// accepted in time.
     #[must_use]

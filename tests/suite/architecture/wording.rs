@@ -5,7 +5,7 @@ use super::{read, sources};
 use regex::Regex;
 
 /// The texts of several words that the code searches for or compares with, and that are part of a
-/// released step.
+/// documented step.
 fn searched_wordings(code: &str) -> Vec<String> {
     let steps = read("tests/stable/phrases.txt").replace("{string}", "\"\"");
     let search = r#"(?:== |!= |\.(?:contains|starts_with|ends_with|strip_\w+|r?split\w*|r?find)\()"((?:[^"\\]|\\.)*)""#;
