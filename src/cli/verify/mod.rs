@@ -24,7 +24,7 @@ use super::{
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
-use redis_conformance_base::root::BaseFolder;
+use redis_conformance_base::{invisible, root::BaseFolder};
 use redis_conformance_manifest::{compose, inventory::OnBuildError};
 use redis_conformance_plan::{
     config_file::{Config, Exemption},
@@ -451,7 +451,7 @@ impl VerifyArgs {
 
         let mut text = String::new();
         for mistake in &mistakes {
-            text.extend([mistake.as_str(), "\n"]);
+            text.extend([invisible::show(mistake).as_str(), "\n"]);
         }
         text += &self.dry_run_summary(cases, mistakes.len());
         print(&text)?;
