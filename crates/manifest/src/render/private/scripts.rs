@@ -5,6 +5,7 @@ use crate::{object::files, render::kustomization::Kustomization};
 use redis_conformance_base::{
     redact::{PrivateValue, Redactor, looks_random},
     root::{BaseFolder, Under as _},
+    text,
 };
 use std::{
     collections::BTreeSet,
@@ -55,9 +56,10 @@ impl ScriptInputs {
             for file in files_named_by(&text, &folder, root) {
                 // Any text file may be a script. Other files name nothing.
                 if inputs.files.insert(file.clone())
-                    && let Ok(text) = files::read_searchable(&file, root)
+                    && let Ok(bytes) = files::read_bytes(&file, root)
+                    && !bytes.contains(&0)
                 {
-                    unread.push((file.with_file_name(""), text));
+                    unread.push((file.with_file_name(""), text::searchable(&bytes)));
                 }
             }
         }
