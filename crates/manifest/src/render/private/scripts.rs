@@ -54,8 +54,10 @@ impl ScriptInputs {
         while let Some((folder, text)) = unread.pop() {
             inputs.variables.extend(variables_read_by(&text).map(str::to_owned));
             for file in files_named_by(&text, &folder, root) {
-                // Any text file may be a script. Other files name nothing.
+                // Any text file may be a script. Binary files name nothing, and the links of a
+                // document lead through the whole repository.
                 if inputs.files.insert(file.clone())
+                    && file.extension().is_none_or(|extension| extension != "md")
                     && let Ok(bytes) = files::read_bytes(&file, root)
                     && !bytes.contains(&0)
                 {
@@ -115,4 +117,30 @@ fn literal_suffix(path: &str) -> PathBuf {
         .take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$'))
         .collect();
     parts_from_end.into_iter().rev().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_leads_on_and_a_document_or_a_binary_file_does_not() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let files = [
+            ("run.sh", ". a.env\n"),
+            ("README.md", "See b.env\n"),
+            ("dump.rdb", "\0 c.env\n"),
+            ("a.env", ""),
+            ("b.env", ""),
+            ("c.env", ""),
+        ];
+        for (name, content) in files {
+            std::fs::write(folder.path().join(name), content).expect("written");
+        }
+
+        let script = "sh run.sh; cat README.md dump.rdb";
+        let inputs = ScriptInputs::of(script, &BaseFolder::at(folder.path()));
+        let expected = ["README.md", "a.env", "dump.rdb", "run.sh"];
+        assert_eq!(inputs.files, expected.map(PathBuf::from).into());
+    }
 }
