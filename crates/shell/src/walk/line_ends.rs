@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The options of Redis whose value may be any text.
-const TEXT_OPTIONS: [&str; 11] = [
+const TEXT_OPTIONS: [&str; 13] = [
     "--appenddirname",
     "--appendfilename",
     "--cluster-announce-ip",
@@ -23,8 +23,10 @@ const TEXT_OPTIONS: [&str; 11] = [
     "--masterauth",
     "--masteruser",
     "--pidfile",
+    "--rename-command",
     "--requirepass",
     "--unixsocket",
+    "--user",
 ];
 
 /// A carriage return that changes what a script does.
@@ -137,10 +139,11 @@ impl Walker<'_> {
 
     /// Whether a server may accept its last argument with a carriage return.
     fn may_be_valid_option(&self, words: &[Word]) -> bool {
-        let [.., option, value] = words else { return false };
+        let [before @ .., value] = words else { return false };
+        let option = before.iter().rfind(|word| word.text.starts_with("--"));
         // An earlier line may have made a file whose name ends in the same way.
         let may_exist = value.text.contains('/') && self.state.files.len() > 0;
-        may_exist || TEXT_OPTIONS.contains(&option.text.as_str())
+        may_exist || option.is_some_and(|option| TEXT_OPTIONS.contains(&option.text.as_str()))
     }
 
     /// Records a carriage return, unless an earlier or a worse one is known.

@@ -46,6 +46,7 @@ fn a_script_with_windows_line_ends_fails_where_a_real_shell_does(
 
 #[rstest]
 #[case::an_option_of_redis("exec redis-server --appendonly yes\r\n", Some(true))]
+#[case::a_second_value("exec redis-server --rename-command KEYS a\r\n", Some(false))]
 #[case::a_password("exec redis-server --requirepass a\r\n", Some(false))]
 #[case::a_variable("A=1\r\nexec redis-server --port $A", Some(false))]
 #[case::a_path("echo a >>/data/f\r\nexec redis-server /data/f", Some(false))]
