@@ -18,9 +18,9 @@ fn verify(files: &[(&str, &str)], arguments: &[&str]) -> Finished {
 }
 
 #[test]
-fn a_bare_pod_is_not_expected_to_come_back() {
+fn a_bare_pod_that_never_returns_is_an_error() {
     verify(&[("redis.yaml", BARE_POD)], &[".", "--event", "pod-deleted"])
-        .is(0, &["Redis does not recover from pod-deleted"]);
+        .is(1, &["error[pod-without-controller]"]);
 }
 
 #[test]

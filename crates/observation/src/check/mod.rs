@@ -269,17 +269,10 @@ impl EventVerdict {
     ) {
         self.recovered = Some(problems.is_empty());
 
-        // A bare Pod has no controller, so it is not expected to come back.
-        let lost_bare_pod = problems.iter().any(|problem| {
-            problem.kind == ProblemKind::MissingPod
-                && observation.before.view.kind_of(&problem.workload) == Some("Pod")
-        });
-        let severity = error_or_warning(!lost_bare_pod);
-
         for problem in problems {
             self.record_fate_if_down(observation, &after.view, problem);
             let text = format!("after {} s: {}", after.waited_ms / 1000, problem.text);
-            self.report(SymptomKind::NotRecovered(problem.clone()), severity, text);
+            self.report(SymptomKind::NotRecovered(problem.clone()), Severity::Error, text);
         }
     }
 
