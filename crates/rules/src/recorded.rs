@@ -11,7 +11,10 @@ use crate::{
     ManifestFacts, diagnose, signs,
     signs::{SignKind, SignOrigin},
 };
-use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage};
+use redis_conformance_manifest::{
+    ManifestSet, ObjectIndex, Roles,
+    applications::{ApplicationAnalysis, RedisUsage, Use},
+};
 use redis_conformance_observation::{
     capacity::Capacity,
     check::check,
@@ -477,4 +480,62 @@ async fn a_claim_on_a_host_path_leaves_its_data_on_the_old_node() {
     let cause =
         found.iter().find(|finding| finding.id == "data-on-temporary-volume").expect("a cause");
     assert!(cause.text.contains("hostPath of PersistentVolume disk"), "{}", cause.text);
+}
+
+/// Returns the severity of the finding `id` for a Redis with this stated use.
+async fn severity_for_use(
+    name: &str,
+    observation: &EventObservation,
+    stated_use: Option<Use>,
+    id: &str,
+) -> Severity {
+    let set = ManifestSet::load(&fixture(name)).await.expect("a set");
+    let roles = Roles::of(&set);
+    let index = ObjectIndex::new(&set);
+    let hides_findings = true;
+    let usage =
+        ApplicationAnalysis::from_set(&set).usage(&roles.redis[0], stated_use, hides_findings);
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
+    let findings = diagnose(&facts, observation, &check(observation).symptoms).findings;
+    findings.iter().find(|finding| finding.id == id).expect("the finding").severity
+}
+
+#[rstest::rstest]
+#[case(Some(Use::Store), Severity::Error)]
+#[case(Some(Use::Queue), Severity::Error)]
+#[case(Some(Use::Cache), Severity::Warning)]
+#[case(None, Severity::Warning)]
+#[tokio::test]
+async fn two_masters_are_an_error_if_the_stated_use_needs_its_data(
+    #[case] stated_use: Option<Use>,
+    #[case] expected: Severity,
+) {
+    let mut isolated = recorded("control-sentinel", "master-isolated");
+    isolated.shards[0].config.insert("min-replicas-to-write".into(), "0".into());
+    assert_eq!(
+        severity_for_use("control-sentinel", &isolated, stated_use, "split-brain-writes").await,
+        expected
+    );
+
+    let handover = recorded("handover-no-pause", "pod-deleted");
+    assert_eq!(
+        severity_for_use("handover-no-pause", &handover, stated_use, "handover-without-pause")
+            .await,
+        expected
+    );
+}
+
+#[rstest::rstest]
+#[case(Use::Store, Severity::Error)]
+#[case(Use::Queue, Severity::Warning)]
+#[tokio::test]
+async fn only_a_store_must_keep_its_last_writes_at_a_power_cut(
+    #[case] stated_use: Use,
+    #[case] expected: Severity,
+) {
+    let observation = recorded("power-cut", "power-cut");
+    assert_eq!(
+        severity_for_use("power-cut", &observation, Some(stated_use), "appendfsync-everysec").await,
+        expected
+    );
 }

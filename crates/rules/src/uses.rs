@@ -9,8 +9,8 @@
 use crate::{
     Category, ManifestFacts, category,
     causes::{
-        data_on_temporary_volume, memory_unbounded, snapshot_only, split_brain_writes,
-        too_few_sentinels,
+        data_on_temporary_volume, handover_without_pause, memory_unbounded, snapshot_only,
+        split_brain_writes, too_few_sentinels,
     },
     context::SymptomContext,
     draft::FindingDraft,
@@ -24,7 +24,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_observation::{
     events::{Event, EventNeeds, FilledResource},
-    result::{Severity, SymptomKind},
+    result::Severity,
 };
 use redis_conformance_verdicts::{
     Verdict,
@@ -88,15 +88,18 @@ fn stated_use(usage: &RedisUsage) -> Option<Use> {
 /// backup.
 pub(super) fn symptom_impact(context: &SymptomContext<'_>) -> FindingImpact {
     let impact = FindingImpact::from(context.symptom.severity);
-    let is_lost = matches!(context.symptom.kind, SymptomKind::Lost { .. });
-    let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
-    let is_cache = stated_use(context.facts.usage) == Some(Use::Cache);
-    if is_cache && (is_lost || is_lost_in_flight) {
+    if !context.symptom.kind.is_loss() {
+        return impact;
+    }
+    if stated_use(context.facts.usage) == Some(Use::Cache) {
         return impact.min(FindingImpact::Risk);
     }
 
     let Some(event) = context.observation.event else { return impact };
-    if is_lost && impact == FindingImpact::Risk && must_keep_data(context, event) {
+    // At an opt-in event the fate covers every write. At any other, the settings decide how many
+    // writes from during the event may be lost.
+    let decides_fate = context.lost_earlier_writes() || event.is_opt_in();
+    if decides_fate && impact == FindingImpact::Risk && must_keep_data(context, event) {
         FindingImpact::Failure
     } else {
         impact
@@ -131,6 +134,10 @@ pub(super) fn weigh_by_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) 
     }
 
     match &usage.purpose {
+        Some(purpose) if has_forbidden_second_master(usage, draft) => {
+            draft.raise(FindingImpact::Failure, FactSource::Observed);
+            draft.finding.evidence.push(format!("Redis is used as {purpose}"));
+        }
         Some(purpose) if matters_for(purpose.kind, draft) => {
             emphasize_for_use(usage, purpose, draft);
         }
@@ -146,6 +153,17 @@ pub(super) fn weigh_by_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) 
             draft.is_from_rule(&split_brain_writes::RULE) && draft.finding.basis == Basis::Observed;
         draft.impact = if had_two_masters { FindingImpact::Risk } else { FindingImpact::Hint };
     }
+}
+
+/// Whether a run saw two writable masters in a stated queue or store, and a change to the manifests
+/// would prevent or limit that. An upgrade does not count, because the old manifests cause it.
+fn has_forbidden_second_master(usage: &RedisUsage, draft: &FindingDraft) -> bool {
+    let must_keep_data = stated_use(usage).is_some_and(|kind| kind != Use::Cache);
+    let is_second_master = draft.is_from_rule(&split_brain_writes::RULE)
+        || draft.is_from_rule(&handover_without_pause::RULE);
+    let is_at_upgrade = draft.finding.events.iter().any(|event| event.changes_manifests());
+    let is_seen_at_fault = draft.finding.basis == Basis::Observed && !is_at_upgrade;
+    must_keep_data && is_second_master && is_seen_at_fault
 }
 
 /// Whether the draft reports the lack of something that this use needs.

@@ -11,7 +11,7 @@ use redis_conformance_observation::{
     wordings::Logged,
 };
 
-pub(super) const RULE: CauseRule = CauseRule {
+pub(crate) const RULE: CauseRule = CauseRule {
     id: "handover-without-pause",
     title: "The master hands over while it still takes writes",
     category: Category::DataRisk,

@@ -42,7 +42,7 @@ mod exposed_without_password;
 mod floating_image_tag;
 mod flux_variable_unset;
 pub(super) mod grace_period_too_short;
-mod handover_without_pause;
+pub(super) mod handover_without_pause;
 mod hook_fails;
 mod image_change_not_tested;
 mod image_not_available;
