@@ -15,7 +15,7 @@ use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder};
 use redis_conformance_manifest::{
     ManifestError, ManifestSet, ObjectIndex, Releases, RemarkKind, Roles, Untested,
     applications::{ApplicationAnalysis, RedisUsage},
-    compose::{Development, Wording, is_for_development},
+    compose::{Development, Wording},
     describe_partly_unknown,
     inventory::{CandidateKind, DiscoveredDeployment, Inventory, OnBuildError, installers},
     normalize_path,
@@ -225,23 +225,10 @@ impl Checker<'_> {
     fn check_deployment(&mut self, deployment: DiscoveredDeployment) -> Result<(), CommandError> {
         let mut listed = ListedDeployment::new(&deployment);
         let mut redactor = Redactor::default();
-        let DiscoveredDeployment {
-            name: system,
-            candidate,
-            loaded,
-            roles,
-            equivalent_overlays,
-            ..
-        } = deployment;
+        let is_development_overlay = deployment.is_development_overlay(BaseFolder::CURRENT);
+        let DiscoveredDeployment { name: system, candidate, loaded, roles, .. } = deployment;
         let mut wording = loaded.as_ref().map_or_default(|(set, _)| Wording::of(&set.objects));
         wording.of_compose = candidate.kind == CandidateKind::Compose;
-        // Overlays that give the same Redis are checked once. If `dev` and `prod` give the same
-        // one, it is not just for development.
-        let is_development_overlay = candidate.kind != CandidateKind::Compose
-            && equivalent_overlays
-                .iter()
-                .chain([&candidate])
-                .all(|overlay| is_for_development(overlay.path(), BaseFolder::CURRENT));
 
         let findings = match loaded {
             Ok((set, releases)) => {

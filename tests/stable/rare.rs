@@ -172,7 +172,8 @@ fn a_use_still_has_its_fields(
     #[case] names: [&str; 2],
 ) {
     let mut survival = sample();
-    survival.details.purpose = Some(RedisPurpose { kind, origin, evidence: "why".into() });
+    survival.details.purpose =
+        Some(RedisPurpose { kind, origin, evidence: "why".into(), names_broker: false });
     assert_eq!(
         written(survival)["use"],
         json!({"kind": names[0], "origin": names[1], "evidence": "why"})

@@ -84,8 +84,8 @@ fn stated_use(usage: &RedisUsage) -> Option<Use> {
 }
 
 /// Returns the impact of a symptom. Lost data is at most a risk for a Redis that is stated to be a
-/// cache. It is a failure at an event that the stated use must survive, and at the restore of a
-/// backup.
+/// cache. It is a failure at an event that the stated use must survive, at the restore of a backup,
+/// and if a broker loses all its jobs.
 pub(super) fn symptom_impact(context: &SymptomContext<'_>) -> FindingImpact {
     let impact = FindingImpact::from(context.symptom.severity);
     if !context.symptom.kind.is_loss() {
@@ -99,7 +99,8 @@ pub(super) fn symptom_impact(context: &SymptomContext<'_>) -> FindingImpact {
     // At an opt-in event the fate covers every write. At any other, the settings decide how many
     // writes from during the event may be lost.
     let decides_fate = context.lost_earlier_writes() || event.is_opt_in();
-    if decides_fate && impact == FindingImpact::Risk && must_keep_data(context, event) {
+    let matters = must_keep_data(context, event) || broker_loses_all_jobs(context, event);
+    if decides_fate && matters && impact == FindingImpact::Risk {
         FindingImpact::Failure
     } else {
         impact
@@ -117,13 +118,32 @@ fn must_keep_data(context: &SymptomContext<'_>, event: Event) -> bool {
     match stated_use(context.facts.usage) {
         Some(Use::Store) => true,
         Some(Use::Queue) => {
-            // A queue must survive everyday events and a full memory. It need not survive events
-            // that stop or cordon nodes, or that run only on request (opt-in).
-            let is_routine = !event.spec().disrupts_nodes && !event.is_opt_in();
-            is_routine || context.observation.event_fills(FilledResource::Memory)
+            is_routine(event) || context.observation.event_fills(FilledResource::Memory)
         }
         _ => false,
     }
+}
+
+/// Whether the event is an everyday one. Those that stop or cordon nodes, change the manifests or
+/// run only on request (opt-in) are not.
+fn is_routine(event: Event) -> bool {
+    !event.spec().disrupts_nodes && !event.changes_manifests() && !event.is_opt_in()
+}
+
+/// Whether a broker that saves its data has lost all of it at a routine restart. This is the only
+/// failure that follows from an inferred use.
+///
+/// A kill does not count: it loses all writes of the test, but only the last jobs in production. A
+/// team that turns saving off has chosen the loss.
+fn broker_loses_all_jobs(context: &SymptomContext<'_>, event: Event) -> bool {
+    let Some(shard) = context.shard_with_lost_writes() else { return false };
+    let saves = shard.persistence.append_only || shard.persistence.snapshots;
+    let has_lost_all =
+        shard.read_back.as_ref().is_some_and(|read_back| read_back.lost >= shard.acknowledged);
+    let is_routine_restart = is_routine(event) && event.spec().graceful;
+
+    let is_saving_broker = context.facts.usage.is_production_broker && saves;
+    is_saving_broker && is_routine_restart && has_lost_all
 }
 
 /// Adjusts the impact and the advice of a draft to the use of its Redis.

@@ -65,6 +65,37 @@ fn the_loss_of_a_queue_is_a_finding() {
         .is(0, &["warning[snapshot-only]"]);
 }
 
+const BROKER: &str = "services:
+  redis: {image: 'redis:7', restart: always, command: --appendonly yes}
+  worker: {image: shop, restart: always, environment: {CELERY_BROKER_URL: 'redis://redis'}}
+";
+const WORKER: &str = "{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: worker}, spec: {containers: [{name: a, image: shop, env: [{name: CELERY_BROKER_URL, value: 'redis://redis'}]}]}}
+";
+
+fn broker_in_a_pod() -> String {
+    format!("{TEMPORARY}---\n{WORKER}")
+}
+
+#[rstest]
+#[case::compose("compose.yaml", BROKER.into(), 1)]
+#[case::kubernetes("prod/all.yaml", broker_in_a_pod(), 1)]
+#[case::saving_is_off("compose.yaml", BROKER.replace("--appendonly yes", "[--save, '']"), 0)]
+#[case::only_results("compose.yaml", BROKER.replace("BROKER_URL", "RESULT_BACKEND"), 0)]
+#[case::a_file_for_development("compose.dev.yaml", BROKER.into(), 0)]
+#[case::a_folder_for_development("dev/all.yaml", broker_in_a_pod(), 0)]
+fn a_broker_that_loses_all_jobs_at_a_restart_is_an_error(
+    #[case] file: &str,
+    #[case] manifests: String,
+    #[case] exit: i32,
+) {
+    let words = if exit == 1 { "error[data-on-temporary-volume]" } else { "writes are lost" };
+    Repository::of(&[(file, &manifests)])
+        .run("verify . --event pod-deleted --all-findings")
+        .is(exit, &[words]);
+}
+
 #[test]
 fn a_redis_of_unknown_use_gets_one_hint_for_its_losses() {
     let (repository, verify) = (

@@ -93,6 +93,9 @@ pub struct RedisUsage {
     pub purpose: Option<RedisPurpose>,
     /// The evidence that one client uses the Redis as a cache, whatever the others do.
     pub cache_evidence: Option<RedisPurpose>,
+    /// Whether a client's setting names the Redis as its broker, and nothing suggests that it is
+    /// for development. Unlike `development`, this does not depend on `hides_findings`.
+    pub is_production_broker: bool,
     pub restore: Option<Restore>,
     /// A message about a network plugin's policy, such as Calico's, that applies to the Redis
     /// beside standard NetworkPolicies. A run enforces only the standard ones, so it may block
@@ -261,9 +264,11 @@ impl ApplicationAnalysis {
         let development_sign = self.for_development.get(key).copied();
         let development = development_sign
             .filter(|sign| hides_findings && sign.outweighs(stated_use.is_some(), is_explicit));
+        let is_broker = purpose.as_ref().is_some_and(|purpose| purpose.names_broker);
 
         RedisUsage {
             development,
+            is_production_broker: is_broker && development_sign.is_none(),
             connections: self.connections_to(key).into_iter().cloned().collect(),
             purpose,
             cache_evidence: hints
@@ -377,7 +382,7 @@ impl ApplicationAnalysis {
         let mut uses = BTreeSet::new();
         for (redis, hints) in &self.purpose_hints {
             for purpose in hints.iter().flatten() {
-                uses.insert((redis, purpose.kind.to_string()));
+                uses.insert((redis, purpose.kind.to_string(), purpose.names_broker));
             }
         }
 

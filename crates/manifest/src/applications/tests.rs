@@ -192,6 +192,20 @@ fn five_thousand_equal_connections_are_one() {
 }
 
 #[rstest]
+#[case("CELERY_BROKER_URL=redis://redis", true)]
+#[case("SIDEKIQ_REDIS_URL=redis://redis", true)]
+#[case("REDIS_HOST=redis QUEUE_CONNECTION=redis", true)]
+#[case("CELERY_RESULT_BACKEND=redis://redis/1 CELERY_BROKER_URL=redis://redis", true)]
+#[case("CELERY_RESULT_BACKEND=redis://redis", false)]
+#[case("REDIS_URL=redis://redis CELERY_CONCURRENCY=5", false)]
+#[case("QUEUE_URL=redis://redis QUEUE_CONNECTION=database", false)]
+#[case("JOBS_URL=redis://redis", false)]
+fn only_a_setting_for_the_broker_names_one(#[case] variables: &str, #[case] expected: bool) {
+    let usage = usage(&(redis("") + &application("web", "shop", variables)));
+    assert_eq!(usage.is_production_broker, expected);
+}
+
+#[rstest]
 #[case::cache("", "CACHE_URL=redis://redis", Some(Use::Cache))]
 #[case::celery("", "CELERY_BROKER_URL=redis://redis", Some(Use::Queue))]
 #[case::sidekiq("", "REDIS_URL=redis://redis SIDEKIQ_CONCURRENCY=5", Some(Use::Queue))]

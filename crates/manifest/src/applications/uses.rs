@@ -82,6 +82,8 @@ pub struct RedisPurpose {
     pub origin: UseOrigin,
     /// The evidence as reports show it: `CELERY_BROKER_URL of service web (compose.yaml:6)`.
     pub evidence: String,
+    /// Whether the evidence is a client's setting that names this Redis as the broker of its jobs.
+    pub names_broker: bool,
 }
 
 /// The kind of evidence for a use.
@@ -111,6 +113,7 @@ impl RedisPurpose {
             kind: redis_use,
             origin: UseOrigin::Stated,
             evidence: "the config file says so".into(),
+            names_broker: false,
         }
     }
 
@@ -129,7 +132,12 @@ impl RedisPurpose {
 
     fn inferred(redis_use: Use, origin: UseOrigin, evidence: &str, place: &Place) -> Self {
         let line = Place { column: 0, ..place.clone() };
-        Self { kind: redis_use, origin, evidence: format!("{evidence} ({line})") }
+        Self {
+            kind: redis_use,
+            origin,
+            evidence: format!("{evidence} ({line})"),
+            names_broker: false,
+        }
     }
 }
 
@@ -266,6 +274,22 @@ impl ClientContainer<'_> {
             &format!("has {}", setting.name),
             &setting.place,
         )
+    }
+
+    /// Builds the purpose for a setting whose value is the address of Redis, or chooses Redis as a
+    /// backend.
+    fn purpose_from_choice(&self, redis_use: Use, setting: &ContainerSetting) -> RedisPurpose {
+        let names_broker = redis_use == Use::Queue && self.is_broker_setting(setting);
+        RedisPurpose { names_broker, ..self.purpose_from_setting(redis_use, setting) }
+    }
+
+    /// Whether the name of the setting says that it is for the broker. `CELERY_RESULT_BACKEND` and
+    /// `JOBS_URL` only suggest a queue.
+    fn is_broker_setting(&self, setting: &ContainerSetting) -> bool {
+        let is_of_redis_library =
+            job_libraries::named_by(&setting.words).is_some_and(|library| library.needs_redis);
+        let is_for_jobs = is_of_redis_library || setting.has_word(&["broker", "queue", "queues"]);
+        is_for_jobs && !self.settings.iter().any(chooses_other_queue)
     }
 
     fn has_other_broker(&self) -> bool {
@@ -419,14 +443,12 @@ impl ClientContainer<'_> {
             if holds_only_job_results {
                 return Vec::new();
             }
-            return vec![self.purpose_from_setting(redis_use, configured.setting)];
+            return vec![self.purpose_from_choice(redis_use, configured.setting)];
         }
 
         let mut purposes = Vec::new();
         for setting in &self.settings {
-            if let Some(redis_use) = self.use_shown_by(network, setting) {
-                purposes.push(self.purpose_from_setting(redis_use, setting));
-            }
+            purposes.extend(self.purpose_shown_by(network, setting));
         }
 
         let worker_queue = self
@@ -445,17 +467,22 @@ impl ClientContainer<'_> {
         purposes
     }
 
-    /// Returns the use that a setting shows by choosing Redis as a backend, or by being named after
-    /// a job library.
-    fn use_shown_by(&self, network: &RedisNetwork<'_>, setting: &ContainerSetting) -> Option<Use> {
+    /// Returns the purpose that a setting shows by choosing Redis as a backend, or by being named
+    /// after a job library.
+    fn purpose_shown_by(
+        &self,
+        network: &RedisNetwork<'_>,
+        setting: &ContainerSetting,
+    ) -> Option<RedisPurpose> {
         if let Some(redis_use) = backend_use(setting)
             && chooses_redis(setting)
         {
-            return Some(redis_use);
+            return Some(self.purpose_from_choice(redis_use, setting));
         }
 
         let library = job_libraries::named_by(&setting.words)?;
-        self.may_queue_in_redis(network, library.needs_redis).then_some(Use::Queue)
+        self.may_queue_in_redis(network, library.needs_redis)
+            .then(|| self.purpose_from_setting(Use::Queue, setting))
     }
 
     /// Finds the queue of a worker that has the address of Redis in its code. That Redis is the
@@ -498,12 +525,14 @@ pub(super) fn infer(
     redis: &Redis,
 ) -> Option<RedisPurpose> {
     // A queue or a store wins over a cache. Among those, prefer a use that a setting states, and
-    // then prefer a queue. `false` sorts first.
+    // then a queue, and then its broker. `false` sorts first.
     let purpose_needing_data = purposes_by_address
         .iter()
         .flatten()
         .filter(|purpose| purpose.kind != Use::Cache)
-        .min_by_key(|purpose| (!purpose.is_explicit(), purpose.kind != Use::Queue));
+        .min_by_key(|purpose| {
+            (!purpose.is_explicit(), purpose.kind != Use::Queue, !purpose.names_broker)
+        });
     if let Some(purpose) = purpose_needing_data {
         return Some(purpose.clone());
     }

@@ -154,6 +154,12 @@ impl DeploymentCandidate {
         }
     }
 
+    /// Whether its folder or values file is named for development. A Compose project has signs of
+    /// its own.
+    pub fn is_development_overlay(&self, root: &BaseFolder) -> bool {
+        self.kind != CandidateKind::Compose && compose::is_for_development(self.path(), root)
+    }
+
     /// Whether a user can load this candidate by naming [`Self::path`] alone. That also holds for
     /// `compose.yaml` with its default override.
     pub fn is_one_path(&self) -> bool {

@@ -51,6 +51,7 @@ struct FindingInputs {
     development: Option<Development>,
     used_as: Option<Use>,
     needs_data: bool,
+    is_production_broker: bool,
     is_declared_cache: bool,
     stays_down_after_reboot: bool,
     has_open_port: bool,
@@ -77,6 +78,7 @@ fn finding_inputs(deployment: &DiscoveredDeployment) -> Vec<FindingInputs> {
             development: usage.development,
             used_as: usage.kind(),
             needs_data: usage.needs_data(),
+            is_production_broker: usage.is_production_broker,
             is_declared_cache: usage.is_explicit_cache(),
             stays_down_after_reboot: workload
                 .compose()

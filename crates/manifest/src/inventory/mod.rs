@@ -528,6 +528,13 @@ fn is_covered_by_own_load(
 }
 
 impl DiscoveredDeployment {
+    /// Whether it is an overlay that is named for development. Overlays that give the same Redis
+    /// are tested once, so if `dev` and `prod` give the same one, it is not just for development.
+    pub fn is_development_overlay(&self, root: &BaseFolder) -> bool {
+        let mut overlays = self.equivalent_overlays.iter().chain([&self.candidate]);
+        overlays.all(|overlay| overlay.is_development_overlay(root))
+    }
+
     /// Returns `None` if loading failed.
     fn releases(&self) -> Option<&Releases> {
         let (_, releases) = self.loaded.as_ref().ok()?;

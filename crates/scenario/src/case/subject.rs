@@ -91,6 +91,8 @@ pub struct SubjectParts {
     pub(crate) is_variant: bool,
     /// Whether several paths were joined into this system, and it is named after one of them.
     pub(crate) is_joined: bool,
+    /// Whether the system is an overlay with a name such as `dev`.
+    pub(crate) is_development_overlay: bool,
     /// For a built-in system, the folder with the `features/` and `k8s/` of this program.
     pub(crate) built_ins_folder: Option<PathBuf>,
 }

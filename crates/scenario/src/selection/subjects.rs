@@ -206,9 +206,12 @@ impl Selection {
             )));
         }
 
-        for DiscoveredDeployment { name, candidate, loaded, equivalent_overlays, .. } in
-            inventory.deployments
-        {
+        for deployment in inventory.deployments {
+            // `gate` shares a run among overlays, so it applies their names to the results itself.
+            let is_development_overlay =
+                self.rendered_input.is_none() && deployment.is_development_overlay(options.root());
+            let DiscoveredDeployment { name, candidate, loaded, equivalent_overlays, .. } =
+                deployment;
             let system = System {
                 name: name.clone(),
                 documents: documents.to_vec(),
@@ -216,8 +219,11 @@ impl Selection {
                 tree: name.clone().into(),
                 manifests: candidate.path().to_owned(),
             };
-            let parts =
-                SubjectParts { is_joined: candidate.paths.len() > 1, ..SubjectParts::default() };
+            let parts = SubjectParts {
+                is_joined: candidate.paths.len() > 1,
+                is_development_overlay,
+                ..SubjectParts::default()
+            };
             let subject = self.subject_with_variants(system, config, parts);
 
             self.load_old_manifests(&subject, options).await;

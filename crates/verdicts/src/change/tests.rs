@@ -289,6 +289,7 @@ fn only_a_stated_cache_may_lose_its_data(
             kind,
             origin,
             evidence: String::new(),
+            names_broker: false,
         });
         Verdict::of_events([survival])
     };

@@ -232,7 +232,10 @@ impl ScenarioStage {
         redis: &Redis,
     ) -> RedisUsage {
         if self.case.tagged_event().is_some() {
-            return self.case.subject.config.usage(applications, redis);
+            let subject = &self.case.subject;
+            let mut usage = subject.config.usage(applications, redis);
+            usage.is_production_broker &= !subject.parts.is_development_overlay;
+            return usage;
         }
 
         let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);
