@@ -1,6 +1,7 @@
 //! Which findings a Redis gets for its use.
 
 use super::Repository;
+use redis_conformance_testing::Finished;
 use rstest::rstest;
 
 const DEVELOPMENT: &str =
@@ -94,6 +95,45 @@ fn a_broker_that_loses_all_jobs_at_a_restart_is_an_error(
     Repository::of(&[(file, &manifests)])
         .run("verify . --event pod-deleted --all-findings")
         .is(exit, &[words]);
+}
+
+fn gate(file: &str, [before, after]: [&str; 2], event: &str) -> Finished {
+    let repository = Repository::of(&[(file, before)]);
+    repository.commit();
+    repository.write(&[(file, after)]);
+    repository.commit();
+    repository.run(&format!("gate --base HEAD~ --event {event}"))
+}
+
+#[rstest]
+#[case::a_broker("compose.yaml", "CELERY_BROKER_URL", 1)]
+#[case::an_unknown_use("compose.yaml", "REDIS_URL", 1)]
+#[case::a_cache("compose.yaml", "CACHE_URL", 0)]
+#[case::for_development("compose.dev.yaml", "CELERY_BROKER_URL", 0)]
+fn a_redis_without_a_volume_that_stops_saving_is_worse_unless_its_data_does_not_matter(
+    #[case] file: &str,
+    #[case] variable: &str,
+    #[case] exit: i32,
+) {
+    let before = BROKER.replace("CELERY_BROKER_URL", variable);
+    let after = before.replace("--appendonly yes", "[--save, '']");
+    let words = if exit == 1 { "worse than before" } else { "which passes because" };
+    gate(file, [&before, &after], "container-killed").is(exit, &[words]);
+}
+
+#[rstest]
+#[case::a_new_redis("compose.yaml", "services: {web: {image: shop}}".into(), BROKER.into(), 1)]
+#[case::a_new_client("compose.yaml", BROKER.replace("CELERY_BROKER", "REDIS"), BROKER.into(), 1)]
+#[case::an_old_broker("compose.yaml", BROKER.replace("yes", "yes --hz 20"), BROKER.into(), 0)]
+#[case::for_development("dev/all.yaml", TEMPORARY.into(), broker_in_a_pod(), 0)]
+fn a_change_must_not_add_a_broker_that_loses_all_jobs(
+    #[case] file: &str,
+    #[case] before: String,
+    #[case] after: String,
+    #[case] exit: i32,
+) {
+    let words = if exit == 1 { "error[data-on-temporary-volume]" } else { "nothing got worse" };
+    gate(file, [&before, &after], "pod-deleted").is(exit, &[words]);
 }
 
 #[test]

@@ -18,7 +18,9 @@ use super::{
     uses::JudgedUses,
     version::Side,
 };
-use redis_conformance_manifest::{Remark, RemarkKind, Roles, normalize_path, roles::Redis};
+use redis_conformance_manifest::{
+    Remark, RemarkKind, Roles, applications::Use, normalize_path, roles::Redis,
+};
 use redis_conformance_observation::result::Fate;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_rules::{Category, category};
@@ -101,8 +103,7 @@ impl ChangeJudge<'_> {
             lesser_loss::excuse(verdict, &before);
         }
 
-        // A Compose service that never had a named volume is allowed to lose its data.
-        let ephemeral_names = ephemeral_services(set, self.configs, &pairs);
+        let ephemeral_names = ephemeral_redis(set, self.configs, &pairs);
         for verdict in [&mut before, &mut after, &mut upgrade] {
             excuse_data_loss(verdict, &ephemeral_names);
         }
@@ -335,31 +336,47 @@ fn is_about(survival: &Survival, redis: &Redis) -> bool {
     id.workload.to_string() == survival.redis && id.name == survival.container
 }
 
-/// Returns the Compose services that are not expected to keep their data. In both versions, the
-/// config file states no use (cache, queue or store) for them, and they have at most an anonymous
-/// volume, so `docker compose down` loses their data.
-fn ephemeral_services(
-    set: &ComparedSet,
-    configs: &[Config; 2],
-    pairs: &[RedisPair],
-) -> Vec<String> {
-    if !set.states.iter().flatten().all(|state| state.needed_objects.platform().keeps_image_volumes)
-    {
-        return Vec::new();
+/// Returns the Redis workloads that are not expected to keep their data in either version.
+fn ephemeral_redis(set: &ComparedSet, configs: &[Config; 2], pairs: &[RedisPair]) -> Vec<String> {
+    let Some(state) = &set.states[Side::Change] else { return Vec::new() };
+
+    let mut names = Vec::new();
+    for after in Roles::of(&state.needed_objects).redis {
+        let pair = pairs.iter().find(|pair| pair.after.server.id == after.server.id);
+        let was_ephemeral =
+            pair.is_none_or(|pair| is_ephemeral(&pair.before, set, Side::Base, configs));
+        if was_ephemeral && is_ephemeral(&after, set, Side::Change, configs) {
+            names.push(after.server.id.workload.to_string());
+        }
     }
-    pairs
-        .iter()
-        .filter(|pair| is_ephemeral(&pair.before, configs) && is_ephemeral(&pair.after, configs))
-        .map(|pair| pair.after.server.id.workload.to_string())
-        .collect()
+    names
 }
 
-fn is_ephemeral(redis: &Redis, configs: &[Config; 2]) -> bool {
-    !redis.data.volume.outlives_the_pod()
-        && configs.iter().all(|config| config.stated_use(&redis.server.id.workload).is_none())
+/// Whether the Redis has no lasting volume and no stated use, and is a cache or for development.
+fn is_ephemeral(redis: &Redis, set: &ComparedSet, side: Side, configs: &[Config; 2]) -> bool {
+    let Some(state) = &set.states[side] else { return false };
+    let has_stated_use =
+        configs.iter().any(|config| config.stated_use(&redis.server.id.workload).is_some());
+    if has_stated_use || redis.data.volume.outlives_the_pod() {
+        return false;
+    }
+
+    let stated_use = None;
+    let hides_findings = true;
+    let usage = state.applications.usage(redis, stated_use, hides_findings);
+    let is_for_development = usage.development.is_some() || is_development_overlay(set, side);
+    is_for_development || usage.kind() == Some(Use::Cache)
 }
 
-/// Passes each scenario of an ephemeral service whose errors only say that it loses data. These
+/// Whether the set, and each overlay that is tested as this set, is named for development.
+fn is_development_overlay(set: &ComparedSet, side: Side) -> bool {
+    let Some(state) = &set.states[side] else { return false };
+    let root = state.rendered.subject.options.root();
+    state.candidate.as_ref().is_some_and(|candidate| candidate.is_development_overlay(root))
+        && set.copies.iter().all(|copy| is_development_overlay(copy, side))
+}
+
+/// Passes each scenario of an ephemeral Redis whose errors only say that it loses data. These
 /// errors become warnings.
 fn excuse_data_loss(verdict: &mut Verdict, ephemeral_names: &[String]) {
     for scenario in &mut verdict.scenarios {
@@ -389,7 +406,7 @@ fn is_about_persistence(finding: &Finding) -> bool {
     )
 }
 
-/// Withdraws each regression in which an ephemeral service loses writes, unless it comes with an
+/// Withdraws each regression in which an ephemeral Redis loses writes, unless it comes with an
 /// error or with a finding about a client.
 ///
 /// Each entry of `changes.changes` is one result in both versions, and its `turn` says whether that
@@ -548,7 +565,7 @@ fn is_failed_pull_of(remark: &Remark, image: &str) -> bool {
 /// another use (cache, queue or store) in the config file.
 fn explain_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     let uses = JudgedUses::for_set(set, configs);
-    let ephemeral_names = ephemeral_services(set, configs, &redis_pairs(set));
+    let ephemeral_names = ephemeral_redis(set, configs, &redis_pairs(set));
 
     let mut remarks = Vec::new();
     for result in changes.turned(&[Turn::Same]) {
@@ -556,7 +573,7 @@ fn explain_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes)
             continue;
         }
         let why = if ephemeral_names.contains(&result.subject) {
-            "it had no named volume before either"
+            "it is a cache or for development, and had no lasting volume before either"
         } else {
             "it is a stated cache, or all its clients use it as one"
         };

@@ -3,6 +3,7 @@
 //! A first claim, for example, lets two pods overlap on one volume. That is no regression, because
 //! each new pod of the base began empty.
 
+use redis_conformance_manifest::applications::Use;
 use redis_conformance_observation::{events::Event, result::Fate};
 use redis_conformance_rules::{Category, category};
 use redis_conformance_verdicts::{
@@ -87,12 +88,28 @@ fn is_error_of_base(finding: &Finding, old_results: &[&Survival]) -> bool {
     old_findings.any(|old| old.severity == Severity::Error && old.has_cause_of(finding))
 }
 
+/// Whether the change makes a broker of a Redis that was no queue.
+fn becomes_broker(new: &Survival, old_results: &[&Survival]) -> bool {
+    let is_broker = new.details.purpose.as_ref().is_some_and(|purpose| purpose.names_broker);
+    let was_queue = old_results
+        .iter()
+        .filter(|old| old.redis == new.redis)
+        .filter_map(|old| old.details.purpose.as_ref())
+        .any(|purpose| purpose.kind == Use::Queue);
+    is_broker && !was_queue
+}
+
 fn base_lost_more(new: &Survival, old_results: &[&Survival]) -> bool {
     let Some(new_loss) = LossExtent::of(new) else { return false };
     let old_loss_at = |event: Event| {
         let is_counterpart = |old: &&&Survival| old.redis == new.redis && old.event == event;
         old_results.iter().filter(is_counterpart).filter_map(|old| LossExtent::of(old)).min()
     };
+
+    // The base lost all its data too, but no jobs.
+    if new_loss == LossExtent::AllData && becomes_broker(new, old_results) {
+        return false;
+    }
 
     // An upgrade replaces the pods as a rollout does.
     let event = if new.event == Event::Upgrade { Event::Rollout } else { new.event };
