@@ -453,7 +453,7 @@ impl Verdict {
     }
 
     /// Explains why lost writes do not fail the run; `None` if no write was lost.
-    fn describe_accepted_loss(&self) -> Option<String> {
+    pub(super) fn describe_accepted_loss(&self) -> Option<String> {
         let losing_results: Vec<&Survival> = self
             .event_results()
             .map(|(_, survival)| survival)
@@ -535,7 +535,7 @@ impl Verdict {
                 let why = self.describe_doubt().map_or_default(|doubt| format!("; {doubt}"));
                 Ending::new(Exit::Undecided, format!("--require: not tested: {untested}{why}"))
             }
-            _ => ending,
+            _ => self.with_seen_loss(ending),
         }
     }
 

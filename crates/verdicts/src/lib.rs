@@ -34,6 +34,7 @@ pub mod progress;
 pub mod qualifier;
 pub mod redaction;
 pub mod rule_ids;
+mod seen_loss;
 mod shard;
 pub mod survival;
 mod texts;

@@ -117,7 +117,11 @@ fn a_redis_without_a_volume_that_stops_saving_is_worse_unless_its_data_does_not_
 ) {
     let before = BROKER.replace("CELERY_BROKER_URL", variable);
     let after = before.replace("--appendonly yes", "[--save, '']");
-    let words = if exit == 1 { "worse than before" } else { "which passes because" };
+    let words = if exit == 1 {
+        "worse than before"
+    } else {
+        "nothing got worse; service redis loses writes"
+    };
     gate(file, [&before, &after], "container-killed").is(exit, &[words]);
 }
 

@@ -125,7 +125,12 @@ impl Changes {
             return format!("nothing got worse but what was accepted: {accepted}");
         }
         if bad_subjects.is_empty() {
-            return "nothing got worse".into();
+            let loses_writes = |change: &&Change| change.after == Some(Found::Fate(Fate::Loses));
+            let losing = self.subjects_of(self.changes.iter().filter(loses_writes));
+            if losing.is_empty() {
+                return "nothing got worse".into();
+            }
+            return format!("nothing got worse; {losing} loses writes");
         }
 
         let why = if self.list_subjects(&[Turn::AsBad]).is_empty() {
