@@ -219,13 +219,18 @@ impl Programs {
             program = path;
         }
 
-        let is_server = program
-            .file_name()
-            .is_some_and(|name| name == redis::SERVER_FILE_NAME || name == "valkey-server");
-        let redis = is_server.then(|| RedisServer::from_path(&program));
+        let redis = Self::is_server(&program).then(|| RedisServer::from_path(&program));
 
         self.configured.push(ConfiguredProgram { pattern: pattern.into(), program, redis });
         self
+    }
+
+    /// Whether a configured program is taken for a Redis or Valkey server. Such a program also runs
+    /// outside any pod, where it is asked for its version and its settings.
+    pub fn is_server(program: &Path) -> bool {
+        program
+            .file_name()
+            .is_some_and(|name| name == redis::SERVER_FILE_NAME || name == "valkey-server")
     }
 
     /// Enables real images, which come from this machine's Docker and from registries.

@@ -5,6 +5,7 @@ mod applications;
 mod assumed;
 mod built_in;
 mod cases;
+mod changed_programs;
 mod compose;
 mod container_life;
 mod definitions;

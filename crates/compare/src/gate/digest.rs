@@ -1,7 +1,12 @@
 //! Computes the SHA-256 digest of any value that implements [`Hash`].
 
 use sha2::{Digest as _, Sha256};
-use std::hash::{Hash, Hasher};
+use std::{
+    fs,
+    hash::{Hash, Hasher},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+};
 
 /// Returns the digest in hexadecimal. Equal values have the same digest, but only within one build
 /// of the program.
@@ -9,6 +14,14 @@ pub(super) fn digest(value: impl Hash) -> String {
     let mut hasher = Sha256Hasher(Sha256::new());
     value.hash(&mut hasher);
     hex::encode(hasher.0.finalize())
+}
+
+/// Returns the size and modification time of a program, which stand for its digest: they change
+/// when another version is installed. The time is in whole seconds, because the archive of a CI
+/// cache keeps no more.
+pub(super) fn size_and_mtime(path: &Path) -> Option<(u64, i64)> {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.len(), metadata.mtime()))
 }
 
 /// Feeds the bytes that [`Hash`] produces into SHA-256.

@@ -121,7 +121,7 @@ fn why_file_has_no_effect(
     changes: &Changes,
 ) -> Option<&'static str> {
     let mut sets = sets.iter().flat_map(ComparedSet::with_copies);
-    if sets.any(|set| set.requires(file) || set.may_read(file)) {
+    if sets.any(|set| set.requires(file) || set.may_read(file) || set.runs_file(file)) {
         return None;
     }
     if !diff.edits(file) {

@@ -33,7 +33,8 @@ pub(super) enum RunInput {
     Clients,
     /// The settings of the config file.
     Settings,
-    /// A file that a scenario can read, relative to the top of the repository.
+    /// A file that a scenario can read, or of a program that runs in place of an image. It is
+    /// relative to the top of the repository.
     File(PathBuf),
     /// The objects of a variant that a scenario uses.
     Variant(String),
@@ -102,7 +103,7 @@ pub(super) fn without_blank_lines(text: &str) -> String {
     kept
 }
 
-fn is_executable(file: &Path) -> bool {
+pub(super) fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & OWNER_EXECUTE != 0)
 }
 

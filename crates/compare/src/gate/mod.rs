@@ -33,6 +33,7 @@ mod optional_events;
 mod order;
 mod plan;
 mod predictions;
+mod programs;
 mod provides;
 mod races;
 mod recipes;
@@ -324,7 +325,8 @@ async fn list_edits(
     }
 
     // Shell steps get the base's version of the scripts that an untrusted change edits.
-    untrusted::hold_back_programs(versions, changed_files, &mut sets, changes)?;
+    let config_file = request.config_file();
+    untrusted::hold_back_programs(versions, config_file, changed_files, &mut sets, changes)?;
     let sets = edits::settle_without_runs(sets, &diff, &versions[Side::Change], changes);
     unused_configs.report(versions, changed_files, &sets, changes);
     Ok(sets)

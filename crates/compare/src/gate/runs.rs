@@ -14,7 +14,7 @@ use super::{
     set::ComparedSet,
     state::DeploymentState,
     uses::JudgedUses,
-    verdict_cache::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
+    verdict_cache::{DockerImages, VerdictCache, is_confirmed_by},
     version::{Side, VersionCheckout},
 };
 use anyhow::Context as _;
@@ -45,8 +45,6 @@ pub(super) struct GateRuns<'r> {
     pub(super) cache: VerdictCache,
     budget: PodBudget,
     docker_images: DockerImages,
-    /// For each version, a digest of the programs under `images:` in its config file.
-    programs: [String; 2],
 }
 
 /// The pods that a run would start at once if it had the machine to itself.
@@ -114,11 +112,6 @@ impl<'r> GateRuns<'r> {
         // Only local runs go side by side. A cluster or a namespace serves one run at a time.
         let budget = PodBudget::new(if request.selection.is_local { request.jobs } else { 1 });
 
-        // Unless the user passes `--trust-change`, the change runs with the programs of the base.
-        let programs_of_change = if request.trust_change { Side::Change } else { Side::Base };
-        let programs = [Side::Base, programs_of_change]
-            .map(|side| digest_of_programs(&configs[side], &versions[side], request.config_file()));
-
         Self {
             versions,
             configs,
@@ -126,7 +119,6 @@ impl<'r> GateRuns<'r> {
             cache: VerdictCache::default(),
             budget,
             docker_images: DockerImages::find(),
-            programs,
         }
     }
 }
@@ -452,7 +444,6 @@ impl JobRun<'_> {
         digest((
             content,
             &self.runs.configs[side].limits,
-            &self.runs.programs[side],
             options,
             request.trust_change,
             request.variables,

@@ -121,6 +121,11 @@ impl ComparedSet {
         self.states.iter().flatten().any(|state| state.readable_files.contains_key(file))
     }
 
+    /// Whether the file belongs to a program that it runs in place of an image, in either version.
+    pub(super) fn runs_file(&self, file: &Path) -> bool {
+        self.states.iter().flatten().any(|state| state.program_files.contains_key(file))
+    }
+
     /// Returns the scenarios of its guarantees in both versions.
     pub(super) fn cases(&self) -> Vec<Case> {
         self.states.iter().flatten().flat_map(DeploymentState::cases).collect()

@@ -9,6 +9,7 @@
 use super::{
     diff::Diff,
     digest::digest,
+    programs::ImagePrograms,
     request::GateRequest,
     runbook::{procedures, steps_of},
     version::VersionCheckout,
@@ -44,6 +45,7 @@ pub(super) struct ComparedSide<'a> {
     pub(super) version: &'a mut VersionCheckout,
     pub(super) request: &'a GateRequest<'a>,
     pub(super) config: Config,
+    pub(super) programs: ImagePrograms,
     /// The options for finding candidates and their files. They allow every path that the user
     /// allows. Rendering uses the narrower [`VersionCheckout::trust`] instead.
     pub(super) listing_options: LoadOptions,
@@ -100,10 +102,12 @@ impl<'a> ComparedSide<'a> {
             .collect();
 
         let graph = InputGraph::within(&version.repository_top, listing_options.clone());
+        let programs = ImagePrograms::read(&config, version, request.config_file());
         let mut side = Self {
             version,
             request,
             config,
+            programs,
             listing_options,
             survey,
             input_graph: graph,
@@ -232,6 +236,11 @@ impl<'a> ComparedSide<'a> {
             }
         }
         folders
+    }
+
+    /// Whether a deployment or system is made from this file.
+    pub(super) fn has_input(&self, file: &Path) -> bool {
+        self.inputs.values().any(|inputs| inputs.files.contains(file))
     }
 
     /// Returns a digest of the settings that the config file adds to every run.

@@ -14,7 +14,8 @@ use super::{
 };
 use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Releases, RemarkKind, Roles, Workload,
-    applications::ApplicationAnalysis, compose, inventory::DeploymentCandidate, operator, pointer,
+    applications::ApplicationAnalysis, compose, inventory::DeploymentCandidate, is_manifest_name,
+    operator, pointer,
 };
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
@@ -47,7 +48,7 @@ pub(super) struct DeploymentState {
     /// because cached findings point to lines.
     pub(super) cache_digest: String,
     /// A digest of what affects a run besides the needed objects: the settings of the config file,
-    /// the clients, the variants and the files that steps read.
+    /// the clients, the variants, the programs and the files that steps read.
     pub(super) surroundings_digest: String,
     /// The objects that Redis needs.
     pub(super) needed_objects: ManifestSet,
@@ -71,6 +72,8 @@ pub(super) struct DeploymentState {
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
     pub(super) readable_files: FileDigests,
+    /// The code of the programs that its runs start in place of images.
+    pub(super) program_files: FileDigests,
     /// The files that its variants are made from, and those that its shell steps use.
     pub(super) required_files: BTreeSet<PathBuf>,
     /// The objects of the variants that its scenarios use.
@@ -138,9 +141,12 @@ impl DeploymentState {
         let objects_digest = digest(&run_inputs);
 
         // The workers are those clients that a run starts.
+        let workers = subject.workers().await;
         let client_fingerprint = ApplicationAnalysis::from_set(&comparable(all_objects))
             .fingerprint()
-            + &subject.workers().await.fingerprint();
+            + &workers.fingerprint();
+        let started = if has_guarantees { all_objects.as_ref() } else { &needed.set };
+        let program_files = code_of_programs(side, [started, &workers.set], &variants);
         let step_files = if has_guarantees {
             FilesOfSteps::find(side, rendered, &variants).await
         } else {
@@ -153,6 +159,9 @@ impl DeploymentState {
         surroundings.push((RunInput::Settings, side.settings_digest()));
         surroundings.push((RunInput::Clients, clients));
         surroundings.extend(variant_inputs(&variants));
+        for (file, hash) in &program_files {
+            surroundings.push((RunInput::File(file.clone()), hash.clone()));
+        }
         let surroundings_digest = digest(&surroundings);
 
         for (input, part) in surroundings {
@@ -160,7 +169,7 @@ impl DeploymentState {
         }
         let content_digest = digest(&run_inputs);
         let cache_digest = Self::digest_with_lines(
-            &content_digest,
+            &digest((&content_digest, side.programs.digest())),
             rendered,
             &needed.set,
             &applications,
@@ -184,6 +193,7 @@ impl DeploymentState {
             system_flags: None,
             has_guarantees,
             readable_files: step_files.readable,
+            program_files,
             required_files: step_files.required,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
             redis_workloads: redis_names(&roles, &custom_resources),
@@ -309,6 +319,25 @@ impl DeploymentState {
         }
         digests
     }
+}
+
+/// Returns the code of the programs under `images:` that run for these objects and variants.
+fn code_of_programs(
+    side: &ComparedSide<'_>,
+    started: [&ManifestSet; 2],
+    variants: &RenderedVariants,
+) -> FileDigests {
+    let mut code = FileDigests::new();
+    for objects in started {
+        code.extend(side.programs.code_for(objects));
+    }
+    for objects in variants.values().flatten() {
+        code.extend(side.programs.code_for(objects));
+    }
+
+    // Manifests may lie beside a program. They are compared by their objects.
+    code.retain(|file, _| !is_manifest_name(file) || !side.has_input(file));
+    code
 }
 
 /// The files that the scenarios of a system use.

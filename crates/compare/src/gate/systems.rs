@@ -6,6 +6,7 @@
 use super::{
     diff::{Diff, overlaps_path},
     gaps::CoverageGap,
+    inputs::FileDigests,
     request::GateRequest,
     rules::RuleVersions,
     set::ComparedSet,
@@ -23,10 +24,7 @@ use redis_conformance_scenario::{
     problem::CommandError, run::shadowing_definition_errors, selection::Selection,
 };
 use redis_conformance_verdicts::change::Changes;
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
 /// How many edited files a line of the report names.
 const MAX_NAMED_FILES: usize = 3;
@@ -426,14 +424,12 @@ fn read_features(side: &ComparedSide<'_>, name: &str) -> Option<Vec<Document>> {
 }
 
 /// Returns a line that names the edited files that scenarios read and from which no object is made,
-/// such as a runbook. Returns `None` if there are none.
+/// such as a runbook or a program under `images:`. Returns `None` if there are none.
 fn describe_edited_files(set: &ComparedSet, sides: &[ComparedSide<'_>; 2]) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
-    let files = old.readable_files.keys().chain(new.readable_files.keys());
-    let edited: BTreeSet<&PathBuf> = files
-        .filter(|file| old.readable_files.get(*file) != new.readable_files.get(*file))
-        .filter(|file| !is_input_of_deployment(file, sides))
-        .collect();
+    let mut edited = differing_files(&old.readable_files, &new.readable_files);
+    edited.extend(differing_files(&old.program_files, &new.program_files));
+    edited.retain(|file| !sides.iter().any(|side| side.has_input(file)));
     if edited.is_empty() {
         return None;
     }
@@ -446,8 +442,8 @@ fn describe_edited_files(set: &ComparedSet, sides: &[ComparedSide<'_>; 2]) -> Op
     Some(format!("{}: edited, and read by its scenarios: {}", set.name, names.join(", ")))
 }
 
-fn is_input_of_deployment(file: &Path, sides: &[ComparedSide<'_>; 2]) -> bool {
-    sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file))
+fn differing_files<'f>(old: &'f FileDigests, new: &'f FileDigests) -> BTreeSet<&'f PathBuf> {
+    old.keys().chain(new.keys()).filter(|file| old.get(*file) != new.get(*file)).collect()
 }
 
 /// Reports a system that the change renames or points at other files. If the old files still exist,

@@ -7,6 +7,7 @@
 use super::{
     diff::Diff,
     gaps::CoverageGap,
+    programs::may_be_code,
     runbook,
     set::ComparedSet,
     side::ComparedSide,
@@ -27,9 +28,6 @@ use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
 };
-
-/// Extensions of the files in a build context that are seldom part of the program.
-const NON_CODE_EXTENSIONS: [&str; 2] = ["md", "feature"];
 
 /// Returns the files that these sets and all declared releases are made from.
 pub(super) fn files_in_use(
@@ -314,9 +312,6 @@ fn has_word(text: &str, word: &str) -> bool {
 /// compares them itself.
 fn is_code(file: &Path, side: &ComparedSide<'_>, diff: &Diff) -> bool {
     let version = &*side.version;
-    let is_prose = file
-        .extension()
-        .is_some_and(|extension| NON_CODE_EXTENSIONS.iter().any(|other| extension == *other));
     let is_config_file =
         version.path_in_repository(side.request.config_file()).as_deref() == Some(file);
 
@@ -327,5 +322,5 @@ fn is_code(file: &Path, side: &ComparedSide<'_>, diff: &Diff) -> bool {
                 &version.repository_top.join(file),
                 version.working_folder_as_root(),
             ));
-    !is_prose && !is_config_file && !is_manifest
+    may_be_code(file) && !is_config_file && !is_manifest
 }

@@ -3,14 +3,17 @@
 //! The base is trusted. Unless the user passes `--trust-change`, the temporary copy of the change
 //! gets the base's version of each script, and of each setting of the config file that can affect
 //! this machine. The report lists the edits that were held back in this way.
+//!
+//! A program under `images:` that stays in its pod runs in the change's version.
 
 use super::{
     configs::read_as_json,
+    programs,
     recipes::has_recipes,
     request::GateRequest,
     set::ComparedSet,
     used_files::has_shebang,
-    version::{Side, VersionCheckout},
+    version::{Side, VersionCheckout, copy_files},
 };
 use anyhow::Context as _;
 use redis_conformance_base::trust::{Confinement, TRUST_CHANGE_HINT, Trust};
@@ -19,6 +22,7 @@ use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -53,19 +57,37 @@ pub(super) fn confine(
 
     let old_settings = read_as_json(&config_files[Side::Base]);
     let mut new_settings = read_as_json(&config_files[Side::Change]);
-    let reverted_keys = hold_back_settings(&old_settings, &mut new_settings, base_config);
-    for key in reverted_keys {
+    let mut needing_trust = programs_in(&new_settings);
+    needing_trust.retain(|program| {
+        programs::needs_trust(program, config_file, versions, request.selection.is_local)
+    });
+    for key in hold_back_settings(&old_settings, &mut new_settings, base_config, &needing_trust) {
         changes.undecided.push(format!(
             "the change to `{key}` in {} was not used; {TRUST_CHANGE_HINT}",
             config_file.display()
         ));
     }
 
+    for program in programs_in(&new_settings).intersection(&needing_trust) {
+        if programs::is_edited(program, config_file, versions) {
+            changes.undecided.push(format!(
+                "the change to the program {program} was not used, because it reaches beyond its \
+                 pod; {TRUST_CHANGE_HINT}"
+            ));
+        }
+    }
+
     for (mut config, file) in [old_settings, new_settings].into_iter().zip(&config_files) {
-        use_programs_of_base(&mut config, &config_files[Side::Base]);
+        resolve_programs(&mut config, &needing_trust, &config_files[Side::Base]);
         write_config(config, file).context("the config file cannot be copied")?;
     }
     Ok(())
+}
+
+/// Returns the programs under `images` in a config file, as they are written there.
+fn programs_in(config: &Value) -> BTreeSet<String> {
+    let entries = config["images"].as_object().into_iter().flatten();
+    entries.filter_map(|(_, program)| program.as_str()).map(str::to_owned).collect()
 }
 
 fn confined_trust(version: &VersionCheckout, base_config: &Config, variables: &[String]) -> Trust {
@@ -83,9 +105,14 @@ fn confined_trust(version: &VersionCheckout, base_config: &Config, variables: &[
 
 /// Reverts the settings in the `new` config file that reach this machine. Returns the keys whose
 /// edits were dropped.
-fn hold_back_settings(old: &Value, new: &mut Value, base_config: &Config) -> Vec<&'static str> {
+fn hold_back_settings(
+    old: &Value,
+    new: &mut Value,
+    base_config: &Config,
+    needing_trust: &BTreeSet<String>,
+) -> Vec<&'static str> {
     let mut held_back = Vec::new();
-    if hold_back_images(old, new) {
+    if hold_back_images(old, new, needing_trust) {
         held_back.push("images");
     }
 
@@ -103,19 +130,16 @@ fn hold_back_settings(old: &Value, new: &mut Value, base_config: &Config) -> Vec
     held_back
 }
 
-/// Removes the entries of `images` that bring in a new program. Returns whether there were any.
-///
-/// An entry names a program of this machine that runs in place of an image. The change may use any
-/// program that the base lists, even for another image.
-fn hold_back_images(old: &Value, new: &mut Value) -> bool {
+/// Removes the entries of `images` that bring in a new program which needs trust. Returns whether
+/// there were any. The change may use any program that the base lists, even for another image.
+fn hold_back_images(old: &Value, new: &mut Value, needing_trust: &BTreeSet<String>) -> bool {
     let Some(images) = new.get_mut("images").and_then(Value::as_object_mut) else { return false };
-    let known_programs: Vec<&Value> = match old["images"].as_object() {
-        Some(old_images) => old_images.values().collect(),
-        None => Vec::new(),
-    };
+    let known_programs = programs_in(old);
+    let is_allowed =
+        |program: &str| known_programs.contains(program) || !needing_trust.contains(program);
 
     let count_before = images.len();
-    images.retain(|_, program| known_programs.contains(&&*program));
+    images.retain(|_, program| program.as_str().is_some_and(is_allowed));
     images.len() < count_before
 }
 
@@ -169,15 +193,40 @@ fn has_only_allowed_names(start: &Value, allowed: &[String]) -> bool {
     }
 }
 
-/// Resolves each path under `images` against the base's config file, so that `./bin/worker` is the
-/// base's copy of that program in both versions. A bare program name stays.
-fn use_programs_of_base(config: &mut Value, base_config_file: &Path) {
+/// Resolves the paths of the `chosen` programs against the config file of another copy of the
+/// repository, so that `./bin/worker` runs from that copy. A bare program name stays.
+fn resolve_programs(config: &mut Value, chosen: &BTreeSet<String>, other_config_file: &Path) {
     let Some(images) = config.get_mut("images").and_then(Value::as_object_mut) else { return };
     for program in images.values_mut() {
-        if let Some(path) = program.as_str().filter(|path| path.contains('/')) {
-            *program = json!(base_config_file.with_file_name(path));
+        if let Some(path) = program.as_str()
+            && path.contains('/')
+            && chosen.contains(path)
+        {
+            *program = json!(other_config_file.with_file_name(path));
         }
     }
+}
+
+/// Lets the programs under `images` run from a second copy of the change. Pods then keep its
+/// version of the files that are replaced for shell steps.
+fn copy_programs_for_pods(change: &VersionCheckout, config_file: &Path) -> io::Result<()> {
+    let Some(config_path) = change.path_in_repository(config_file) else { return Ok(()) };
+    let file = change.repository_top.join(&config_path);
+    let mut config = read_as_json(&file);
+
+    // The paths of the programs that need trust are absolute by now.
+    let mut own_programs = programs_in(&config);
+    own_programs.retain(|program| program.contains('/') && Path::new(program).is_relative());
+    if own_programs.is_empty() {
+        return Ok(());
+    }
+
+    let copy = change.repository_top.with_file_name("for-pods");
+    copy_files(&change.repository_top, &copy)?;
+    let config_of_copy = copy.join(config_path);
+    fs::create_dir_all(config_of_copy.with_file_name(""))?;
+    resolve_programs(&mut config, &own_programs, &config_of_copy);
+    write_config(config, &file)
 }
 
 /// Replaces a config file with this content, without the keys that have no value.
@@ -196,6 +245,7 @@ fn write_config(mut config: Value, file: &Path) -> io::Result<()> {
 /// and then no shell step runs at all.
 pub(super) fn hold_back_programs(
     [base, change]: &mut [VersionCheckout; 2],
+    config_file: &Path,
     changed: &[PathBuf],
     sets: &mut [ComparedSet],
     changes: &mut Changes,
@@ -203,6 +253,7 @@ pub(super) fn hold_back_programs(
     if !change.trust.has_scripts() {
         return Ok(());
     }
+    copy_programs_for_pods(change, config_file).context("the programs cannot be copied")?;
 
     // The files that scenarios can read and that are replaced with the base's version.
     let mut outdated = Vec::new();

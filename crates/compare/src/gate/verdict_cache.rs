@@ -3,13 +3,12 @@
 //!
 //! The version after one change is the base of the next, so the next `gate` need not run it again.
 
-use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
-use redis_conformance_base::root::Under as _;
-use redis_conformance_images::{NODE_PROGRAMS, cache, is_without_registries};
-use redis_conformance_manifest::{
-    ManifestSet, RemarkKind, compose::BuiltImage, inputs::files_below, normalize_path,
+use super::{
+    digest::{digest, size_and_mtime},
+    state::DeploymentState,
 };
-use redis_conformance_plan::config_file::Config;
+use redis_conformance_images::{NODE_PROGRAMS, cache, is_without_registries};
+use redis_conformance_manifest::{ManifestSet, RemarkKind, compose::BuiltImage};
 use redis_conformance_registry::{Docker, Store};
 use redis_conformance_scenario::protocol::RunResults;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, survival::Fate};
@@ -19,8 +18,7 @@ use std::{
     env, fs,
     hash::Hash,
     io,
-    os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::SystemTime,
 };
 
@@ -119,49 +117,6 @@ impl DockerImages {
     }
 }
 
-/// Returns a digest of the programs under `images:` in the config file, which run in place of
-/// images.
-///
-/// A program in the repository counts with the content of its whole folder, because it sees that
-/// folder in its pod. Any other program counts with its size and modification time.
-pub(super) fn digest_of_programs(
-    config: &Config,
-    version: &VersionCheckout,
-    config_file: &Path,
-) -> String {
-    let mut installed = Vec::new();
-    let mut contents = Vec::new();
-    for program in config.images.values() {
-        let is_bare_name = program.components().count() == 1;
-        let path = if is_bare_name {
-            which::which(program).unwrap_or_default()
-        } else {
-            normalize_path(&program.under(version.working_folder_as_root()))
-        };
-
-        // An untrusted change runs the base's copy of a program.
-        let is_in_repository = path.starts_with(&version.repository_top)
-            || path.starts_with(&version.repository_top_of_base);
-        if is_in_repository && let Some(folder) = path.parent() {
-            contents.extend(digests_of_files(folder, version, config_file));
-        } else {
-            installed.push(size_and_mtime(&path));
-        }
-    }
-    digest((installed, contents))
-}
-
-/// Returns a digest of the relative path and the content of each regular file below a folder.
-fn digests_of_files(folder: &Path, version: &VersionCheckout, config_file: &Path) -> Vec<String> {
-    let mut files = files_below(folder, version.working_folder_as_root());
-    files.retain(|file| !file.is_symlink() && file.is_file());
-    // `gate` writes the paths of its temporary folders into the copy of the config file. With that
-    // file, the digest would be another one in each run.
-    files.retain(|file| file.file_name() != config_file.file_name());
-    files.sort();
-    files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))).collect()
-}
-
 /// Whether the `other` version has each bad result of this verdict too.
 ///
 /// A bad result that only one run shows may come from a race. If it were cached, the next change
@@ -224,13 +179,6 @@ fn machine_key() -> impl Hash {
     (redis_conformance_base::build::version(), programs, tools, cached_images())
 }
 
-/// Returns the size and modification time of a program, which change when another version is
-/// installed. The time is in whole seconds, because the archive of a CI cache keeps no more.
-fn size_and_mtime(path: &Path) -> Option<(u64, i64)> {
-    let metadata = fs::metadata(path).ok()?;
-    Some((metadata.len(), metadata.mtime()))
-}
-
 /// Returns the reference and digest of each image in the image cache.
 ///
 /// Returns `None` if the cache cannot be read, or if no registry may be asked: then the programs of
@@ -288,6 +236,7 @@ fn evict_oldest() -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::path::Path;
 
     /// JOB-1 and JOB-2 hold, unless they are named.
     fn verdict(violated: &[&str]) -> RunResults {

@@ -7,7 +7,7 @@
 use super::request::GateRequest;
 use crate::versions::{LeftOut, Repository, VersionError};
 use redis_conformance_base::{argument, root::BaseFolder, trust::Trust};
-use redis_conformance_manifest::{compose, normalize_path};
+use redis_conformance_manifest::{compose, inputs::files_below, normalize_path};
 use redis_conformance_plan::{config_file::Config, spec::System};
 use redis_conformance_scenario::{
     problem::CommandError,
@@ -15,7 +15,9 @@ use redis_conformance_scenario::{
 };
 use std::{
     collections::BTreeSet,
+    fs, io,
     ops::{Index, IndexMut},
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
@@ -116,10 +118,10 @@ impl VersionCheckout {
         // Collecting the components drops a trailing slash. The folder may not exist in this
         // version, for example if the change adds it.
         let folder: PathBuf = top.join(subfolder).components().collect();
-        std::fs::create_dir_all(&folder)?;
+        fs::create_dir_all(&folder)?;
         // The paths in releases start at the top of the repository. Rendering finds the top by
         // looking for `.git`, so the copy gets an empty one.
-        std::fs::create_dir_all(top.join(".git"))?;
+        fs::create_dir_all(top.join(".git"))?;
 
         let trust = trust.rooted_at(&folder);
         Ok(Self {
@@ -215,4 +217,19 @@ impl VersionCheckout {
         }
         text
     }
+}
+
+/// Copies a file, or all files below a folder, to `target`. A link stays a link.
+pub(super) fn copy_files(source: &Path, target: &Path) -> io::Result<()> {
+    for file in files_below(source, BaseFolder::CURRENT) {
+        let below = file.components().skip(source.components().count());
+        let copy: PathBuf = target.components().chain(below).collect();
+        fs::create_dir_all(copy.with_file_name(""))?;
+        if file.is_symlink() {
+            symlink(fs::read_link(&file)?, copy)?;
+        } else {
+            fs::copy(&file, copy)?;
+        }
+    }
+    Ok(())
 }

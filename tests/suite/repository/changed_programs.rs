@@ -1,0 +1,94 @@
+//! `gate` tests a change to the application, and never passes one that could not run.
+
+use super::Repository;
+use redis_conformance_testing::Finished;
+use rstest::rstest;
+
+const COMPOSE: &str = "services:
+  redis: {image: 'redis:7'}
+  web: {image: 'registry.example/web:1', environment: [REDIS_HOST=redis], stop_grace_period: 1s}
+";
+const FEATURE: &str = r#"Feature: Shop
+@SHOP-1
+Rule: It greets
+Scenario: it starts
+Given Redis runs
+Then the log of the workload "web" contains "says" within 60 seconds
+And the log of the workload "web" contains "hello"
+"#;
+const CONFIG: &str = "systems: {shop: {features: shop.feature, manifests: compose.yaml}}
+images: {registry.example/web: app/start}
+";
+/// It leaves a file in the place of `TRACE` if it runs outside a pod.
+const PROGRAM: &str = r#"#!/bin/sh
+touch TRACE
+echo "says $(cat "$(dirname "$(readlink -f "$0")")/word")"
+exec sleep 99
+"#;
+const SHELL_STEP: &str = r#"printf '%s\n' @SHOP-2 'Rule: It answers' 'Scenario: it is asked' 'Given Redis runs' \
+'When the command "echo 1" is run on this machine' 'Then the answer is 1' >>shop.feature"#;
+const GATE: &str = "gate --base HEAD~ --guarantee SHOP-1";
+
+/// Commits what `base` makes of the shop, and then the `change`.
+fn history(base: &str, change: &str) -> Repository {
+    let repository = Repository::of(&[
+        ("compose.yaml", COMPOSE),
+        ("shop.feature", FEATURE),
+        ("redis-conformance.yaml", CONFIG),
+        ("app/word", "hello\n"),
+    ]);
+    let trace = repository.root().join("trace");
+    repository.write(&[("app/start", &PROGRAM.replace("TRACE", &trace.display().to_string()))]);
+    for script in [base, change] {
+        repository.shell(&format!("set -e; chmod +x app/start\n{script}")).passes();
+        repository.commit();
+    }
+    repository
+}
+
+fn gate(base: &str, change: &str) -> Finished {
+    let repository = history(base, change);
+    let answer = repository.run(GATE);
+    assert!(!repository.root().join("trace").exists(), "{}", answer.output);
+    answer.on_one_line()
+}
+
+#[rstest]
+#[case::the_program("", "sed -i 's/cat/wc -l/' app/start", 1, "worse than before: SHOP-1")]
+#[case::a_file_beside_it("", "echo bye >app/word", 1, "read by its scenarios: app/word")]
+#[case::beside_shell_steps(SHELL_STEP, "echo bye >app/word", 1, "worse than before: SHOP-1")]
+#[case::without_harm("", "echo hello again >app/word", 0, "nothing got worse")]
+#[case::its_readme("", "echo Shop >app/README.md", 0, "nothing that Redis needs has changed")]
+#[case::another_folder("", "echo 1 >count", 0, "nothing that Redis needs has changed")]
+#[case::a_new_entry("sed -i 's/^images/#&/' redis-*", "sed -i 's/^#//' redis-*", 0, "→ holds")]
+fn the_program_of_the_change_runs_in_its_pod(
+    #[case] base: &str,
+    #[case] change: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    gate(base, change).is(exit, &[words]);
+}
+
+#[test]
+fn a_cached_verdict_is_not_used_for_another_version_of_the_program() {
+    let repository = history("", "echo hello again >app/word");
+    repository.run(GATE).passes();
+    repository.write(&[("app/word", "bye\n")]);
+    repository.commit();
+    repository.run(GATE).is(1, &["worse than before: SHOP-1"]);
+}
+
+#[rstest]
+#[case::a_server(
+    "printf '#!/bin/sh\\n' >app/redis-server; chmod +x app/*; sed -i s/start/redis-server/ redis-*",
+    "cp app/start app/redis-server"
+)]
+#[case::a_virtual_environment(
+    "mkdir ../env; touch ../env/pyvenv.cfg",
+    r##"sed -i "1c #!$(realpath ../env)/bin/python" app/start"##
+)]
+#[case::a_program_of_this_machine("", "sed -i s,app/start,/bin/sleep, redis-*")]
+fn a_program_that_reaches_beyond_its_pod_needs_trust(#[case] base: &str, #[case] change: &str) {
+    gate(base, change).is(4, &["was not used", "--trust-change"]);
+}
