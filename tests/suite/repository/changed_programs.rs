@@ -92,3 +92,21 @@ fn a_cached_verdict_is_not_used_for_another_version_of_the_program() {
 fn a_program_that_reaches_beyond_its_pod_needs_trust(#[case] base: &str, #[case] change: &str) {
     gate(base, change).is(4, &["was not used", "--trust-change"]);
 }
+
+const WITHOUT_PROGRAM: &str = "sed -i /^images/d redis-*";
+const WITH_WORKER: &str = "sed -i /^images/d redis-*
+echo '  worker: {image: registry.example/worker:1, environment: [REDIS_HOST=redis]}' >>compose.yaml";
+
+#[rstest]
+#[case::its_tag(WITHOUT_PROGRAM, "s/web:1/web:2/", 4, "the change edits what it checks")]
+#[case::its_name(WITHOUT_PROGRAM, "s/web:1/site:1/", 4, "the change edits what it checks")]
+#[case::of_a_worker(WITH_WORKER, "s/worker:1/worker:2/", 4, "the change edits what it checks")]
+#[case::but_no_other_edit(WITHOUT_PROGRAM, "s/1s/2s/", 0, "not tested, as before: SHOP-1")]
+fn a_new_image_that_cannot_run_does_not_pass(
+    #[case] base: &str,
+    #[case] edit: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    gate(base, &format!("sed -i {edit} compose.yaml")).is(exit, &[words]);
+}

@@ -9,6 +9,7 @@ use super::{
     rules::ScenarioKey,
     set::ComparedSet,
     state::{DeploymentState, without_tag},
+    unread::starts_applications,
 };
 use redis_conformance_base::{
     capability::Capability, glob::Glob, products::mentions_redis, redact::REDACTED,
@@ -30,6 +31,8 @@ enum CheckedPart {
     /// Alert rules, monitors and dashboards.
     Monitoring,
     NetworkPolicies,
+    /// The images of the applications, and the programs that run in their place.
+    ApplicationCode,
     /// The configuration of the workloads with this image.
     Image(String),
     /// The configuration of the workload with this name, or of those behind the Service.
@@ -76,9 +79,16 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         Outcome::Unsupported { capability: Capability::Program(image), .. } => {
             // The target has no program for this image. Edits of Redis itself are still tested,
             // by the built-in disruptions that `gate` also runs. So of what the steps check, only
-            // files and objects count.
+            // files, objects and the code of the applications count.
             let mut parts = checked_by_steps(case, result);
-            parts.retain(|part| matches!(part, CheckedPart::File(_) | CheckedPart::Object { .. }));
+            parts.retain(|part| {
+                matches!(
+                    part,
+                    CheckedPart::File(_)
+                        | CheckedPart::Object { .. }
+                        | CheckedPart::ApplicationCode
+                )
+            });
             parts.push(CheckedPart::Image(image.clone()));
             parts
         }
@@ -141,6 +151,11 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
             CheckedPart::RedisConfiguration
         });
     }
+
+    // An application may need others that no step names, such as its worker.
+    if starts_applications(case) {
+        parts.push(CheckedPart::ApplicationCode);
+    }
     parts
 }
 
@@ -156,6 +171,7 @@ impl CheckedPart {
                 digests_of_files(state, Path::new(path_suffix))
             }
             Self::Monitoring => digests_of_files(state, Dashboard::file_name()),
+            Self::ApplicationCode => state.program_files.values().cloned().collect(),
             _ => Vec::new(),
         };
 
@@ -176,6 +192,7 @@ impl CheckedPart {
         match self {
             Self::File(_) => Vec::new(),
             Self::Monitoring => monitoring_contents(set),
+            Self::ApplicationCode => application_images(set),
             Self::NetworkPolicies => {
                 set.of_kind("NetworkPolicy").map(|policy| policy.json["spec"].to_string()).collect()
             }
@@ -226,6 +243,16 @@ fn runs_server(workload: &Workload<'_>, roles: &Roles) -> bool {
     roles.servers().any(|server| server.id.workload == workload.object.key())
 }
 
+/// Returns the images of the workloads that run neither Redis nor Sentinel.
+fn application_images(set: &ManifestSet) -> Vec<String> {
+    let roles = Roles::of(set);
+    set.workloads()
+        .filter(|workload| !runs_server(workload, &roles))
+        .flat_map(|workload| workload.containers())
+        .map(|container| container.json["image"].to_string())
+        .collect()
+}
+
 /// Returns the contents of all alert rules, monitors and dashboards.
 fn monitoring_contents(set: &ManifestSet) -> Vec<String> {
     let objects = set
@@ -238,8 +265,8 @@ fn monitoring_contents(set: &ManifestSet) -> Vec<String> {
     contents.chain(dashboards).collect()
 }
 
-/// Whether the workload has the image with any tag, so that a new release of an application is not
-/// an edit. A redacted part of the image may be any text.
+/// Whether the workload has the image with any tag, so that it is found in both versions. A
+/// redacted part of the image may be any text.
 fn runs_image(workload: &Workload<'_>, image: &str) -> bool {
     let name = without_tag(image);
     let pattern = Glob::stars(&name.replace(REDACTED, "*"));
@@ -249,11 +276,11 @@ fn runs_image(workload: &Workload<'_>, image: &str) -> bool {
         .any(|own| pattern.matches(without_tag(own)) && !(name == REDACTED && mentions_redis(own)))
 }
 
-/// Returns a digest of the commands and variables of a workload, and of the ConfigMaps and Secrets
-/// that it uses.
+/// Returns a digest of the images, commands and variables of a workload, and of the ConfigMaps and
+/// Secrets that it uses.
 fn configuration_digest(workload: &Workload<'_>, index: &ObjectIndex<'_>) -> String {
     let fields = workload.containers().flat_map(|container| {
-        ["command", "args", "env"].map(|field| container.json[field].to_string())
+        ["image", "command", "args", "env"].map(|field| container.json[field].to_string())
     });
     let used = WorkloadReference::for_workload(index, workload)
         .into_iter()

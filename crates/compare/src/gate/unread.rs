@@ -268,7 +268,8 @@ fn uses_applications(state: &DeploymentState) -> bool {
     state.rendered.subject.runs_applications() || state.cases().iter().any(starts_applications)
 }
 
-fn starts_applications(case: &Case) -> bool {
+/// Whether the scenario needs the applications, and not only Redis.
+pub(super) fn starts_applications(case: &Case) -> bool {
     case.runs_applications() || case.scenario.steps.iter().any(needs_applications)
 }
 
