@@ -168,8 +168,10 @@ fn one_document_needs_no_brackets() {
 
 #[rstest]
 #[case::its_dockerfile("web/Dockerfile", 4, true)]
-#[case::its_code("web/main.py", 0, true)]
-#[case::its_settings("web/settings.yaml", 0, true)]
+#[case::its_code("web/main.py", 4, true)]
+#[case::its_settings("web/settings.yaml", 4, true)]
+#[case::its_readme("web/README.md", 0, false)]
+#[case::a_file_of_git("web/.gitignore", 0, false)]
 #[case::another_folder("tools/main.py", 0, false)]
 fn gate_names_a_change_to_the_sources_of_a_built_service(
     #[case] file: &str,

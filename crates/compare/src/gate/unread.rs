@@ -170,10 +170,7 @@ fn variables_in(text: &str) -> BTreeSet<&str> {
 }
 
 /// Reports the edited sources of the Compose services that are built. Both versions run the one
-/// image that Docker has, so no run tests these edits.
-///
-/// An edited Dockerfile or `build` leaves the change undecided. Other sources get a warning,
-/// because nearly every change edits one.
+/// image that Docker has, so no run tests these edits, and they leave the change undecided.
 pub(super) fn report_builds(
     set: &ComparedSet,
     sides: &[ComparedSide<'_>; 2],
@@ -184,7 +181,7 @@ pub(super) fn report_builds(
     let [base, change] = sides;
     for service in &new.rendered.manifests.objects {
         let Some(build) = service.compose().and_then(|it| it.build.as_ref()) else { continue };
-        if !runs_built_image(service, new, change) {
+        if !runs_built_image(service, new, sides) {
             continue;
         }
 
@@ -192,43 +189,47 @@ pub(super) fn report_builds(
             .version
             .path_in_repository(&build.dockerfile.file)
             .filter(|file| diff.edits(file));
-        let has_other_build = has_other_build(service, old, sides);
-        let is_undecided = has_other_build || edited_dockerfile.is_some();
 
         // The report names one file: the Dockerfile, or else the Compose file, or else a source.
-        let edited_compose_file = if has_other_build {
+        let edited_compose_file = if has_other_build(service, old, sides) {
             change.version.path_in_repository(&build.place.file)
         } else {
             None
         };
         let edited = edited_dockerfile
             .or(edited_compose_file)
-            .or_else(|| edited_code_in(&build.context, change, diff));
+            .or_else(|| edited_code_in(&build.context, new, change, diff));
         let Some(file) = edited else { continue };
 
         let file = reported_path(&file, change.version);
         let reason = format!(
-            "the change to {} was not tested, because both versions of {} get the same image; run \
-             `docker compose build`, then `verify`",
+            "the change to {} was not tested, because both versions of {} get the same image; \
+             name a program for it under `images:` in the config file, or test it with `docker \
+             compose build` and `verify`",
             file.display(),
             service.report_name()
         );
         let configs = [&base.config, &change.config];
-        CoverageGap::for_file(file, reason).report(&set.name, is_undecided, configs, changes);
+        let may_hide_data = true;
+        CoverageGap::for_file(file, reason).report(&set.name, may_hide_data, configs, changes);
     }
 }
 
 /// Whether the service is an application whose built image a run starts.
-fn runs_built_image(service: &Object, state: &DeploymentState, side: &ComparedSide<'_>) -> bool {
+fn runs_built_image(
+    service: &Object,
+    state: &DeploymentState,
+    [base, change]: &[ComparedSide<'_>; 2],
+) -> bool {
     // A Redis that is built has this annotation with a hash of its sources, so edits of those
     // sources are compared already.
     let is_redis = service.json["metadata"]["annotations"][compose::BUILD_ANNOTATION].is_string();
     let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
     // Under `images:`, the config file may name a program that runs in place of the image.
-    if is_redis || Programs::is_configured(&side.config.images, image) {
+    if is_redis || Programs::is_configured(&change.config.images, image) {
         return false;
     }
-    uses_applications(state) || is_named_by_script(service, state, side.version)
+    uses_applications(state, base) || is_named_by_script(service, state, change.version)
 }
 
 /// The `build` of a Compose service, in a form that is equal in every copy of the repository.
@@ -257,15 +258,30 @@ fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<Portab
     })
 }
 
-/// Returns the first edited file of a build context that may be part of the program.
-fn edited_code_in(context: &Path, side: &ComparedSide<'_>, diff: &Diff) -> Option<PathBuf> {
+/// Returns the first edited file of a build context that may be part of the program. A file that
+/// Redis gets, such as its `redis.conf`, is tested with Redis.
+fn edited_code_in(
+    context: &Path,
+    state: &DeploymentState,
+    side: &ComparedSide<'_>,
+    diff: &Diff,
+) -> Option<PathBuf> {
     let context = side.version.path_in_repository(context)?;
-    diff.edited.iter().find(|file| file.starts_with(&context) && is_code(file, side, diff)).cloned()
+    let places = state.needed_objects.objects.iter().flat_map(Object::all_places);
+    let files_of_redis: BTreeSet<PathBuf> =
+        places.filter_map(|place| side.version.path_in_repository(&place.file)).collect();
+
+    let mut edited = diff.edited.difference(&files_of_redis);
+    edited.find(|file| file.starts_with(&context) && is_code(file, side, diff)).cloned()
 }
 
-/// Whether a run of the deployment starts applications, and not only Redis.
-fn uses_applications(state: &DeploymentState) -> bool {
-    state.rendered.subject.runs_applications() || state.cases().iter().any(starts_applications)
+/// Whether a run of the deployment starts applications, and not only Redis. A guarantee does not
+/// count if the user leaves it out, or if the base exempts it.
+fn uses_applications(state: &DeploymentState, base: &ComparedSide<'_>) -> bool {
+    let mut cases = state.cases();
+    cases.retain(|case| base.request.selection.includes_guarantee(&case.guarantee));
+    cases.retain(|case| base.config.systems.exemption(&state.name, &case.guarantee).is_none());
+    state.rendered.subject.runs_applications() || cases.iter().any(starts_applications)
 }
 
 /// Whether the scenario needs the applications, and not only Redis.
