@@ -134,13 +134,19 @@ impl Repository {
         self.run_git(&["write-tree"]).map(|id| trimmed_text(&id))
     }
 
-    /// Counts the tracked files that have uncommitted changes.
-    ///
-    /// # Errors
-    /// Git fails.
-    pub fn uncommitted(&self) -> Result<usize, VersionError> {
-        let output = self.run_git(&["diff", "--name-only", "-z", "HEAD"])?;
-        Ok(split_at_nul(&output).count())
+    /// Returns the tracked files that have uncommitted changes. A moved file is listed under both
+    /// names.
+    pub(crate) fn uncommitted(&self) -> Result<Vec<PathBuf>, VersionError> {
+        let output = self.run_git(&["diff", "--name-only", "--no-renames", "-z", "HEAD", "--"])?;
+        Ok(split_at_nul(&output).map(to_path).collect())
+    }
+
+    /// Returns the paths that git neither tracks nor ignores. A folder without any tracked file is
+    /// listed in place of its files.
+    pub(crate) fn untracked(&self) -> Result<Vec<PathBuf>, VersionError> {
+        let output =
+            self.run_git(&["ls-files", "--others", "--exclude-standard", "--directory", "-z"])?;
+        Ok(split_at_nul(&output).map(to_path).collect())
     }
 
     /// Returns the files that differ between two versions. A moved file is listed under both names.

@@ -17,6 +17,7 @@ mod reports;
 mod rollback;
 mod summary;
 mod trust;
+mod uncommitted;
 mod upgrade;
 mod uses;
 

@@ -53,6 +53,7 @@ mod side;
 mod state;
 mod summary;
 mod systems;
+mod uncommitted;
 mod unguarded;
 mod unread;
 mod untrusted;
@@ -132,24 +133,80 @@ pub fn compare(
         |path: &Path| path_in_version(path, current_folder, &repository, &report.folder);
     request.selection = request.selection.with_paths(in_version);
     request.config = request.config.as_deref().map(in_version);
+
+    let scratch = scratch.canonicalize().context("the temporary folder cannot be read")?;
+    if !request.staged {
+        let check = check_working_tree(&request, &repository, &commits.head, &scratch, report);
+        runtime
+            .block_on(cancel.run_until_cancelled(Box::pin(check)))
+            .ok_or_else(CommandError::interrupted)??;
+    }
     if changed_files.is_empty() {
         return Ok(());
     }
 
-    let scratch_folder = scratch.canonicalize().context("the temporary folder cannot be read")?;
-    let mut versions =
-        write_versions(&request, &repository, &commits, &scratch_folder, &report.folder)
-            .map_err(anyhow::Error::from)?;
-
+    let versions = write_versions(&request, &repository, &commits, &scratch, &report.folder)
+        .map_err(anyhow::Error::from)?;
     let changes = &mut report.changes;
+    let change = prepare_change(&mut request, &repository, versions, changed_files, changes)?;
+    runtime.block_on(Box::pin(test_versions(&request, change, cancel, changes)))
+}
+
+/// Chooses and reads the config files of both versions, and completes the request.
+fn prepare_change(
+    request: &mut GateRequest<'_>,
+    repository: &Repository,
+    mut versions: [VersionCheckout; 2],
+    changed_files: Vec<PathBuf>,
+    changes: &mut Changes,
+) -> Result<GitChange, CommandError> {
     let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
     // This may also set `request.config`.
     let unused_configs =
-        configs::choose(&mut request, &versions, &config_files, &changed_files, changes);
-    let configs = prepare_configs(&mut request, &mut versions, &unused_configs, changes)?;
+        configs::choose(request, &versions, &config_files, &changed_files, changes);
+    let configs = prepare_configs(request, &mut versions, &unused_configs, changes)?;
+    Ok(GitChange { versions, changed_files, configs, unused_configs })
+}
 
-    let change = GitChange { versions, changed_files, configs, unused_configs };
-    runtime.block_on(Box::pin(test_versions(&request, change, cancel, changes)))
+/// Lists the edits from the commit `head` to the working tree. If one needs a test, the report gets
+/// an untested edit.
+async fn check_working_tree(
+    request: &GateRequest<'_>,
+    repository: &Repository,
+    head: &str,
+    scratch: &Path,
+    report: &mut Compared,
+) -> Result<(), CommandError> {
+    let files =
+        uncommitted::files(repository, request, &report.folder).map_err(anyhow::Error::from)?;
+    if files.is_empty() {
+        return Ok(());
+    }
+
+    let commits = ComparedCommits { base: head.to_owned(), head: head.to_owned() };
+    let scratch = scratch.join("working-tree");
+    let versions = write_versions(request, repository, &commits, &scratch, &report.folder)
+        .map_err(anyhow::Error::from)?;
+    uncommitted::apply(&files, repository, &versions[Side::Change])
+        .context("the working tree cannot be copied")?;
+
+    let mut request = request.clone();
+    let mut listed = Changes::default();
+    let listing =
+        match prepare_change(&mut request, repository, versions, files.clone(), &mut listed) {
+            Ok(mut change) => Box::pin(list_edits(&request, &mut change, &mut listed)).await,
+            Err(problem) => Err(problem),
+        };
+    match listing {
+        Ok(sets) if sets.is_empty() && listed.undecided.is_empty() => return Ok(()),
+        Ok(_) => {}
+        Err(problem) => {
+            let remark = format!("the working tree cannot be read: {:#}", problem.error);
+            report.changes.remarks.push(remark);
+        }
+    }
+    report.changes.edits.push(uncommitted::untested_edit(&files, &listed));
+    Ok(())
 }
 
 /// Finds the commits to compare, and writes their readable names into the report.
@@ -187,21 +244,12 @@ fn resolve_commits(
         return Ok(ComparedCommits { base, head: repository.staged()? });
     }
 
-    let uncommitted = repository.uncommitted()?;
-    if uncommitted > 0 {
-        report.changes.remarks.push(uncommitted_remark(uncommitted));
-    }
     report.head = format!("HEAD ({})", short_id(&head));
     Ok(ComparedCommits { base, head })
 }
 
 fn short_id(id: &str) -> String {
     id.chars().take(SHORT_ID_LENGTH).collect()
-}
-
-fn uncommitted_remark(count: usize) -> String {
-    let files = if count == 1 { "1 file has".to_owned() } else { format!("{count} files have") };
-    format!("{files} changes that are not committed and were not tested")
 }
 
 /// Rewrites a path of the command line so that each version finds its own copy of the file, however

@@ -13,6 +13,7 @@ use redis_conformance_verdicts::Exit;
 use std::path::{Path, PathBuf};
 
 /// The command line of `gate`, and the callbacks that the command provides.
+#[derive(Clone)]
 pub struct GateRequest<'a> {
     /// The paths, systems and guarantees to test.
     pub selection: Selection,

@@ -1,0 +1,86 @@
+//! Finds the edits of the working tree that are not committed, and that `gate` therefore does not
+//! test.
+//!
+//! They are listed like those of any change, with `HEAD` as their base. If one would need a test,
+//! the gate cannot pass.
+
+use super::{
+    request::GateRequest,
+    version::{VersionCheckout, copy_files},
+};
+use crate::versions::{Repository, VersionError};
+use redis_conformance_manifest::normalize_path;
+use redis_conformance_verdicts::change::{AccountedEdit, Changes, EditState};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// How many files the reason names.
+const MAX_NAMED_FILES: usize = 3;
+
+/// Returns the edited files, relative to the top of the repository. `subfolder` is the folder from
+/// which the paths of the request begin.
+///
+/// Of the untracked files, only YAML beside tracked files counts. A CI job leaves many others in
+/// its checkout, such as reports and caches.
+pub(super) fn files(
+    repository: &Repository,
+    request: &GateRequest<'_>,
+    subfolder: &Path,
+) -> Result<Vec<PathBuf>, VersionError> {
+    // Both versions get such a file of `--with` or `--values` from the working tree.
+    let given: Vec<PathBuf> = request
+        .selection
+        .shared_files()
+        .map(|file| normalize_path(&subfolder.join(file)))
+        .collect();
+    let mut files = repository.untracked()?;
+    files.retain(|file| is_yaml(file) && !given.contains(file));
+
+    files.extend(repository.uncommitted()?);
+    files.sort();
+    files.dedup();
+    Ok(files)
+}
+
+fn is_yaml(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "yaml" || extension == "yml")
+}
+
+/// Gives a copy of `HEAD` the working tree's version of these files.
+pub(super) fn apply(
+    files: &[PathBuf],
+    repository: &Repository,
+    version: &VersionCheckout,
+) -> io::Result<()> {
+    for file in files {
+        let copy = version.repository_top.join(file);
+        if copy.is_symlink() || copy.is_file() {
+            fs::remove_file(&copy)?;
+        } else if copy.is_dir() {
+            fs::remove_dir_all(&copy)?;
+        }
+        copy_files(&repository.top.join(file), &copy)?;
+    }
+    Ok(())
+}
+
+/// Returns the entry that keeps the gate from passing. `listed` has the edits of these files that
+/// are without effect.
+pub(super) fn untested_edit(files: &[PathBuf], listed: &Changes) -> AccountedEdit {
+    let mut names: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
+    // The files without effect come last.
+    names.sort_by_key(|name| listed.edits.iter().any(|edit| edit.subject.as_ref() == Some(name)));
+    if names.len() > MAX_NAMED_FILES {
+        names.truncate(MAX_NAMED_FILES);
+        names.push("…".to_owned());
+    }
+
+    let reason = format!(
+        "the working tree has edits that need a test and are not committed ({}); commit them, or \
+         stage them and add --staged",
+        names.join(", ")
+    );
+    AccountedEdit { system: None, subject: None, state: EditState::NotTested { reason } }
+}
