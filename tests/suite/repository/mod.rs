@@ -29,6 +29,7 @@ mod own_systems;
 mod problems;
 mod procedures;
 mod races;
+mod removed_steps;
 mod saved;
 mod scratch;
 mod secrets;

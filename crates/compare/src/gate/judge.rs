@@ -143,12 +143,13 @@ impl ChangeJudge<'_> {
         set.rules.is_some() && (existed_before || may_be_the_cause)
     }
 
-    /// Completes the results of all sets with the Rules that the change removes, and then applies
-    /// the exemptions and the `accept` entries of the config file.
+    /// Completes the results of all sets with the Rules and steps that the change removes, and
+    /// applies the exemptions and the `accept` entries of the config file.
     pub(super) fn apply_config(&self, changes: &mut Changes) {
         let [old, new] = self.configs;
         changes.add_removed_rules();
         changes.add_exemptions(&old.systems, &new.systems);
+        changes.add_removed_steps();
         changes.accept(|id, path| accepted_reason(self.configs, id, path));
     }
 

@@ -7,7 +7,7 @@
 use super::version::Side;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::Place;
-use redis_conformance_plan::spec::{Document, Scenario};
+use redis_conformance_plan::spec::{Document, Scenario, removed_safeguard};
 use redis_conformance_scenario::case::Case;
 use redis_conformance_verdicts::{
     ScenarioResult, Verdict,
@@ -345,9 +345,29 @@ impl RuleVersions {
                 edit: difference.kind,
                 before,
                 after,
+                removed_step: self
+                    .removed_step(&rule.id, &history)
+                    .map(|step| redactor.redact_source(step)),
             });
         }
         edits
+    }
+
+    /// Returns a check or fault that the edited scenarios of a Rule lose, with nothing in its place.
+    fn removed_step<'r>(&'r self, id: &str, history: &RuleHistory<'r>) -> Option<&'r str> {
+        if history.lost.is_empty() || !self.new.has_id(id) {
+            return None;
+        }
+
+        let mut old: Vec<&Scenario> = history.lost.iter().map(|lost| &*lost.scenario).collect();
+        for (kept, future) in self.old_with_futures() {
+            if !future.is_replaced && future.reported_id == id {
+                old.push(&kept.scenario);
+            }
+        }
+        let new: Vec<&Scenario> =
+            self.new.indices_of(id).map(|index| &*self.new.all[index].scenario).collect();
+        removed_safeguard(&old, &new)
     }
 
     /// Groups the scenarios by the id under which the report lists them.

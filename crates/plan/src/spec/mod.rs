@@ -18,6 +18,7 @@ mod outlines;
 mod passwords;
 mod pieces;
 mod properties;
+mod safeguards;
 mod syntax;
 mod system;
 mod tags;
@@ -34,6 +35,7 @@ pub use markdown::{Markdown, Section};
 pub use properties::{Declaration, Property, StepWording, declare, has_step_function};
 use redis_conformance_base::root::{BaseFolder, Under as _};
 use redis_conformance_manifest::Place;
+pub use safeguards::removed_safeguard;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},

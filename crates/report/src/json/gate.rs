@@ -93,7 +93,7 @@ struct RuleJson<'a> {
 }
 
 impl<'a> From<&'a RuleEdit> for RuleJson<'a> {
-    fn from(RuleEdit { system, id, promise, edit, before, after }: &'a RuleEdit) -> Self {
+    fn from(RuleEdit { system, id, promise, edit, before, after, .. }: &'a RuleEdit) -> Self {
         Self { system, id, promise, edit: *edit, before, after }
     }
 }

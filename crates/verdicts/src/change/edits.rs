@@ -20,6 +20,8 @@ pub struct RuleEdit {
     pub before: Vec<String>,
     /// The lines that only the change has.
     pub after: Vec<String>,
+    /// A check or fault that the Rule loses, with nothing in its place.
+    pub removed_step: Option<String>,
 }
 
 /// The way in which a change edits a Rule. A draft is a Rule without a scenario.
@@ -71,6 +73,21 @@ impl Changes {
             if !has_result {
                 self.changes.push(Change::for_removed_rule(system, id, promise));
             }
+        }
+    }
+
+    /// Adds an undecided result for each Rule that loses a check or a fault. It stands beside the
+    /// result of the remaining steps, which cannot show that the promise is still kept.
+    pub fn add_removed_steps(&mut self) {
+        for RuleEdit { system, id, removed_step, .. } in &self.rule_edits {
+            let Some(step) = removed_step else { continue };
+            let what = format!("without the step `{step}`");
+            self.changes.push(Change {
+                after: Some(Found::Standing(Standing::NotProven)),
+                turn: Turn::Unknown,
+                why: vec![format!("the Rule promises less; restore the step, or accept {id}")],
+                ..Change::for_removed_rule(system, id, &what)
+            });
         }
     }
 
