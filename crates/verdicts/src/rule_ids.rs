@@ -16,6 +16,7 @@ pub const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
 pub const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
 pub const OUT_OF_MEMORY: &str = "out-of-memory";
 pub const PODS_OVERLAP: &str = "pods-overlap";
+pub const PROTECTION_REMOVED: &str = "protection-removed";
 pub const REFERENCE_MISSING: &str = "reference-missing";
 pub const SETTING_WITHOUT_EFFECT: &str = "setting-without-effect";
 pub const VOLUME_REPLACED: &str = "volume-replaced";

@@ -11,6 +11,7 @@ mod helm;
 mod housekeeping;
 mod invariance;
 mod layers;
+mod protection;
 mod provides;
 mod pruned;
 mod reports;

@@ -77,6 +77,7 @@ mod probe_cannot_log_in;
 mod probe_kills_on_full_volume;
 mod probe_kills_redis;
 mod protected_mode;
+mod protection_removed;
 mod readiness_probe_fails;
 mod ready_while_loading;
 mod redis_unreachable;
@@ -252,6 +253,7 @@ pub(super) const RULES: &[CauseRule] = &[
     image_withdrawn::RULE,
     reference_missing::RULE,
     way_closed::RULE,
+    protection_removed::RULE,
     client_leaves_data::RULE,
     flux_variable_unset::RULE,
     killed_after_grace_period::RULE,

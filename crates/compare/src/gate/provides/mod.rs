@@ -1,5 +1,5 @@
 //! Compares what both versions provide: the data of each Redis, the objects that pods refer to, the
-//! ways to Redis, and a change's effect.
+//! ways to Redis, its password and TLS, and a change's effect.
 //!
 //! These checks of `gate` read only the files. Each thing that the base provides and the change
 //! takes away becomes a [`PredictedLoss`].
@@ -11,6 +11,7 @@ mod kept_config;
 mod passwords;
 mod peers;
 mod policies;
+mod protection;
 mod references;
 mod routes;
 mod view;
@@ -86,6 +87,7 @@ fn access_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         let redis = ComparedRedis { pair, old, new, usage: pair.old.usage(old) };
         losses.extend(clients::losses(&redis));
         losses.extend(passwords::losses(&redis));
+        losses.extend(protection::losses(&redis));
         losses.extend(redis.unpublished_ports());
 
         if pair.old.platform(old).has_shared_network {
