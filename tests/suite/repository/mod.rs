@@ -40,6 +40,7 @@ mod supplied;
 mod ticks;
 mod unknown;
 mod unreached;
+mod unread;
 mod uses;
 
 use crate::executable;

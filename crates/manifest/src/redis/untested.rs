@@ -6,12 +6,17 @@ use crate::{
     object::{json, pointer},
 };
 use redis_conformance_base::{argument, image::ImageRef, products, products::is_server_name};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
 
 const REDIS_PORT: u16 = 6379;
 /// The annotation with the reason why the Redis of a workload cannot be tested.
 const OBSTACLE_ANNOTATION: &str = "/metadata/annotations/redis-conformance.io~1obstacle";
+
+/// The fields by which a `Cluster` of KubeBlocks says which database it runs.
+const DEFINITION_FIELDS: [&str; 5] =
+    ["clusterDef", "clusterDefinitionRef", "componentDef", "componentDefRef", "shardingDef"];
 
 /// A Redis, or possible Redis, that cannot be tested.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,11 +135,25 @@ pub fn is_operator_resource(object: &Object) -> bool {
     }
 
     let kind = object.kind().to_lowercase();
-    let is_about_redis =
-        products::mentions_any_server(&kind) || products::mentions_any_server(object.group());
+    let is_cluster_of_redis = kind == "cluster" && has_redis_definition(&object.json["spec"]);
+    let is_about_redis = is_cluster_of_redis
+        || products::mentions_any_server(&kind)
+        || products::mentions_any_server(object.group());
     // A kind such as `RedisUser` or `RedisBackup` belongs to a Redis, but creates none.
     let is_auxiliary = ["user", "backup", "restore", "acl"].iter().any(|word| kind.contains(word));
     is_about_redis && !is_auxiliary
+}
+
+/// Whether one of the [`DEFINITION_FIELDS`], at any depth, names a Redis.
+fn has_redis_definition(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_redis_definition),
+        Value::Object(fields) => {
+            let mut names = DEFINITION_FIELDS.iter().filter_map(|field| value[*field].as_str());
+            names.any(products::mentions_any_server) || fields.values().any(has_redis_definition)
+        }
+        _ => false,
+    }
 }
 
 /// Returns the containers that may be a Redis, but whose image is unknown.

@@ -1,0 +1,35 @@
+//! A file that may hold a Redis or a promise, and that was not read or run, is not a pass.
+
+use super::Repository;
+use rstest::rstest;
+
+const REDIS: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: jobs}\nspec: {containers: [{name: redis, image: 'redis:7'}]}\n";
+/// A deployment without a finding, beside which a skipped file would go unnoticed.
+const OTHER_REDIS: (&str, &str) =
+    ("other/compose.yaml", "services:\n  pages:\n    image: redis:7\n");
+
+fn cluster(spec: &str) -> String {
+    format!(
+        "apiVersion: apps.kubeblocks.io/v1\nkind: Cluster\nmetadata: {{name: db}}\nspec: {spec}\n"
+    )
+}
+
+#[rstest]
+#[case("{clusterDef: redis}", 4)]
+#[case("{clusterDefinitionRef: redis}", 4)]
+#[case("{componentSpecs: [{name: a, componentDef: redis-7}]}", 4)]
+#[case("{shardings: [{name: a, template: {componentDef: redis-cluster-7}}]}", 4)]
+#[case("{clusterDef: mysql, componentSpecs: [{name: beside-redis}]}", 0)]
+fn a_cluster_of_kubeblocks_is_a_redis_if_its_definition_is(#[case] spec: &str, #[case] exit: i32) {
+    let files = [("a/pod.yaml", REDIS), ("b/db.yaml", &cluster(spec)), OTHER_REDIS];
+    Repository::of(&files).run("check").is(exit, &[]);
+}
+
+#[test]
+fn gate_does_not_pass_an_edited_cluster_of_kubeblocks() {
+    let repository = Repository::of(&[("db.yaml", &cluster("{clusterDef: redis, topology: a}"))]);
+    repository.commit();
+    repository.write(&[("db.yaml", &cluster("{clusterDef: redis, topology: b}"))]);
+    repository.commit();
+    repository.run("gate --base HEAD~1").is(4, &["Cluster db"]);
+}
