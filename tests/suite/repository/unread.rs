@@ -33,3 +33,25 @@ fn gate_does_not_pass_an_edited_cluster_of_kubeblocks() {
     repository.commit();
     repository.run("gate --base HEAD~1").is(4, &["Cluster db"]);
 }
+
+/// Comments of more than 16 MiB.
+fn padding() -> String {
+    format!("#{}\n", "-".repeat(1023)).repeat(16 << 10)
+}
+
+#[rstest]
+#[case::at_its_start(REDIS, "", 4)]
+#[case::at_its_end("", REDIS, 4)]
+#[case::nowhere(&REDIS.replace("redis", "nginx"), "", 0)]
+fn a_file_beyond_the_limit_decides_if_it_has_a_redis(
+    #[case] start: &str,
+    #[case] end: &str,
+    #[case] exit: i32,
+) {
+    let repository = Repository::of(&[OTHER_REDIS]);
+    repository.commit();
+    repository.write(&[("k8s/jobs.yaml", &[start, &padding(), end].concat())]);
+    repository.commit();
+    repository.run("check -v").is(exit, &["jobs.yaml"]);
+    repository.run("gate --base HEAD~1").is(exit, &[]);
+}

@@ -88,7 +88,7 @@ impl PlainFile {
             Err(error @ ManifestError::NotText { .. }) => {
                 return Some(Self::undecodable(path, &error, options));
             }
-            Err(error) => return Some(Self::broken(path, String::new(), &error, options)),
+            Err(error) => return Some(Self::unread(path, &error, options)),
         };
 
         // Most YAML files without these words are no manifests. One about Redis is still parsed.
@@ -109,6 +109,14 @@ impl PlainFile {
             FileAnalysis::known(FileContent::Supporting)
         };
         Some(Self { path: path.to_owned(), objects: Ok(set), analysis, options: options.clone() })
+    }
+
+    /// Returns a file without objects for one that is too large, or that cannot be opened.
+    fn unread(path: &Path, error: &ManifestError, options: &LoadOptions) -> Self {
+        match files::read_excerpt(path, options.root()) {
+            Ok(excerpt) => Self::broken(path, excerpt, error, options),
+            Err(error) => Self::broken(path, String::new(), &error, options),
+        }
     }
 
     /// Returns a file without objects for one in a wrong encoding. It counts as a Redis if it would

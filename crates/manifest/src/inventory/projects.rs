@@ -86,7 +86,7 @@ impl ComposeProject {
 
 fn file_mentions_redis(file: &Path, root: &BaseFolder) -> bool {
     files::is_manifest_name(file)
-        && files::read_searchable(file, root)
+        && files::read_excerpt(file, root)
             .is_ok_and(|text| mentions_any_server(&text) || text.contains("6379"))
 }
 

@@ -228,7 +228,7 @@ impl<'t> RenderedPaths<'t> {
         }
         self.files_below(chart)
             .iter()
-            .filter_map(|file| files::read_searchable(file, root).ok())
+            .filter_map(|file| files::read_excerpt(file, root).ok())
             .any(|text| hints_at_redis(&text) || declares_dependencies(&text))
     }
 

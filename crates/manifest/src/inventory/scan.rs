@@ -440,11 +440,11 @@ fn classify(
     rendered_paths: &RenderedPaths<'_>,
     options: &LoadOptions,
 ) -> FileClass {
-    // A Compose file in a wrong encoding is still one, and loading it reports the encoding.
+    // A Compose file that is too large or in a wrong encoding is still one, and loading reports it.
     let has_services = |text: &str| is_compose_file(path, text, rendered_paths, options.root());
     let is_compose = match &text {
         Ok(text) => has_services(text),
-        Err(_) => files::read_searchable(path, options.root()).is_ok_and(|it| has_services(&it)),
+        Err(_) => files::read_excerpt(path, options.root()).is_ok_and(|it| has_services(&it)),
     };
     if is_compose {
         return if is_ignored { FileClass::Other } else { FileClass::Compose(path.to_owned()) };

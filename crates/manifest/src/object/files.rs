@@ -6,6 +6,7 @@
 
 use crate::{ManifestError, Place, STANDARD_INPUT};
 use redis_conformance_base::{
+    products::mentions_any_server,
     root::{BaseFolder, Under as _},
     text::{self, NotText},
 };
@@ -81,6 +82,30 @@ pub(crate) fn read_searchable(
     base_folder: &BaseFolder,
 ) -> Result<String, ManifestError> {
     Ok(text::searchable(&read_bytes(path, base_folder)?))
+}
+
+/// Like [`read_searchable`], but also searches a manifest beyond the size limit, so that a Redis in
+/// it is found and its file is refused. Of such a file it returns the first part that mentions a
+/// Redis, or an empty text.
+pub(crate) fn read_excerpt(path: &Path, base_folder: &BaseFolder) -> Result<String, ManifestError> {
+    match read_searchable(path, base_folder) {
+        Err(ManifestError::TooLarge { .. }) if is_manifest_name(path) => {
+            first_part_about_redis(&path.under(base_folder))
+                .map_err(|cause| ManifestError::Unreadable { path: path.to_owned(), cause })
+        }
+        other => other,
+    }
+}
+
+fn first_part_about_redis(path: &Path) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    loop {
+        let bytes = read_limited(&mut file)?;
+        let part = text::searchable(&bytes);
+        if bytes.is_empty() || mentions_any_server(&part) {
+            return Ok(part);
+        }
+    }
 }
 
 /// Reads at most one byte more than the limit, which shows the caller that there is too much.

@@ -142,9 +142,17 @@ impl RedisContent {
     /// Reads the file at `path` below the folder `top`. The result is empty if the file cannot be
     /// read or belongs to a development tool.
     pub fn read(top: &Path, path: &Path) -> Self {
-        let is_ignored = path.iter().any(|part| is_tool_file(&part.to_string_lossy()));
-        match files::read_searchable(&top.join(path), BaseFolder::CURRENT) {
-            Ok(text) if !is_ignored => Self::from_text(path, &text),
+        if path.iter().any(|part| is_tool_file(&part.to_string_lossy())) {
+            return Self::default();
+        }
+
+        let file = top.join(path);
+        if let Ok(text) = files::read_searchable(&file, BaseFolder::CURRENT) {
+            return Self::from_text(path, &text);
+        }
+        // The file may only be too large to be parsed.
+        match files::read_excerpt(&file, BaseFolder::CURRENT) {
+            Ok(excerpt) if is_about_redis(path, &excerpt) => Self { parts: [excerpt].into() },
             _ => Self::default(),
         }
     }

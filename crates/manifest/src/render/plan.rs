@@ -210,7 +210,7 @@ pub(crate) fn hints_at_redis(text: &str) -> bool {
 }
 
 fn file_hints_at_redis(file: &Path, base_folder: &BaseFolder) -> bool {
-    files::read_searchable(file, base_folder).is_ok_and(|text| hints_at_redis(&text))
+    files::read_excerpt(file, base_folder).is_ok_and(|text| hints_at_redis(&text))
 }
 
 /// Whether rendering a folder may produce a Redis. In doubt the answer is yes.
