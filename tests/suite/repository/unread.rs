@@ -55,3 +55,39 @@ fn a_file_beyond_the_limit_decides_if_it_has_a_redis(
     repository.run("check -v").is(exit, &["jobs.yaml"]);
     repository.run("gate --base HEAD~1").is(exit, &[]);
 }
+
+const BASE: [(&str, &str); 3] = [
+    ("k/base/kustomization.yaml", "resources: [pod.yaml]\n"),
+    ("k/base/pod.yaml", REDIS),
+    OTHER_REDIS,
+];
+const OVERLAY: &str = "k/overlays/prod/kustomization.yaml";
+const WITH_A_TAB: &str = "namespace: shop\nresources:\n\t- ../../base\n";
+
+#[rstest]
+#[case::a_tab(WITH_A_TAB)]
+#[case::an_open_bracket("resources: [../../base\n")]
+#[case::a_misspelt_key("resource: [../../base]\n")]
+#[case::a_wrong_depth("resources: [../base]\n")]
+fn an_overlay_that_does_not_build_decides_if_its_base_has_a_redis(#[case] text: &str) {
+    let repository = Repository::of(&BASE);
+    repository.write(&[(OVERLAY, text)]);
+    repository.run("check").is(4, &["k/overlays/prod"]);
+    repository.write(&[("k/base/pod.yaml", &REDIS.replace("redis", "nginx"))]);
+    repository.run("check").passes();
+}
+
+#[test]
+fn gate_reports_a_broken_overlay_if_the_change_can_affect_it() {
+    let repository = Repository::of(&BASE);
+    repository.commit();
+    let gate = |file: &str, text: &str| {
+        repository.write(&[(file, text)]);
+        repository.commit();
+        repository.run("gate --base HEAD~1 --event container-killed")
+    };
+    gate(OVERLAY, WITH_A_TAB).is(4, &["k/overlays/prod"]);
+    gate("README.md", "Shop\n").passes();
+    gate("k/base/kustomization.yaml", "resources: [pod.yaml]\nbuildMetadata: []\n")
+        .is(4, &["k/overlays/prod"]);
+}

@@ -9,6 +9,7 @@ use crate::{
     redis::{redis_content::has_redis_below, untested::unknown_servers},
     render::{
         compose,
+        intended::intended_files,
         kustomization::Kustomization,
         load::run_blocking,
         plan::{RenderPlan, is_chart, plain_files},
@@ -269,7 +270,14 @@ impl DeploymentCandidate {
                 return true;
             }
         }
-        self.sources(options).iter().any(|source| has_redis_below(source, root))
+
+        let mut sources = self.sources(options);
+        if self.kind == CandidateKind::Kustomization {
+            for folder in self.start_paths(options) {
+                sources.extend(intended_files(&folder, root));
+            }
+        }
+        sources.iter().any(|source| has_redis_below(source, root))
     }
 
     /// Moves the files of this candidate out of `parsed`, so that they are not parsed again.

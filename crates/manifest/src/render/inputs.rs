@@ -4,6 +4,7 @@
 //! doubt, a file counts as an input.
 
 use super::{
+    intended::files_named_in,
     kustomization::Kustomization,
     release::{
         Release, ReleaseSummary, SOURCE_IGNORE, is_helmfile, may_declare_release, of_kustomization,
@@ -171,6 +172,8 @@ impl InputGraph {
             node.references = referenced_files(&kustomization, root);
             releases = of_kustomization(&kustomization, &self.options.trust);
             node.own.may_be_incomplete = kustomization_may_redirect(&kustomization);
+        } else if files::is_kustomization_file(file) {
+            node.references = files_named_in(file, root);
         } else if is_helmfile(file) {
             let helmfiles = [file.to_owned()];
             releases = find_releases(&[], &helmfiles, &self.options);

@@ -8,6 +8,7 @@ pub(super) mod helm;
 pub(super) mod hosts;
 pub(super) mod ignore;
 pub mod inputs;
+pub(super) mod intended;
 pub(super) mod kustomization;
 pub(super) mod kustomize;
 pub(super) mod listing;

@@ -1,7 +1,7 @@
 //! Decides how to load a path: which folders kustomize renders, which charts Helm renders, and
 //! which files are read as they are.
 
-use super::{helm, kustomization::Kustomization};
+use super::{helm, intended::intended_files, kustomization::Kustomization};
 use crate::{
     ManifestError, ManifestSet, STANDARD_INPUT,
     object::{files, files::FolderListing},
@@ -233,13 +233,19 @@ fn kustomization_may_lead_to_redis(folder: &Path, base_folder: &BaseFolder) -> b
         return true;
     }
 
+    let mut inputs = BTreeSet::new();
     for kustomization in &kustomizations {
-        let may_have_redis = kustomization.remote_base().is_some()
-            || file_hints_at_redis(&kustomization.object.place.file, base_folder)
-            || kustomization.references().iter().any(|file| file_hints_at_redis(file, base_folder));
-        if may_have_redis {
+        if kustomization.remote_base().is_some() {
             return true;
         }
+        inputs.insert(kustomization.object.place.file.to_path_buf());
+        inputs.extend(kustomization.references());
     }
-    false
+
+    let has_hint = |file: &PathBuf| file_hints_at_redis(file, base_folder);
+    if inputs.iter().any(has_hint) {
+        return true;
+    }
+    let intended = intended_files(folder, base_folder);
+    intended.difference(&inputs).any(has_hint)
 }
