@@ -91,3 +91,34 @@ fn gate_reports_a_broken_overlay_if_the_change_can_affect_it() {
     gate("k/base/kustomization.yaml", "resources: [pod.yaml]\nbuildMetadata: []\n")
         .is(4, &["k/overlays/prod"]);
 }
+
+const FEATURE: &str = r#"Feature: Names
+  @step
+  Scenario: the shop is read
+    Given the manifests
+
+  @SHOP-1
+  Rule: The pod keeps its name
+    Scenario: the name is read
+      Given the shop is read
+      Then the object "Pod/jobs" has "jobs" at "/metadata/name"
+"#;
+const SYSTEM: [(&str, &str); 3] = [
+    ("redis-conformance.yaml", "systems: {shop: {features: features, manifests: k8s}}\n"),
+    ("features/names.feature", FEATURE),
+    ("k8s/pod.yaml", REDIS),
+];
+
+#[rstest]
+#[case::an_id_on_the_scenario("@SHOP-2\nScenario: s\nGiven Redis runs\nThen it is fine", 2)]
+#[case::a_rule_without_an_id("Rule: R\nScenario: s\nGiven Redis runs\nThen it is fine", 2)]
+#[case::a_defined_step("Scenario: s\nGiven the shop is read\nThen it is fine", 2)]
+#[case::another_suite("Scenario: Redis runs\nGiven a basket\nThen the answer is \"OK\"", 0)]
+fn a_feature_without_an_id_is_skipped_only_if_its_steps_are_not_ours(
+    #[case] text: &str,
+    #[case] exit: i32,
+) {
+    let repository = Repository::of(&SYSTEM);
+    repository.write(&[("features/data/more.feature", &format!("Feature: More\n{text}\n"))]);
+    repository.run("verify --dry-run").is(exit, &["features/data"]);
+}

@@ -23,6 +23,8 @@ const MAX_FEATURE_MIB: u64 = 4;
 pub(super) struct FeatureListing {
     /// Each file once, sorted.
     pub(super) files: Vec<PathBuf>,
+    /// The files whose tags do not show them to be the system's.
+    pub(super) untagged: Vec<PathBuf>,
     /// A message for each skipped path, with the reason.
     pub(super) remarks: BTreeSet<String>,
     /// The paths that could not be read. [`Self::scan`] turns each into an error or a remark.
@@ -47,10 +49,12 @@ impl FeatureListing {
         }
 
         listing.files = own_files(&tagged, features_folder);
-        let foreign_suites: BTreeSet<PathBuf> = tagged
+        let paths = tagged.into_iter().map(|file| file.path);
+        listing.untagged = paths.filter(|path| !listing.files.contains(path)).collect();
+        let foreign_suites: BTreeSet<PathBuf> = listing
+            .untagged
             .iter()
-            .filter(|file| !listing.files.contains(&file.path))
-            .map(|file| listing.outermost_foreign_folder(features_folder, &file.path))
+            .map(|path| listing.outermost_foreign_folder(features_folder, path))
             .collect();
 
         // An unreadable path is an error if it may hold guarantees, which would then go untested.

@@ -15,6 +15,7 @@ mod fingerprint;
 mod intent;
 mod markdown;
 mod outlines;
+mod own_steps;
 mod passwords;
 mod pieces;
 mod properties;
@@ -294,7 +295,16 @@ impl Document {
         if listing.files.is_empty() {
             return Err(SpecError::Empty(path.into()));
         }
-        Ok((Self::read_together(&listing.files, root)?, Vec::from_iter(listing.remarks)))
+        let documents = Self::read_together(&listing.files, root)?;
+
+        // A file with our steps is no other suite, and reading it says which id it lacks.
+        let lacking_ids = own_steps::files_with_own_steps(&listing.untagged, &documents, root)?;
+        let documents = if lacking_ids.is_empty() {
+            documents
+        } else {
+            Self::read_together(&[listing.files, lacking_ids].concat(), root)?
+        };
+        Ok((documents, Vec::from_iter(listing.remarks)))
     }
 
     /// Reads the file again, and returns the location of the Rule with this id.
