@@ -122,3 +122,15 @@ fn a_feature_without_an_id_is_skipped_only_if_its_steps_are_not_ours(
     repository.write(&[("features/data/more.feature", &format!("Feature: More\n{text}\n"))]);
     repository.run("verify --dry-run").is(exit, &["features/data"]);
 }
+
+#[rstest]
+#[case::broken(&FEATURE.replace("@SHOP-1", ""))]
+#[case::too_large(&[FEATURE, &padding()].concat())]
+fn gate_passes_no_change_while_the_features_cannot_be_read(#[case] feature: &str) {
+    let repository = Repository::of(&SYSTEM);
+    repository.write(&[("features/names.feature", feature)]);
+    repository.commit();
+    repository.write(&[("k8s/README.md", "A runbook that a scenario may read\n")]);
+    repository.commit();
+    repository.run("gate --base HEAD~1").is(4, &["names.feature"]);
+}

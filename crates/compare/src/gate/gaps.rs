@@ -37,6 +37,8 @@ pub(super) struct CoverageGap {
     reason: String,
     /// Whether its files show signs of a Redis.
     shows_redis: bool,
+    /// Whether any edit may affect it, because the features that say what it reads cannot be read.
+    has_unknown_inputs: bool,
 }
 
 impl CoverageGap {
@@ -100,6 +102,7 @@ impl CoverageGap {
             place: untested.place.clone(),
             reason: untested.reason.clone(),
             shows_redis: true,
+            has_unknown_inputs: false,
         }
     }
 
@@ -122,6 +125,11 @@ impl CoverageGap {
         Self { fingerprint, shows_redis, ..Self::for_file(label.into(), reason) }
     }
 
+    /// Marks the gap as that of a system whose features cannot be read.
+    pub(super) fn with_unknown_inputs(self) -> Self {
+        Self { has_unknown_inputs: true, ..self }
+    }
+
     /// Returns the gap for a whole file.
     pub(super) fn for_file(file: PathBuf, reason: String) -> Self {
         Self {
@@ -130,6 +138,7 @@ impl CoverageGap {
             place: Place::of_file(file),
             reason,
             shows_redis: true,
+            has_unknown_inputs: false,
         }
     }
 
@@ -244,9 +253,9 @@ pub(super) fn compare(
         only_before.swap_remove(index);
 
         // The gap is unchanged. But if the user asked for this very deployment and none of it can
-        // be read, a remark is not enough.
+        // be read, or if the change may still affect it, a remark is not enough.
         let is_named_by_user = gap.is_whole() && base.request.names_set(set_name);
-        if is_named_by_user {
+        if is_named_by_user || gap.has_unknown_inputs {
             to_report.push(gap);
         } else {
             changes.remarks.push(gap.message());

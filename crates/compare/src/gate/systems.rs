@@ -256,12 +256,12 @@ pub(super) async fn set_of_guarantees(
             Err(problem) => {
                 readability[which_side] = Readability::Unreadable;
                 let shows_redis = true;
-                set.gaps[which_side].push(CoverageGap::for_unreadable(
-                    side,
-                    name,
-                    problem,
-                    shows_redis,
-                ));
+                let mut gap = CoverageGap::for_unreadable(side, name, problem, shows_redis);
+                let has_own_features = side.config.systems.own.contains_key(name);
+                if has_own_features && read_features(side, name).is_none() {
+                    gap = gap.with_unknown_inputs();
+                }
+                set.gaps[which_side].push(gap);
             }
         }
     }
