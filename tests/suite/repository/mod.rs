@@ -7,6 +7,7 @@ mod built_in;
 mod cases;
 mod changed_programs;
 mod compose;
+mod config_file;
 mod container_life;
 mod definitions;
 mod documents;

@@ -18,13 +18,13 @@ use redis_conformance_base::text;
 use redis_conformance_manifest::{
     RedisContent, embedded, inventory::is_example, is_manifest_name, relative,
 };
-use redis_conformance_plan::config_file::{Acceptance, Config, FILE};
+use redis_conformance_plan::config_file::{Acceptance, Config, FILE, MISNAMED_FILE};
 use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 use serde_json::{Map, Value, json};
 use std::{
     collections::BTreeSet,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -66,13 +66,14 @@ pub(super) fn choose(
     let mut files: BTreeSet<PathBuf> = tracked_files
         .iter()
         .chain(changed_files)
-        .filter(|file| file.ends_with(FILE))
+        .filter(|file| file.ends_with(FILE) || file.ends_with(MISNAMED_FILE))
         .cloned()
         .collect();
 
     let is_whole_repository =
         request.config.is_none() && request.selection.names_given().is_empty();
-    if is_whole_repository && !files.contains(Path::new(FILE)) {
+    let has_file_at_top = [FILE, MISNAMED_FILE].iter().any(|name| files.contains(Path::new(name)));
+    if is_whole_repository && !has_file_at_top {
         request.config = best_config_file(&files, versions, changed_files);
         if let Some(file) = &request.config {
             comparison.remarks.push(format!("the config file is {}", file.display()));
@@ -214,6 +215,9 @@ pub(super) fn read(
 ) -> Result<[Config; 2], CommandError> {
     let [base, change] = versions;
     let change_config = request.config(change.working_folder_as_root())?;
+    if request.config.is_none() {
+        correct_file_name(base).context("the config file of the base cannot be renamed")?;
+    }
     let base_error = match request.config(base.working_folder_as_root()) {
         Ok(base_config) => return Ok([base_config, change_config]),
         Err(base_error) => base_error,
@@ -234,6 +238,17 @@ pub(super) fn read(
     let mut base_config = request.config(base.working_folder_as_root())?;
     enforce_other_configs(versions, unused, &mut base_config, &change_config, comparison);
     Ok([base_config, change_config])
+}
+
+/// Renames a misnamed config file in the copy of the base, so that the change which corrects the
+/// name can be compared with it.
+fn correct_file_name(base: &VersionCheckout) -> io::Result<()> {
+    let misnamed = base.working_folder.join(MISNAMED_FILE);
+    let file = base.working_folder.join(FILE);
+    if !misnamed.exists() {
+        return Ok(());
+    }
+    if file.exists() { fs::remove_file(misnamed) } else { fs::rename(misnamed, file) }
 }
 
 /// Handles a config file that is new or has moved, and so is empty in the base. Such a file must

@@ -160,7 +160,10 @@ fn prepare_change(
     changed_files: Vec<PathBuf>,
     changes: &mut Changes,
 ) -> Result<GitChange, CommandError> {
-    let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
+    let mut config_files = Vec::new();
+    for name in [config_file::FILE, config_file::MISNAMED_FILE] {
+        config_files.extend(repository.files_named(name).map_err(anyhow::Error::from)?);
+    }
     // This may also set `request.config`.
     let unused_configs =
         configs::choose(request, &versions, &config_files, &changed_files, changes);

@@ -46,6 +46,8 @@ pub use systems::{ManifestArguments, Systems, mixed_manifests_problem, not_start
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
+/// The name that the file is easily given by mistake. It is refused, so that it is never ignored.
+pub const MISNAMED_FILE: &str = "redis-conformance.yml";
 /// No config file needs this many bytes, so a longer file must be something else.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
@@ -246,6 +248,9 @@ pub enum ConfigError {
         /// The parser's message.
         problem: String,
     },
+    /// The current folder has a config file with the other extension of YAML.
+    #[error("{} is not read; rename it to {}", MISNAMED_FILE, FILE)]
+    Misnamed,
     /// The file has a no-break space where YAML needs a space.
     #[error(transparent)]
     NoBreakSpace(ManifestError),
@@ -376,6 +381,7 @@ impl Config {
         let default_file = Path::new(FILE);
         match named {
             Some(path) => Self::read_with_unwritten_feature(path, unwritten_feature, base),
+            None if Path::new(MISNAMED_FILE).under(base).exists() => Err(ConfigError::Misnamed),
             None if default_file.under(base).exists() => {
                 Self::read_with_unwritten_feature(default_file, unwritten_feature, base)
             }

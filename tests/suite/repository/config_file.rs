@@ -1,0 +1,65 @@
+//! No line of the config file is ignored: it is enforced, or else refused.
+
+use super::Repository;
+use rstest::rstest;
+
+const CONFIG: &str = "redis-conformance.yaml";
+/// A Redis that loses its writes when it is killed.
+const REDIS: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: jobs}
+spec:
+  serviceName: jobs
+  selector: {matchLabels: {app: jobs}}
+  template:
+    metadata: {labels: {app: jobs}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7
+        args: [--save, '3600 1']
+        readinessProbe: {tcpSocket: {port: 6379}, periodSeconds: 1, initialDelaySeconds: 1}
+        volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: jobs}
+spec: {selector: {app: jobs}, ports: [{port: 6379}]}
+";
+const FEATURE: &str = r#"Feature: Names
+  @SHOP-1
+  Rule: Redis keeps its name
+    Scenario: the name is read
+      Given the manifests
+      Then the object "StatefulSet/jobs" has "jobs" at "/metadata/name"
+"#;
+const SYSTEM: &str = "systems: {shop: {features: shop.feature, manifests: k8s}}\n";
+
+/// A repository whose first commit has Redis and a feature, and whose second adds this file.
+fn shop_with(file: &str, config: &str) -> Repository {
+    let repository = Repository::of(&[("k8s/jobs.yaml", REDIS), ("shop.feature", FEATURE)]);
+    repository.commit();
+    repository.write(&[(file, config)]);
+    repository.commit();
+    repository
+}
+
+#[rstest]
+fn a_config_file_named_yml_is_refused(
+    #[values("check", "verify", "gate --base HEAD~1")] command: &str,
+) {
+    shop_with("redis-conformance.yml", SYSTEM)
+        .run(command)
+        .is(2, &["redis-conformance.yml is not read", CONFIG]);
+}
+
+#[test]
+fn gate_passes_the_change_that_corrects_the_name() {
+    let repository = shop_with("redis-conformance.yml", SYSTEM);
+    repository.shell(&format!("git mv redis-conformance.yml {CONFIG}")).passes();
+    repository.commit();
+    repository.run("gate --base HEAD~1").passes();
+}
