@@ -45,12 +45,12 @@ pub(super) fn check(config: &Config) -> Result<(), CommandError> {
 impl LimitFlags {
     /// Whether the config file requires, for any path, that data survives this event.
     pub(super) fn requires(&self, config: &Config, event: Event) -> bool {
+        !self.no_config_limits && config.limits.values().any(|limits| limits.requires(event.name()))
+    }
+
+    /// Whether the `limits` of the config file apply.
+    pub(super) fn follows_config(&self) -> bool {
         !self.no_config_limits
-            && config
-                .limits
-                .values()
-                .flat_map(|limits| &limits.require)
-                .any(|name| name == event.name())
     }
 
     /// Whether a flag or the config file limits what may be lost.
@@ -88,8 +88,7 @@ impl LimitFlags {
             config_entries(system, redis, session, config)
         };
 
-        let required: Vec<&String> = entries.iter().flat_map(|limits| &limits.require).collect();
-        let is_required = |event: Event| required.iter().any(|name| *name == event.name());
+        let is_required = |event: Event| entries.iter().any(|limits| limits.requires(event.name()));
         let configured_outage = entries.iter().filter_map(|limits| limits.max_outage).min();
         let configured_loss = entries.iter().filter_map(|limits| limits.max_loss).min();
         SurvivalLimits {

@@ -129,14 +129,36 @@ pub(super) fn default_jobs(target_args: &TargetArgs) -> u16 {
     }
 }
 
-/// Returns the existing paths that the config file names, as command-line arguments. A path inside
-/// another one is left out.
+/// Returns the paths of `limits` and the manifests of all systems, as command-line arguments.
 fn configured_paths(config: &Config) -> Vec<String> {
     let system_paths = config.systems.sources.values().filter_map(|source| source.manifests.last());
-    let by_real_path: BTreeMap<PathBuf, &PathBuf> = config
-        .limits
-        .keys()
-        .chain(system_paths)
+    outermost_paths(config.limits.keys().chain(system_paths).collect(), config)
+}
+
+/// Returns the paths of `limits` that only a run of the events can hold to their entry.
+fn limited_paths(config: &Config) -> Vec<&PathBuf> {
+    config.limits.iter().filter(|(_, limits)| limits.needs_events()).map(|(path, _)| path).collect()
+}
+
+/// Returns the path that stands for the manifests of a system, if limits cover any part of them.
+fn limited_manifests<'c>(system: &str, config: &'c Config) -> Option<&'c PathBuf> {
+    let manifests = &config.systems.sources.get(system)?.manifests;
+    for limited in limited_paths(config) {
+        let overlaps = |path: &PathBuf| {
+            config.is_at_or_below(path, limited) || config.is_at_or_below(limited, path)
+        };
+        if manifests.iter().any(overlaps) {
+            return manifests.last();
+        }
+    }
+    None
+}
+
+/// Returns those of the paths that exist, as command-line arguments. A path inside another one is
+/// left out.
+fn outermost_paths(paths: Vec<&PathBuf>, config: &Config) -> Vec<String> {
+    let by_real_path: BTreeMap<PathBuf, &PathBuf> = paths
+        .into_iter()
         .filter(|path| path.exists())
         .map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path))
         .collect();
@@ -229,6 +251,31 @@ impl SelectionArgs {
         } else {
             self.clone()
         }
+    }
+
+    /// Like [`Self::or_current_folder`], and adds to the systems of the config file the paths on
+    /// which the events must meet its `limits`: all of them if nothing was named, or else those of
+    /// the named systems. The scenarios of a system are not held to limits.
+    pub(super) fn with_limited_paths(&self, config: &Config) -> Self {
+        let sources = &config.systems.sources;
+        let selects_only_systems =
+            self.manifests.is_empty() && self.names.iter().all(|name| sources.contains_key(name));
+        if sources.is_empty() || !selects_only_systems {
+            return self.or_current_folder(config);
+        }
+
+        let (mut names, mut paths): (Vec<String>, Vec<&PathBuf>) = if self.names.is_empty() {
+            (sources.keys().cloned().collect(), limited_paths(config))
+        } else {
+            (self.names.clone(), Vec::new())
+        };
+        paths.extend(names.iter().filter_map(|system| limited_manifests(system, config)));
+        if paths.is_empty() {
+            return self.clone();
+        }
+
+        names.extend(outermost_paths(paths, config));
+        Self { is_configured: true, ..self.with_names(names) }
     }
 
     /// Returns a copy that selects all systems and paths of the config file, if nothing was named.

@@ -228,6 +228,8 @@ impl VerifyArgs {
     fn selection_args(&self, config: &Config) -> SelectionArgs {
         let mut selection = if self.is_cargo_test() {
             self.what.or_configured(config)
+        } else if self.tests_limits_beside_systems() {
+            self.what.with_limited_paths(config)
         } else {
             self.what.or_current_folder(config)
         };
@@ -252,6 +254,13 @@ impl VerifyArgs {
         };
         selection.applications.clone_from(&self.applications.workloads);
         selection
+    }
+
+    /// Whether a run of systems also runs the events that the limits of the config file are about.
+    /// `--guarantee` and `--from` ask for something else, and another program says what it wants.
+    fn tests_limits_beside_systems(&self) -> bool {
+        let is_narrowed = self.from.is_some() || !self.what.selection().guarantees.is_empty();
+        self.request.is_none() && self.limits.follows_config() && !is_narrowed
     }
 
     /// Returns the selection, and adds the applications that the config file lets run beside Redis.

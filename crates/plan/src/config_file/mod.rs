@@ -174,6 +174,18 @@ pub struct PathLimits {
     pub(crate) operator_failover: Option<Duration>,
 }
 
+impl PathLimits {
+    /// Whether `require` has the event of this name.
+    pub fn requires(&self, event: &str) -> bool {
+        self.require.iter().any(|name| name == event)
+    }
+
+    /// Whether the entry states anything that a run of the events must meet.
+    pub fn needs_events(&self) -> bool {
+        !self.require.is_empty() || self.max_outage.is_some() || self.max_loss.is_some()
+    }
+}
+
 fn duration<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Duration>, D::Error> {
@@ -336,19 +348,22 @@ impl Config {
     /// Returns the time that an operator may take to promote a replica, for the manifests at
     /// `paths`. If several entries of `limits` cover these paths, the shortest time counts.
     pub fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
-        let mut timeouts = Vec::new();
+        self.limits_at(paths).iter().filter_map(|limits| limits.operator_failover).min()
+    }
+
+    /// Returns the entries of `limits` that cover any of these paths.
+    pub fn limits_at(&self, paths: &[&Path]) -> Vec<&PathLimits> {
+        let mut entries = Vec::new();
         for (limited_path, limits) in &self.limits {
-            if let Some(timeout) = limits.operator_failover
-                && paths.iter().any(|path| self.is_at_or_below(path, limited_path))
-            {
-                timeouts.push(timeout);
+            if paths.iter().any(|path| self.is_at_or_below(path, limited_path)) {
+                entries.push(limits);
             }
         }
-        timeouts.into_iter().min()
+        entries
     }
 
     /// Compares two paths with their links followed. Both must exist.
-    fn is_at_or_below(&self, path: &Path, ancestor: &Path) -> bool {
+    pub fn is_at_or_below(&self, path: &Path, ancestor: &Path) -> bool {
         let Ok(path) = path.under(&self.root_of_paths).canonicalize() else { return false };
         let Ok(ancestor) = ancestor.under(&self.root_of_paths).canonicalize() else { return false };
         path.starts_with(ancestor)
