@@ -4,12 +4,14 @@
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
     finding::{Finding, Severity},
+    rule_ids::{LOSS_TOO_LARGE, OUTAGE_TOO_LONG},
     survival::{Event, Fate, Survival},
 };
+use redis_conformance_plan::config_file::PathLimits;
 use std::{collections::BTreeMap, time::Duration};
 
 /// The user's requirements for one Redis.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct SurvivalLimits {
     /// The events that all acknowledged writes must survive.
     pub require: Vec<Event>,
@@ -24,10 +26,8 @@ impl SurvivalLimits {
     /// Other scenarios that ran at the same time may have caused such an outage, so the caller
     /// tries again. That would not help if too much was lost as well.
     pub fn describe_long_outage(&self, survival: &Survival) -> Option<String> {
-        let loses_too_much = matches!(
-            self.max_loss.map(|limit| compare_loss(survival, limit)),
-            Some(LimitCheck::MeasuredTooLong(_) | LimitCheck::CertainlyExceeded(_))
-        );
+        let loses_too_much =
+            self.max_loss.is_some_and(|limit| compare_loss(survival, limit).is_exceeded());
         match compare_outage(survival, self.max_outage?) {
             LimitCheck::MeasuredTooLong(description) if !loses_too_much => Some(description),
             _ => None,
@@ -44,6 +44,12 @@ enum LimitCheck {
     MeasuredTooLong(String),
     /// The limit is exceeded in a way that timing cannot explain.
     CertainlyExceeded(String),
+}
+
+impl LimitCheck {
+    fn is_exceeded(&self) -> bool {
+        matches!(self, Self::MeasuredTooLong(_) | Self::CertainlyExceeded(_))
+    }
 }
 
 fn compare_outage(survival: &Survival, limit: Duration) -> LimitCheck {
@@ -151,6 +157,58 @@ impl Verdict {
     }
 }
 
+impl Verdict {
+    /// Fails each event that misses a limit which the `base` does not miss at that event.
+    /// `limits_for` returns the entries of the config file that cover a Redis.
+    pub fn enforce_newly_missed_limits(
+        &mut self,
+        base: &Self,
+        limits_for: impl Fn(&str) -> Vec<PathLimits>,
+    ) {
+        for scenario in &mut self.scenarios {
+            let Some(new) = scenario.survival.as_deref() else { continue };
+            if !was_tried(scenario) || new.details.only_workers {
+                continue;
+            }
+
+            let missed = newly_missed(&limits_for(&new.redis), same_event_in(base, new), new);
+            if missed != SurvivalLimits::default() {
+                scenario.apply_limits(&missed);
+            }
+        }
+    }
+}
+
+/// Returns the result of the same event on the same Redis, if the verdict has tried it.
+fn same_event_in<'v>(verdict: &'v Verdict, other: &Survival) -> Option<&'v Survival> {
+    for (scenario, survival) in verdict.event_results() {
+        let is_same_redis = survival.redis == other.redis && survival.container == other.container;
+        if is_same_redis && survival.event == other.event && was_tried(scenario) {
+            return Some(survival);
+        }
+    }
+    None
+}
+
+/// Returns the limits that `new` misses and `old` does not. Each entry is compared by itself, so
+/// that one which both miss hides no other.
+fn newly_missed(entries: &[PathLimits], old: Option<&Survival>, new: &Survival) -> SurvivalLimits {
+    let is_newly_exceeded = |compare: fn(&Survival, Duration) -> LimitCheck, limit: Duration| {
+        let was_exceeded = old.is_some_and(|old| compare(old, limit).is_exceeded());
+        compare(new, limit).is_exceeded() && !was_exceeded
+    };
+    let outages = entries.iter().filter_map(|entry| entry.max_outage);
+    let losses = entries.iter().filter_map(|entry| entry.max_loss);
+
+    let is_required = entries.iter().any(|entry| entry.requires(new.event.name()));
+    let newly_fails = new.fails_requirement() && !old.is_some_and(Survival::fails_requirement);
+    SurvivalLimits {
+        require: if is_required && newly_fails { vec![new.event] } else { Vec::new() },
+        max_outage: outages.filter(|limit| is_newly_exceeded(compare_outage, *limit)).min(),
+        max_loss: losses.filter(|limit| is_newly_exceeded(compare_loss, *limit)).min(),
+    }
+}
+
 /// Whether the report lists this event under another Redis. A failover, for example, is tested only
 /// once for a master and its replicas.
 fn is_listed_under_other_redis(results: &[&mut ScenarioResult], event: Event) -> bool {
@@ -183,13 +241,11 @@ impl ScenarioResult {
     fn apply_limits(&mut self, limits: &SurvivalLimits) {
         if let Some(limit) = limits.max_outage {
             let setting = format!("max-outage {limit:?}");
-            self.apply_limit("outage-too-long", &setting, |survival| {
-                compare_outage(survival, limit)
-            });
+            self.apply_limit(OUTAGE_TOO_LONG, &setting, |survival| compare_outage(survival, limit));
         }
         if let Some(limit) = limits.max_loss {
             let setting = format!("max-loss {limit:?}");
-            self.apply_limit("loss-too-large", &setting, |survival| compare_loss(survival, limit));
+            self.apply_limit(LOSS_TOO_LARGE, &setting, |survival| compare_loss(survival, limit));
         }
 
         // `--require` needs no measurement, but is reported like a limit that is exceeded.
@@ -263,7 +319,7 @@ impl ScenarioResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Exit, doubt::Doubt};
+    use crate::{Exit, change::Changes, doubt::Doubt};
     use rstest::rstest;
 
     #[rstest]
@@ -291,5 +347,40 @@ mod tests {
             max_loss: second,
         });
         assert_eq!(verdict.exit(false).exit, exit, "{:?}", verdict.exit(false));
+    }
+
+    fn with_outage(seconds: u64) -> Verdict {
+        let survival = Survival::sample(Event::PodDeleted, Fate::Keeps, None);
+        Verdict::of_events([Survival { down_ms: Some(seconds * 1000), ..survival }])
+    }
+
+    fn max_outage(seconds: u64) -> PathLimits {
+        let mut limits = PathLimits::default();
+        limits.max_outage.replace(Duration::from_secs(seconds));
+        limits
+    }
+
+    #[rstest]
+    #[case::both_meet_it(5, 10, &[15], false)]
+    #[case::only_the_base_meets_it(5, 30, &[15], true)]
+    #[case::both_miss_it(20, 30, &[15], false)]
+    #[case::both_miss_a_stricter_one(5, 30, &[1, 15], true)]
+    #[case::the_change_meets_a_looser_one(5, 30, &[15, 40], true)]
+    fn a_newly_missed_time_is_worse_and_is_repeated(
+        #[case] before: u64,
+        #[case] after: u64,
+        #[case] limits: &[u64],
+        #[case] is_worse: bool,
+    ) {
+        let base = with_outage(before);
+        let mut change = with_outage(after);
+        change.enforce_newly_missed_limits(&base, |_| {
+            limits.iter().copied().map(max_outage).collect()
+        });
+
+        let mut changes = Changes::default();
+        changes.add_events("k8s", &base, &change);
+        assert_eq!(changes.has_regression(), is_worse);
+        assert_eq!(changes.possible_races("k8s", |_| true).len(), usize::from(is_worse));
     }
 }

@@ -77,3 +77,20 @@ fn the_limits_are_tested_beside_the_systems(
     let config = format!("{SYSTEM}limits: {{{path}: {{require: [container-killed]}}}}\n");
     shop_with(CONFIG, &config).run(command).is(exit, &["SHOP-1"]);
 }
+
+#[rstest]
+#[case::the_same_limit("15s")]
+#[ignore = "slow: runs an event three times on both sides of a change"]
+#[case::a_limit_that_the_change_lifts("60s")]
+fn gate_holds_a_change_to_the_limits(#[case] new_limit: &str) {
+    let config = "limits: {k8s: {max-outage: 15s}}\n";
+    let repository = shop_with(CONFIG, config);
+    repository.write(&[
+        ("k8s/jobs.yaml", &REDIS.replace("initialDelaySeconds: 1", "initialDelaySeconds: 30")),
+        (CONFIG, &config.replace("15s", new_limit)),
+    ]);
+    repository.commit();
+    repository
+        .run("gate --base HEAD~1 --event pod-deleted")
+        .is(1, &["outage-too-long", "repeating"]);
+}

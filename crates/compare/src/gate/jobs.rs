@@ -98,13 +98,14 @@ fn is_chosen(event: Event, choices: &[EventChoice]) -> bool {
 }
 
 /// Returns the jobs for the selected events. A run of the default events also gets the optional
-/// events whose settings the change alters.
+/// events whose settings the change alters, and those that a limit requires.
 fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
     let mut job =
         GateJob { kind: JobKind::Events, events: request.events.to_vec(), scenarios: None };
 
-    let extra_events: Vec<EventChoice> = set
-        .affected_optional_events()
+    let mut optional_events = BTreeSet::from_iter(set.affected_optional_events());
+    optional_events.extend(set.required_optional_events());
+    let extra_events: Vec<EventChoice> = optional_events
         .into_iter()
         .filter(|event| !is_chosen(*event, request.events))
         .map(EventChoice::One)

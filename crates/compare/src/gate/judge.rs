@@ -98,6 +98,7 @@ impl ChangeJudge<'_> {
 
         let pairs = redis_pairs(set);
         apply_new_names(&mut before, &pairs);
+        after.enforce_newly_missed_limits(&before, |redis| set.limits_for(redis));
         for verdict in [&mut after, &mut upgrade] {
             verdict.accept(|id| accepted_reason(self.configs, id, Some(&set.name)));
             lesser_loss::excuse(verdict, &before);

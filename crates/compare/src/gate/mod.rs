@@ -27,6 +27,7 @@ mod jobs;
 mod judge;
 mod left_out;
 mod lesser_loss;
+mod limits;
 mod loss;
 mod moved;
 mod optional_events;

@@ -526,7 +526,7 @@ impl VerifyCall<'_> {
         }
 
         arguments.extend(["--evidence".to_owned(), selection.evidence.display().to_string()]);
-        // A comparison must not depend on timing, so the limits of the config file are left out.
+        // The gate applies the limits of both config files itself, when it has both results.
         arguments.push("--no-config-limits".to_owned());
         arguments.push("--".to_owned());
         arguments.extend(names_to_verify(self.state, self.version));

@@ -20,7 +20,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, json, pointer,
 };
 use redis_conformance_plan::config_file::Config;
-use redis_conformance_verdicts::{ScenarioResult, change::Changes};
+use redis_conformance_verdicts::{ScenarioResult, change::Changes, survival::Event};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,7 +141,9 @@ fn sharing_key(set: &ComparedSet, configs: &[Config; 2]) -> Option<String> {
         key_of_version(new, old, ignored_namespace, configs),
     ];
     let cache_count = JudgedUses::for_set(set, configs).caches.len();
-    Some(digest((version_keys, cache_count)))
+    let required_events: Vec<&str> =
+        set.required_optional_events().into_iter().map(Event::name).collect();
+    Some(digest((version_keys, cache_count, required_events)))
 }
 
 fn depends_on_more_than_objects(state: &DeploymentState) -> bool {

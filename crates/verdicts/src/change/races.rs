@@ -32,6 +32,10 @@ impl Changes {
             return false;
         }
 
+        if self.misses_a_time_limit(change) {
+            return true;
+        }
+
         // The events that run only on request are too costly to repeat, and their comparison
         // already allows for races.
         let event = change.event;
@@ -44,6 +48,15 @@ impl Changes {
             .iter()
             .any(|index| self.findings[*index].finding.id == rule_ids::PODS_OVERLAP);
         pods_overlap || !has_single_pod(&change.subject)
+    }
+
+    /// Whether the change keeps the earlier writes, and a measured time is over its limit.
+    /// A busy machine can cause that, with any number of pods.
+    fn misses_a_time_limit(&self, change: &Change) -> bool {
+        let time_limits = [rule_ids::OUTAGE_TOO_LONG, rule_ids::LOSS_TOO_LARGE];
+        let mut ids = change.findings.iter().map(|index| self.findings[*index].finding.id.as_str());
+        let keeps_writes = change.after == Some(Found::Fate(Fate::Keeps));
+        keeps_writes && ids.any(|id| time_limits.contains(&id))
     }
 
     /// Returns the turn that this comparison has for the guarantee or event of `change`, which
