@@ -11,7 +11,7 @@ use super::{
     report_file::{ReportFile, report_parser},
 };
 use clap::{Args, builder::PossibleValuesParser};
-use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder};
+use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
     ManifestError, ManifestSet, ObjectIndex, Releases, RemarkKind, Roles, Untested,
     applications::{ApplicationAnalysis, RedisUsage},
@@ -27,7 +27,7 @@ use redis_conformance_report::{
     ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line,
 };
 use redis_conformance_rules as rules;
-use redis_conformance_scenario::selection::{manifest_problem, similar_names};
+use redis_conformance_scenario::selection::{ConfigNames, manifest_problem, similar_names};
 use redis_conformance_verdicts::{
     Exit, Reported,
     excerpt::Excerpts,
@@ -96,6 +96,7 @@ impl CheckArgs {
         self.reports.iter().try_for_each(ReportFile::check)?;
         let inventory =
             inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
+        check_config_names(&inventory, &config)?;
 
         let empty_report = Predicted {
             strict: self.strict,
@@ -135,6 +136,16 @@ impl CheckArgs {
         words.extend(self.charts.charts().arguments(redact_secrets));
         command_line(words.iter().map(String::as_str))
     }
+}
+
+/// Refuses a name of the config file that fits no Redis.
+fn check_config_names(inventory: &Inventory, config: &Config) -> Result<(), CommandError> {
+    let trust = Trust::inherited();
+    let mut names = ConfigNames::new(config, &trust);
+    for deployment in &inventory.deployments {
+        names.add_deployment(deployment);
+    }
+    runtime()?.block_on(Box::pin(names.check(&config.repository_root())))
 }
 
 /// Returns the report of `check` for these deployments, with its default flags.

@@ -198,6 +198,15 @@ impl TargetArgs {
     pub(super) fn is_in_docker(&self) -> bool {
         self.target == "docker" && redis_conformance_docker::container().is_none()
     }
+
+    /// Whether this process is the one that was started again in a container.
+    pub(super) fn is_inside_container(&self) -> bool {
+        #[cfg(feature = "docker")]
+        if self.target == "docker" {
+            return !self.is_in_docker();
+        }
+        false
+    }
 }
 
 /// Returns the provider of the chosen target, which sends the progress of images to `events`.

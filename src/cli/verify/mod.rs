@@ -35,7 +35,7 @@ use redis_conformance_scenario::{
     case::{Case, OldManifests},
     protocol::{self, CompareOptions, RunRequest, TestFilter},
     run::dry_run,
-    selection::{EventChoice, Subjects},
+    selection::{ConfigNames, EventChoice, Subjects},
 };
 use redis_conformance_verdicts::{Exit, survival::Event};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
@@ -305,12 +305,37 @@ impl VerifyArgs {
         // The documents are read here only to find errors early. The run reads them again.
         self.documents(&config)?;
         self.check_events(&config)?;
+        self.check_config_names(&config)?;
         if !self.dry_run {
             for report in &self.reports {
                 report.check()?;
             }
         }
         Ok(selection_args)
+    }
+
+    /// Refuses a name of the config file that fits no Redis.
+    fn check_config_names(&self, config: &Config) -> Result<(), CommandError> {
+        let selection = self.what.selection();
+        // These runs have only a part of the repository, or serve a test that has named its own.
+        let is_partial = self.what.place.is_inside_container()
+            || matches!(self.request, Some(RunRequest::Compare(_) | RunRequest::Serve));
+        // Standard input can be read only once, and the run needs it.
+        if is_partial || selection.reads_standard_input() {
+            return Ok(());
+        }
+
+        let mut names = ConfigNames::new(config, &selection.trust);
+        if names.all_fit() {
+            return Ok(());
+        }
+        let top = config.repository_root();
+        self.with_all_cases(config, async move |subjects, _cases| {
+            for subject in &subjects.all {
+                names.add_subject(subject).await;
+            }
+            names.check(&top).await
+        })
     }
 
     /// Checks the path of `--from`. Without that flag, checks that no requested event needs it.

@@ -94,3 +94,32 @@ fn gate_holds_a_change_to_the_limits(#[case] new_limit: &str) {
         .run("gate --base HEAD~1 --event pod-deleted")
         .is(1, &["outage-too-long", "repeating"]);
 }
+
+#[rstest]
+#[case::a_use("uses: {jbos: store}", &["uses.jbos names no Redis", "the nearest is jobs"])]
+#[case::a_namespace("uses: {shop/jobs: store}", &["uses.shop/jobs names no Redis"])]
+#[case::a_missing_path("limits: {k9s: {max-outage: 9s}}", &["did you mean k8s?"])]
+#[case::a_path_without_redis("limits: {docs: {max-outage: 9s}}", &["limits.docs has no Redis"])]
+fn a_name_that_fits_nothing_is_refused(
+    #[case] config: &str,
+    #[case] parts: &[&str],
+    #[values("check", "verify k8s", "gate --base HEAD~1")] command: &str,
+) {
+    let repository = shop_with("docs/README.md", "Shop\n");
+    repository.write(&[(CONFIG, config)]);
+    repository.commit();
+    repository.run(command).is(2, parts);
+}
+
+#[rstest]
+#[case::in_another_folder("services:\n  Page_Cache: {image: 'redis:7'}\n")]
+#[case::in_a_file_that_cannot_be_read("services:\n  Page_Cache: {image: 'redis:7'\n")]
+fn a_name_may_fit_a_redis_that_the_command_does_not_test(
+    #[case] compose: &str,
+    #[values("check k8s", "verify k8s --dry-run")] command: &str,
+) {
+    let repository =
+        shop_with(CONFIG, "uses: {Page_Cache: cache}\nlimits: {web: {max-outage: 9s}}\n");
+    repository.write(&[("web/compose.yaml", compose)]);
+    repository.run(command).passes();
+}

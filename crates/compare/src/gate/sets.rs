@@ -27,7 +27,7 @@ use redis_conformance_manifest::{
     inventory::{CandidateKind, DeploymentCandidate, is_example},
     normalize_path,
 };
-use redis_conformance_scenario::problem::CommandError;
+use redis_conformance_scenario::{problem::CommandError, selection::ConfigNames};
 use redis_conformance_verdicts::change::Changes;
 use std::{collections::BTreeSet, path::Path};
 
@@ -81,6 +81,7 @@ pub(super) async fn build_sets(
     changes.undecided.dedup();
 
     sets.retain(ComparedSet::has_runnable_redis);
+    Box::pin(check_config_names(&sides, &sets)).await?;
     let mut sets = sharing::without_copies(sets, changes);
     predictions::compare(&mut sets, &sides);
     changes.manifest_differences.extend(summary::summarise(&sides, &sets));
@@ -102,6 +103,25 @@ fn check_given_names(
         }
     }
     Ok(())
+}
+
+/// Fails with the error of `verify` if a name of the changed config file fits no Redis. A change
+/// that edits neither these names nor a Redis is not held back.
+async fn check_config_names(
+    [base, change]: &[ComparedSide<'_>; 2],
+    sets: &[ComparedSet],
+) -> Result<(), CommandError> {
+    let has_same_names =
+        base.config.uses == change.config.uses && base.config.limits == change.config.limits;
+    if has_same_names && !sets.iter().any(ComparedSet::needs_run) {
+        return Ok(());
+    }
+
+    let mut names = ConfigNames::new(&change.config, &change.version.trust);
+    for rendered in change.rendered.values().flatten() {
+        names.add_subject(&rendered.subject).await;
+    }
+    names.check(&change.version.repository_top).await
 }
 
 /// Returns for each system one set for its guarantees, followed by the sets for its events.

@@ -50,6 +50,8 @@ pub const FILE: &str = "redis-conformance.yaml";
 pub const MISNAMED_FILE: &str = "redis-conformance.yml";
 /// No config file needs this many bytes, so a longer file must be something else.
 const MAX_FILE_SIZE: u64 = 1 << 20;
+/// The most edits by which a suggested name differs from a missing one.
+const MAX_TYPOS: usize = 2;
 
 /// What a user configures.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -275,7 +277,12 @@ pub enum ConfigError {
         cause: MirrorError,
     },
     /// The file names a path that does not exist.
-    #[error("{}: {key} names {}, which does not exist", file.display(), path.display())]
+    #[error(
+        "{}: {key} names {}, which does not exist{}",
+        file.display(),
+        path.display(),
+        suggestion(similar.as_deref())
+    )]
     Missing {
         /// The config file.
         file: PathBuf,
@@ -283,7 +290,13 @@ pub enum ConfigError {
         key: String,
         /// The path.
         path: PathBuf,
+        /// An existing path that it may be a typo of.
+        similar: Option<PathBuf>,
     },
+}
+
+fn suggestion(similar: Option<&Path>) -> String {
+    similar.map_or_default(|path| format!("; did you mean {}?", path.display()))
 }
 
 impl Config {
@@ -452,7 +465,7 @@ impl Config {
 
 /// Whether `name`, a key of `uses`, names this workload. A Compose service such as `Job_Queue`
 /// becomes the workload `job-queue`, so the name is also tried in that Kubernetes spelling.
-fn names_redis(name: &str, workload: &ObjectKey) -> bool {
+pub fn names_redis(name: &str, workload: &ObjectKey) -> bool {
     [name, &name.replace(['_', '.'], "-").to_lowercase()].iter().any(|name| {
         login::names_workload(name, &workload.kind, &workload.namespace, &workload.name)
     })
@@ -512,8 +525,24 @@ fn existing_path(
     if path.under(base).exists() {
         Ok(path)
     } else {
-        Err(ConfigError::Missing { file: config_file.to_path_buf(), key, path })
+        let similar = similar_path(&path, base);
+        Err(ConfigError::Missing { file: config_file.to_path_buf(), key, path, similar })
     }
+}
+
+/// Returns the existing path that differs from `path` by a typo in its first missing name.
+fn similar_path(path: &Path, base: &BaseFolder) -> Option<PathBuf> {
+    let is_missing = |path: &&Path| !Path::new(".").join(path).under(base).exists();
+    let missing = path.ancestors().take_while(is_missing).last()?;
+    let name = missing.file_name()?.to_str()?;
+    let entries = base.entries(&Path::new(".").join(missing.parent()?)).ok()?;
+
+    let names = entries.iter().filter_map(|entry| entry.file_name()?.to_str());
+    let (distance, nearest) =
+        names.map(|other| (strsim::osa_distance(name, other), other)).min()?;
+    let mut similar = missing.with_file_name(nearest);
+    similar.extend(path.strip_prefix(missing).ok()?);
+    (distance <= MAX_TYPOS && similar.under(base).exists()).then_some(similar)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 
 mod charts;
 mod choice;
+mod config_names;
 pub mod home;
 mod images;
 mod inputs;
@@ -19,6 +20,7 @@ mod systems;
 use crate::{case::OldManifests, problem::CommandError};
 pub use charts::ChartSettings;
 pub use choice::EventChoice;
+pub use config_names::ConfigNames;
 pub use home::similar_names;
 use redis_conformance_base::{
     argument,
