@@ -15,7 +15,7 @@ use redis_conformance_manifest::{
 };
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{DeploymentList, LIST_FORMATS, Style};
-use redis_conformance_scenario::selection::manifest_problem;
+use redis_conformance_scenario::selection::{manifest_problem, separate_overlays_by_use};
 use redis_conformance_verdicts::Exit;
 use std::{io, path::PathBuf};
 
@@ -86,9 +86,13 @@ pub(super) fn inventory(
         .iter()
         .map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() })
         .collect();
-    runtime()?
+
+    let runtime = runtime()?;
+    let mut inventory = runtime
         .block_on(Box::pin(Inventory::load(&paths, on_error, &options)))
-        .map_err(manifest_problem)
+        .map_err(manifest_problem)?;
+    runtime.block_on(separate_overlays_by_use(&mut inventory, config, on_error, &options));
+    Ok(inventory)
 }
 
 /// Starts a single-threaded Tokio runtime.

@@ -118,6 +118,14 @@ fn overlays_with_the_same_redis_run_once_and_each_has_one_line() {
 }
 
 #[test]
+fn an_overlay_with_a_use_of_its_own_is_not_tested_as_another() {
+    let repository = overlays();
+    repository.write(&[("redis-conformance.yaml", "uses: {b/redis: store}\n")]);
+    assert_eq!(listed(&repository), ["k/a", "k/b", "k/c"]);
+    repository.run("check").is(1, &["b/redis"]);
+}
+
+#[test]
 fn a_limit_of_an_overlay_holds_for_the_one_that_runs_in_its_place() {
     let repository = overlays();
     repository

@@ -13,6 +13,7 @@ mod config_names;
 pub mod home;
 mod images;
 mod inputs;
+mod overlay_uses;
 mod rendered_input;
 mod subjects;
 mod systems;
@@ -22,6 +23,7 @@ pub use charts::ChartSettings;
 pub use choice::EventChoice;
 pub use config_names::ConfigNames;
 pub use home::similar_names;
+pub use overlay_uses::separate_overlays_by_use;
 use redis_conformance_base::{
     argument,
     root::{BaseFolder, Under as _},

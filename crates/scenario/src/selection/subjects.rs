@@ -14,6 +14,7 @@
 use super::{
     RenderedInput, Selection,
     home::{is_checkout, locate_built_ins},
+    overlay_uses::separate_overlays_by_use,
     similar_names,
 };
 use crate::{
@@ -195,7 +196,8 @@ impl Selection {
         subjects: &mut Subjects,
     ) -> Result<(), CommandError> {
         let options = &self.load_options(config);
-        let inventory = self.inventory(paths, options).await?;
+        let mut inventory = self.inventory(paths, options).await?;
+        separate_overlays_by_use(&mut inventory, config, self.on_build_error, options).await;
 
         if self.old_manifests.is_some()
             && let [first, second, ..] = inventory.deployments.as_slice()
