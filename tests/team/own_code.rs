@@ -372,10 +372,10 @@ async fn use_it(shop: &Deployment, manner: &str) -> anyhow::Result<()> {
     match manner {
         "idle" => return Ok(redis.ping().await.map(drop)?),
         "compose" => {
-            let fault = "Given clients keep writing keys\nWhen Redis is killed\nThen Redis recovers within 120 seconds";
-            shop.step(format!("{fault}\nAnd at most 15 minutes of acknowledged writes are lost"))
+            let fault = "Given clients keep writing keys\nWhen Redis is killed";
+            shop.step(format!("{fault}\nThen at most 15 minutes of acknowledged writes are lost"))
                 .await?;
-            return Ok(shop.step("Then Redis recovers within 120 seconds").await?);
+            return Ok(shop.step("Then Redis answers \"PING\" with \"PONG\"").await?);
         }
         _ => {}
     }

@@ -133,8 +133,8 @@ impl FirstGuarantees {
         let scenarios = survived.iter().map(|restart| FirstScenario {
             name: restart.step(),
             steps: format!(
-                "And clients have written {data}\n{}\nAnd no acknowledged writes are lost",
-                recovery_steps(members, *restart)
+                "And clients have written {data}\n{} no acknowledged writes are lost",
+                steps_before_check(members, *restart)
             ),
         });
         let nouns: Vec<&str> = survived.iter().map(|restart| restart.noun()).collect();
@@ -205,7 +205,7 @@ impl FirstGuarantees {
 
         let scenario = FirstScenario {
             name: Restart::Kill.step(),
-            steps: recovery_steps(members, Restart::Kill) + "\nAnd every application reaches Redis",
+            steps: steps_before_check(members, Restart::Kill) + " every application reaches Redis",
         };
         self.add("The applications reach Redis after a restart", vec![scenario]);
     }
@@ -222,6 +222,15 @@ fn recovery_steps(members: &Members<'_>, restart: Restart) -> String {
         "Redis is ready within the time that its probes and grace period allow".to_owned()
     };
     format!("When {}\nThen {check}", restart.step())
+}
+
+/// Returns the steps of a restart for a Rule that is about something else than the recovery, up to
+/// the keyword of its own check. A missing restart policy violates only the Rule on recovery.
+fn steps_before_check(members: &Members<'_>, restart: Restart) -> String {
+    if restart == Restart::Kill && members.stays_down_after_crash() {
+        return format!("When {}\nThen", restart.step());
+    }
+    recovery_steps(members, restart) + "\nAnd"
 }
 
 /// Returns the restarts that the data should survive: those that its use needs, or else those that

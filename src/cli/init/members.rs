@@ -4,6 +4,7 @@
 use super::recognize::ExampleTopology;
 use redis_conformance_manifest::{
     ManifestSet, ObjectIndex, ObjectKey, Roles, Workload,
+    compose::Restart,
     roles::{Redis, Sentinel, Server},
 };
 use redis_conformance_scenario::steps::stage::live::allowed_start_duration;
@@ -72,6 +73,12 @@ impl<'m> Members<'m> {
             restarts_in_place: self.set.platform().restarts_in_place,
             lacks_kubectl: !self.set.platform().has_written_objects,
         }
+    }
+
+    /// Whether it is a Compose service that Docker does not start again after a crash.
+    pub(super) fn stays_down_after_crash(&self) -> bool {
+        let lifecycle = self.workload().and_then(|workload| workload.object.compose_lifecycle());
+        lifecycle.is_some_and(|lifecycle| lifecycle.restart == Restart::Never)
     }
 
     fn redis_pods(&self) -> u64 {

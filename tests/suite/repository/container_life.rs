@@ -90,6 +90,68 @@ fn a_redis_without_a_policy_stays_down_after_shutdown(
 }
 
 #[rstest]
+#[case::a_crash("", "When Redis is killed\nThen Redis is ready within 60 seconds", 1)]
+#[case::an_event(
+    "",
+    "When \"container-killed\" happens to it\nThen Redis recovers within 60 seconds",
+    1
+)]
+#[case::an_outage(
+    "",
+    "And clients keep writing keys\nWhen Redis is killed\nThen the outage lasts at most 60 seconds",
+    1
+)]
+#[case::a_crash_under_on_failure(
+    "restart: on-failure",
+    "When Redis is killed\nThen Redis recovers within 60 seconds",
+    0
+)]
+#[case::an_exit_under_on_failure(
+    "restart: on-failure",
+    "When Redis is terminated\nThen Redis recovers within 60 seconds",
+    1
+)]
+#[case::a_reboot_under_on_failure(
+    "restart: on-failure",
+    "When \"node-rebooted\" happens to it\nThen Redis recovers within 60 seconds",
+    1
+)]
+#[case::a_healed_stop(
+    "",
+    "When Redis is stopped\nAnd the fault is healed\nThen Redis recovers within 60 seconds",
+    0
+)]
+#[case::a_start_in_a_procedure(
+    "",
+    &format!(
+        "When Redis is killed\n{}\nThen Redis recovers within 60 seconds",
+        commands("docker compose start")
+    ),
+    0
+)]
+#[case::a_check_of_the_data("", "When Redis is killed\nThen no acknowledged writes are lost", 0)]
+fn a_restart_by_the_test_is_no_recovery(
+    #[case] policy: &str,
+    #[case] steps: &str,
+    #[case] exit: i32,
+) {
+    let compose = single(&format!("command: --appendonly yes --appendfsync always, {policy}"));
+    let answer = verify(&compose, &format!("{WRITTEN}\n{steps}"));
+    answer.is(exit, &[]);
+    let blames_restart = answer.output.contains("Redis does not come back by itself");
+    assert_eq!(blames_restart, exit == 1, "{}", answer.output);
+}
+
+#[test]
+fn without_a_restart_policy_only_the_first_rule_of_init_is_violated() {
+    let compose = single("command: --appendonly yes --appendfsync always");
+    let repository = Repository::of(&[("compose.yaml", &compose)]);
+    repository.run("init").passes();
+    repository.run("verify --guarantee REDIS-1").is(1, &["Redis does not come back by itself"]);
+    repository.run("verify --guarantee REDIS-2").is(0, &["REDIS-2"]);
+}
+
+#[rstest]
 #[case::named_volume("docker compose down", 0)]
 #[case::deleted_volume("docker compose down -v", 1)]
 fn down_keeps_only_named_volumes(#[case] down: &str, #[case] exit: i32) {
@@ -200,7 +262,8 @@ fn a_sentinel_gets_a_copy_of_its_bound_file(
 
 /// A Redis and the service `app`.
 fn with_application(fields: &str) -> String {
-    single("") + &format!("  app: {{image: 'redis:7.0', stop_grace_period: 0s, {fields}}}\n")
+    single("restart: always")
+        + &format!("  app: {{image: 'redis:7.0', stop_grace_period: 0s, {fields}}}\n")
 }
 
 #[rstest]
@@ -595,5 +658,8 @@ fn a_reboot_of_sentinels_assumes_the_same_addresses() {
     let steps = format!(
         "{WRITTEN}\nWhen \"node-rebooted\" happens to it\nThen Redis is ready within 60 seconds"
     );
-    verify(&set("sentinel-of-a-name"), &steps).is(0, &["Docker may give service"]);
+    let compose = set("sentinel-of-a-name")
+        .replace("{image:", "{restart: always, image:")
+        .replace("\n    image:", "\n    restart: always\n    image:");
+    verify(&compose, &steps).is(0, &["Docker may give service"]);
 }

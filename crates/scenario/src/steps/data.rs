@@ -10,7 +10,7 @@ use crate::steps::{
     client_pods::client_or_new,
     faults::{
         CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound, await_delayed_refusal,
-        fault_caveats, watch::run_with_updated_records,
+        fault_caveats, require_unaided_recovery, watch::run_with_updated_records,
     },
     later_loss,
     manifests::claims::ClaimResize,
@@ -753,6 +753,7 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResu
             run.await_goal(WaitGoal::Recovered, None).await?;
         }
     }
+    require_unaided_recovery(world, &run)?;
     world.check_outage_is_within(limit).await
 }
 

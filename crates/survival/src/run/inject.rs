@@ -540,6 +540,9 @@ impl SurvivalRun {
             }
             LastingFault::KeptStopped(barrier) => {
                 Box::pin(self.lift_barrier(victims, barrier)).await?;
+                for victim in victims {
+                    self.record_requested_start(&victim.pod);
+                }
             }
         }
         Ok(())

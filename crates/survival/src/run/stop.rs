@@ -22,7 +22,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect},
     capability::Capability,
 };
-use redis_conformance_manifest::{Object, ObjectKey, Platform, json, roles};
+use redis_conformance_manifest::{Object, ObjectKey, Platform, compose::Restart, json, roles};
 use redis_conformance_observation::view::{HealthView, Member};
 use redis_conformance_target::{ContainerRef, Order, TargetError, status::ContainerStatus};
 use serde_json::Value;
@@ -166,6 +166,56 @@ impl SurvivalRun {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Records that the scenario has asked for a start of this pod, which needs no restart policy.
+    pub(super) fn record_requested_start(&self, pod: &str) {
+        let fault_count = self.observation.borrow().faults.len();
+        self.tracker.borrow_mut().faults_before_start.insert(pod.to_owned(), fault_count);
+    }
+
+    /// Returns the Compose service of a Redis or Sentinel that is back only because the run started
+    /// it again. Docker would have left it stopped.
+    pub fn service_restarted_by_run(&self) -> Option<&Object> {
+        let view = self.view();
+        let member = view.members.iter().find(|member| {
+            self.has_restarted_unrequested(member) && !self.would_docker_restart(member)
+        })?;
+        self.compose_service_of(member)
+    }
+
+    /// Whether the member has restarted after a fault, and no start was requested since that fault.
+    fn has_restarted_unrequested(&self, member: &Member) -> bool {
+        let first_fault =
+            self.tracker.borrow().faults_before_start.get(&member.pod).copied().unwrap_or(0);
+        let observation = self.observation.borrow();
+        let faults = observation.faults.iter().skip(first_fault);
+        faults
+            .filter(|fault| fault.pods.contains(&member.pod))
+            .filter_map(|fault| observation.view_before(fault))
+            .flat_map(|before| &before.members)
+            .filter(|old| old.uid == member.uid && old.container == member.container)
+            .any(|old| old.restarts < member.restarts)
+    }
+
+    /// Whether the member's restart policy covers its last exit. True for any Kubernetes pod.
+    fn would_docker_restart(&self, member: &Member) -> bool {
+        let lifecycle = self.compose_service_of(member).and_then(Object::compose_lifecycle);
+        let Some(lifecycle) = lifecycle else { return true };
+
+        // Only a power cut records how many unsynced bytes were dropped.
+        let had_power_cut = self
+            .observation
+            .borrow()
+            .capacity
+            .as_ref()
+            .is_some_and(|capacity| capacity.dropped_bytes.is_some());
+        if had_power_cut || self.tracker.borrow().pods_on_stopped_nodes.contains(&member.pod) {
+            return lifecycle.restart == Restart::Always;
+        }
+
+        let exit_code = member.last_exit.as_ref().map_or(SIGKILL_EXIT_CODE, |(_, code)| *code);
+        lifecycle.restart.restarts_after(exit_code)
     }
 
     /// Finds the Compose containers that have exited by themselves after a fault and that no
@@ -378,6 +428,7 @@ impl SurvivalRun {
     pub fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
         self.lasting_faults.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
         if !is_stopped {
+            self.record_requested_start(&container.pod);
             return;
         }
 

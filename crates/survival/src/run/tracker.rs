@@ -12,7 +12,10 @@ use redis_conformance_observation::{
     observation::{EventObservation, InjectedFault},
     view::{HealthView, Member},
 };
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 /// A command such as `CLUSTER FAILOVER` is answered at once, and takes effect within this time.
 const MAX_EFFECT_DELAY: Duration = Duration::from_secs(2);
@@ -79,6 +82,8 @@ pub struct RunTracker {
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
     /// cache.
     pub pods_on_stopped_nodes: Vec<String>,
+    /// For each pod that a procedure or a healing has started, the number of faults until then.
+    pub(super) faults_before_start: BTreeMap<String, usize>,
     /// Whether the run has deleted a pod gracefully, which `failover` does only in some cases.
     pub has_deleted_gracefully: bool,
     /// Whether a Redis container of a Compose project was stopped, so that its name did not

@@ -42,7 +42,7 @@ Feature: A fault that is milder than in production
       Then all acknowledged writes are lost
 
   @MILDER-4
-  Rule: restarted by the test
+  Rule: violated
 
     Scenario: there is no restart policy
       Given Redis runs from the variant "no-policy"

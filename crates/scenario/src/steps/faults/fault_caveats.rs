@@ -343,38 +343,6 @@ fn keeps_files(persistence: &PersistenceSetup, event: Event) -> bool {
     outlives_pod || (!is_volume_misplaced && with_append_only.guarantee(event).is_some())
 }
 
-/// Adds a caveat to a check of recovery if the run restarted a Compose service that Docker would
-/// leave stopped.
-pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRun) -> StepResult {
-    let observation = run.observation.borrow();
-    let Some(fault) = observation.faults.last() else { return Ok(()) };
-
-    // No restart policy is needed if the scenario itself starts Redis again: in a script that stops
-    // or restarts the container, or in a step that heals the fault.
-    let was_stopped_by_script = !fault.stops.is_empty();
-    let was_started_on_purpose = was_stopped_by_script
-        || world
-            .fault_timeline
-            .last_redis_record()
-            .is_some_and(|record| record.fault_healed_at.is_some());
-    let has_restarted = run
-        .view()
-        .redis()
-        .any(|(member, _)| member.restarts > 0 && fault.pods.contains(&member.pod));
-    if !has_restarted || was_started_on_purpose {
-        return Ok(());
-    }
-
-    if world.stage.redis_object()?.compose().is_some_and(|it| it.missing_restart_policy.is_some()) {
-        add_caveat(
-            world,
-            "restarted by the test",
-            "Docker leaves this Redis stopped; set `restart: unless-stopped`",
-        );
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

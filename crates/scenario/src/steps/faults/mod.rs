@@ -28,7 +28,7 @@ pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
 pub use failover::QuickRestart;
 pub(crate) use record::FaultTimeline;
 pub use record::{record_fault_start, record_healing_step, record_item, restart_recovery_clock};
-pub(super) use recovery::{Downtime, await_delayed_refusal};
+pub(super) use recovery::{Downtime, await_delayed_refusal, require_unaided_recovery};
 use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_manifest::Place;
 use redis_conformance_observation::events::Event;

@@ -132,6 +132,27 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     }
 }
 
+/// Fails if Redis is back only because the test has started a Compose service again.
+pub(in crate::steps) fn require_unaided_recovery(world: &World, run: &SurvivalRun) -> StepResult {
+    let Some(service) = run.service_restarted_by_run() else { return Ok(()) };
+
+    let message = format!(
+        "{} is back only because the test started it; Docker would leave it stopped",
+        service.report_name()
+    );
+    let place = service.compose().and_then(|it| it.missing_restart_policy.clone());
+    // The run does not see which containers such a command starts.
+    let doubt = world
+        .premises
+        .has_run_local_command
+        .then(|| "a command on this machine may have started it".to_owned());
+    Err(Failure::violated(message)
+        .titled("Redis does not come back by itself")
+        .pointing_to(place)
+        .fixed_by("Set `restart: unless-stopped`.")
+        .unless(doubt))
+}
+
 /// Fails unless Redis is ready this long after its fault, not counting the time that an earlier
 /// check has bounded. Without a fault, the time counts from now.
 ///
@@ -168,6 +189,7 @@ pub(super) async fn check_ready_within_limit_from(
     world.await_redis_ready(Some(timeout)).await.map_err(name_start)?;
 
     let run = world.get_or_start_run().await?;
+    require_unaided_recovery(world, &run)?;
     let ready = run.tracker.borrow().recovery_times.ready;
     let problem = "Redis was not ready";
     // `unless_stalled` makes a failure inconclusive if this machine stalled during the run.
@@ -188,7 +210,6 @@ pub(super) async fn check_ready_within_limit_from(
         qualify_covered_outage(world, ready, fault_at.unwrap_or(start.at), limit);
     }
     qualify_unless_fault_is_evident(world, &run);
-    fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
     record_bounded_time(world, start.at + limit);
     let seconds = recovery_time.as_secs_f64();
@@ -293,6 +314,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
         return Err(failure);
     }
 
+    require_unaided_recovery(world, &run)?;
     let recovery_time = check_recovery_time(recovery_of(&run), began, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
@@ -302,7 +324,6 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     }
 
     qualify_unless_fault_is_evident(world, &run);
-    fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
     record_bounded_time(world, began + limit);
     world.stage.note(format!("recovered after {:.1} s", recovery_time.as_secs_f64()));
