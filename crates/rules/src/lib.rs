@@ -199,6 +199,14 @@ pub fn diagnose(
     ObservationDiagnosis { findings, causes, race }
 }
 
+/// Whether the manifests or the use of Redis make it a failure to lose the writes from before the
+/// observed event.
+pub fn forbids_loss(facts: &ManifestFacts<'_>, observation: &EventObservation) -> bool {
+    let Some(symptom) = observation.symptom_if_lost() else { return false };
+    let context = SymptomContext { facts, observation, symptom: &symptom };
+    uses::symptom_impact(&context) == FindingImpact::Failure
+}
+
 /// Returns the race that a rule predicts, unless it is only a hint.
 fn predict_race(
     rule: &CauseRule,

@@ -47,6 +47,46 @@ fn a_check_without_its_premise_is_not_tested(
         .is(exit, &[words]);
 }
 
+/// A Compose Redis with these options, under this entry of `uses`.
+fn compose_system(image: &str, options: &str, uses: &str, steps: &str) -> Repository {
+    let compose = format!(
+        "volumes: {{data: {{}}}}\nservices:\n  redis: {{image: '{image}', restart: always, volumes: ['data:/data'], command: 'redis-server {options}'}}\n"
+    );
+    let repository = system(&compose, &format!("Given Redis runs\n{steps}"));
+    let config = format!(
+        "systems: {{own: {{features: own.feature, manifests: redis.yaml}}}}\nuses: {{{uses}}}\n"
+    );
+    repository.write(&[("redis-conformance.yaml", &config)]);
+    repository
+}
+
+const SYNCED: &str = "--appendonly yes --appendfsync always";
+const EVICTING: &str =
+    "--appendonly yes --appendfsync always --maxmemory 8mb --maxmemory-policy allkeys-lru";
+
+#[rstest]
+#[case::nothing_is_promised("", "", "container-killed", 4, "so the step cannot fail")]
+#[case::the_settings_promise_it(SYNCED, "", "container-killed", 0, "OWN-1")]
+#[case::a_cache(SYNCED, "redis: cache", "container-killed", 4, "so the step cannot fail")]
+#[case::a_store_that_loses("", "redis: store", "container-killed", 1, "✗ OWN-1")]
+#[case::a_store_that_evicts(EVICTING, "redis: store", "memory-full", 1, "✗ OWN-1")]
+#[case::a_need_at_another_event(EVICTING, "redis: store", "container-killed", 0, "OWN-1")]
+fn data_is_promised_by_the_settings_or_the_use(
+    #[case] options: &str,
+    #[case] uses: &str,
+    #[case] event: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let steps = format!(
+        "And clients have written keys\nWhen \"{event}\" happens to it\nThen what was acknowledged is kept as far as the manifests promise"
+    );
+    compose_system("redis:7.0", options, uses, &steps)
+        .run("verify own --guarantee OWN-1")
+        .on_one_line()
+        .is(exit, &[words]);
+}
+
 #[test]
 fn a_finding_of_the_observation_is_linked_from_the_line_of_the_guarantee() {
     let answer = system(REPLICATED, "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"")

@@ -568,6 +568,19 @@ impl EventObservation {
         self.host_path_guarantee(shard)
     }
 
+    /// Returns the symptom that a loss of the writes from before the event would be. `None` without
+    /// an event or a shard that it could affect.
+    pub fn symptom_if_lost(&self) -> Option<Symptom> {
+        let event = self.event?;
+        let shards = self.shards.iter().enumerate().filter(|(_, shard)| !self.is_bystander(shard));
+        let symptoms = shards.map(|(index, shard)| Symptom {
+            kind: SymptomKind::Lost { shard: index },
+            severity: error_or_warning(self.data_guarantee(shard, event).is_some()),
+            text: String::new(),
+        });
+        symptoms.max_by_key(|symptom| symptom.severity)
+    }
+
     /// Whether the shard had a replica that was in sync and that no fault hit.
     fn has_spared_replica(&self, shard: &ShardRecord) -> bool {
         let before = &self.before.view;

@@ -223,9 +223,7 @@ impl ScenarioStage {
 
     /// Returns how the applications use a Redis, for example as a cache or a queue.
     ///
-    /// The user may state that use in two places. The generic scenarios of `verify PATH`, which
-    /// inject an event such as a deleted pod, take it from the config file. Any other feature
-    /// states its own requirements, so there it comes from a step.
+    /// The use that a step of the scenario has stated overrides that of the config file.
     pub(in crate::steps) fn usage(
         &self,
         applications: &ApplicationAnalysis,
@@ -239,7 +237,9 @@ impl ScenarioStage {
         }
 
         let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);
-        let stated_use = if is_under_test { self.stated_use } else { None };
+        let stated_by_step = if is_under_test { self.stated_use } else { None };
+        let stated_use = stated_by_step
+            .or_else(|| self.case.subject.config.stated_use(&redis.server.id.workload));
         // Report every finding in full, also one that does not matter for this use.
         let hides_findings = false;
         applications.usage(redis, stated_use, hides_findings)

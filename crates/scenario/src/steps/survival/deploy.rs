@@ -26,7 +26,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds,
 };
 use redis_conformance_observation::events::{Event, EventNeeds};
-use redis_conformance_survival::run::{SurvivalPlan, peers, why_event_cannot_happen};
+use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, peers, why_event_cannot_happen};
 use redis_conformance_target::{Skip, Target, TargetError};
 use redis_conformance_verdicts::survival::Survival;
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -343,8 +343,17 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResul
 /// Collects the engine's input from the stage.
 pub(in crate::steps) fn plan(world: &World) -> StepResult<SurvivalPlan> {
     let redis = world.stage.redis()?.role;
+    let applications = world.stage.applications()?;
+    let usage = if world.stage.case.tagged_event().is_some() {
+        world.stage.usage(&applications, &redis)
+    } else {
+        // This plan explains a violated step, whose cause is the same under any use.
+        let hides_findings = false;
+        applications.usage(&redis, world.stage.stated_use, hides_findings)
+    };
+
     Ok(SurvivalPlan {
-        usage: Arc::new(world.stage.usage(world.stage.applications()?.as_ref(), &redis)),
+        usage: Arc::new(usage),
         set: world.stage.set()?,
         objects: world.engine.applied_objects.clone(),
         roles: world.stage.roles()?,
@@ -359,6 +368,20 @@ pub(in crate::steps) fn plan(world: &World) -> StepResult<SurvivalPlan> {
         sharing_result: world.stage.case.represented_redis(),
         interventions: world.stage.environments.interventions(&world.stage.case),
     })
+}
+
+/// Returns the run's plan with the use of its Redis, such as cache or queue. As in `verify PATH`, a
+/// finding that does not matter for that use is then only a hint.
+pub(super) fn plan_with_usage(world: &World, run: &SurvivalRun) -> StepResult<SurvivalPlan> {
+    let applications = world.stage.applications()?;
+    let config = &run.plan.config;
+    let redis = &run.plan.redis;
+
+    let stated_use =
+        world.stage.stated_use.or_else(|| config.stated_use(&redis.server.id.workload));
+    let hides_findings = !config.all_findings;
+    let usage = applications.usage(redis, stated_use, hides_findings);
+    Ok(SurvivalPlan { usage: Arc::new(usage), ..run.plan.clone() })
 }
 
 /// Returns once [`HEAD_START`] is over and the workload has `replicas` ready pods, which may be

@@ -30,7 +30,7 @@ use redis_conformance_target::RefusedObject;
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
     doubt::Doubt,
-    finding::Finding,
+    finding::{Basis, Finding},
     survival::{Cause, Details, RepresentedMember, Survival},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -276,7 +276,11 @@ pub(in crate::steps) async fn finish_and_diagnose(world: &mut World) -> StepResu
 /// Completes the observation and judges it. Fails with the worst findings.
 pub(in crate::steps) async fn judge(world: &mut World, run: &SurvivalRun) -> StepResult {
     let (observation, event_verdict) = finish_observation(world, run).await?;
-    let mut diagnosis = world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await;
+    let mut diagnosis = if world.stage.case.tagged_event().is_some() {
+        world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await
+    } else {
+        diagnose_for_guarantee(world, run, &observation, &event_verdict).await?
+    };
 
     // Report each Service that the API server refused. The test client can do without a Service,
     // but an application cannot.
@@ -306,6 +310,44 @@ pub(in crate::steps) async fn judge(world: &mut World, run: &SurvivalRun) -> Ste
     let mut errors = diagnosis.findings;
     errors.retain(|finding| finding.severity == Severity::Error);
     step_result.map_err(|failure| failure.with_findings(errors))
+}
+
+/// Diagnoses an event of a guarantee under the use of its Redis. A need of that use which the run
+/// has not seen unmet, such as a `maxmemory`, does not violate the guarantee.
+async fn diagnose_for_guarantee(
+    world: &World,
+    run: &SurvivalRun,
+    observation: &EventObservation,
+    event_verdict: &EventVerdict,
+) -> StepResult<ObservationDiagnosis> {
+    let plan = deploy::plan_with_usage(world, run)?;
+    let mut diagnosis = world.diagnose(&plan, observation, &event_verdict.symptoms).await;
+    for finding in &mut diagnosis.findings {
+        let is_only_risk =
+            finding.basis == Basis::Predicted && !rules::is_about_connection(finding);
+        if is_only_risk && finding.severity == Severity::Error {
+            finding.severity = Severity::Warning;
+        }
+    }
+    Ok(diagnosis)
+}
+
+/// Skips the scenario if a loss of writes at its event would not have been an error.
+pub(super) fn require_promised_data(world: &World, run: &SurvivalRun) -> StepResult {
+    let plan = deploy::plan_with_usage(world, run)?;
+    let index = ObjectIndex::new(&plan.set);
+    let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    let observation = run.observation.borrow();
+    if rules::forbids_loss(&facts, &observation) {
+        return Ok(());
+    }
+
+    let (lost, _) = observation.lost_count_and_period_ms();
+    let loss = if lost > 0 { format!(", although {lost} writes were lost") } else { String::new() };
+    Err(Failure::skipped(format!(
+        "no data is promised at this event, so the step cannot fail{loss}; state a store under \
+         `uses` in the config file, or write: Then no acknowledged writes are lost"
+    )))
 }
 
 fn worst_severity(findings: &[Finding]) -> Severity {

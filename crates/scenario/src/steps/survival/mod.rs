@@ -189,8 +189,8 @@ async fn its_last_fault_happens(world: &mut World, event: String) -> StepResult 
     inject_faults(world, event, last_fault).await
 }
 
-/// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data.
-/// After an event, Redis must also recover.
+/// Fails if Redis does not recover, or loses writes that the manifests or a stated use promise to
+/// keep. Without a promise it is not tested.
 #[then("what was acknowledged is kept as far as the manifests promise")]
 async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
     if world.engine.impossible_event_reason.is_some() {
@@ -208,7 +208,13 @@ async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
     // `World::get_or_start_run` can reload the run only while there is no other reference to it.
     drop(run);
     let run = world.get_or_start_run().await?;
-    judge::judge(world, &run).await
+    judge::judge(world, &run).await?;
+
+    // The table of events shows the loss itself, and gives no tick.
+    if world.stage.case.tagged_event().is_some() {
+        return Ok(());
+    }
+    judge::require_promised_data(world, &run)
 }
 
 declare!(no_write_is_lost: ChecksWrites);

@@ -5,7 +5,11 @@
 //!
 //! A bound is the time span of writes that may be lost.
 
-use crate::steps::{StepResult, World, survival::judge, words};
+use crate::steps::{
+    StepResult, World,
+    survival::{deploy, judge},
+    words,
+};
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_observation::{
@@ -16,12 +20,11 @@ use redis_conformance_observation::{
 };
 use redis_conformance_plan::spec::{Property, has_step_function};
 use redis_conformance_rules as rules;
-use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
 use redis_conformance_verdicts::{
     doubt::Doubt,
     finding::{Basis, Finding},
 };
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are
 /// all warnings, because none of them has made a step fail.
@@ -46,7 +49,7 @@ pub(crate) async fn conclude_and_collect_warnings(world: &mut World) -> StepResu
         !is_allowed_loss(symptom, allows_loss)
             && !super::interventions::is_system_wide_error(symptom)
     });
-    let plan = plan_with_usage(world, &run)?;
+    let plan = deploy::plan_with_usage(world, &run)?;
     let rules::ObservationDiagnosis { mut findings, race, .. } =
         world.diagnose(&plan, &observation, &symptoms).await;
 
@@ -78,20 +81,6 @@ pub(crate) async fn conclude_and_collect_warnings(world: &mut World) -> StepResu
         .into_iter()
         .map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding })
         .collect())
-}
-
-/// Returns the run's plan with the use of its Redis, such as cache or queue. As in `verify PATH`, a
-/// finding that does not matter for that use is then only a hint.
-fn plan_with_usage(world: &World, run: &SurvivalRun) -> StepResult<SurvivalPlan> {
-    let applications = world.stage.applications()?;
-    let config = &run.plan.config;
-    let redis = &run.plan.redis;
-
-    let stated_use =
-        world.stage.stated_use.or_else(|| config.stated_use(&redis.server.id.workload));
-    let hides_findings = !config.all_findings;
-    let usage = applications.usage(redis, stated_use, hides_findings);
-    Ok(SurvivalPlan { usage: Arc::new(usage), ..run.plan.clone() })
 }
 
 /// The outcome for the writes of a scenario that ended early.
