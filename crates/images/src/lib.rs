@@ -345,6 +345,18 @@ impl Programs {
         Some(Assumption::harmless(kind, image, self.replacement(image)?))
     }
 
+    /// Whether the installed Redis that stands in for this image has a later major version than its
+    /// tag. False for a program that the config file names.
+    pub fn has_newer_stand_in(&self, image: &str) -> bool {
+        let reference = ImageRef::parse(image);
+        if self.configured_for(&reference).is_some() {
+            return false;
+        }
+
+        let Some(Ok(server)) = self.redis_for(&reference) else { return false };
+        reference.major().is_some_and(|of_tag| redis::major(&server.version) > Some(of_tag))
+    }
+
     pub fn replacements(&self) -> Vec<Replacement> {
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }

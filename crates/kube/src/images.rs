@@ -224,6 +224,9 @@ impl Cluster {
         if is_fixture || has_other_stand_in || is_replaced_published_image {
             applied.stand_ins.insert(image.to_owned());
             applied.assumed.extend(self.programs.replacement_assumption(image));
+            if self.programs.has_newer_stand_in(image) {
+                applied.newer_stand_ins.insert(image.to_owned());
+            }
         } else {
             applied.pulled.insert(image.to_owned());
         }

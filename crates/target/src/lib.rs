@@ -255,6 +255,9 @@ pub struct Applied {
     pub pulled: BTreeSet<String>,
     /// Images that are replaced by a program of this machine.
     pub stand_ins: BTreeSet<String>,
+    /// The Redis images among those whose stand-in has a later major version than their tag.
+    #[doc(hidden)]
+    pub newer_stand_ins: BTreeSet<String>,
     /// Sentences for the report. There is one for each object or field that the target accepts but
     /// ignores, such as a ServiceMonitor without its CRD. The texts of some entries of `assumed`
     /// are repeated here.

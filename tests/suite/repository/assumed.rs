@@ -68,7 +68,7 @@ fn an_ordinary_redis_has_its_records_only_in_json() {
     "INFO server",
     "the field \"redis_version\" of the answer is at least 7",
     4,
-    "its own version"
+    "the stand-in for redis:6.2"
 )]
 #[case::more_than_the_tag_says(
     "redis:7",
@@ -77,8 +77,15 @@ fn an_ordinary_redis_has_its_records_only_in_json() {
     4,
     "its own version"
 )]
-#[case::any_other_field(
+#[case::an_option_of_a_later_major_version(
     "redis:6.2",
+    "EXPIRE a 100 GT",
+    "the answer is 0",
+    4,
+    "has a later major version"
+)]
+#[case::any_other_field(
+    "redis:7.0",
     "INFO server",
     "the field \"tcp_port\" of the answer is \"6379\"",
     0,

@@ -87,6 +87,25 @@ fn data_is_promised_by_the_settings_or_the_use(
         .is(exit, &[words]);
 }
 
+#[rstest]
+#[case::built_in_steps(
+    "And clients have written keys\nWhen Redis is killed\nThen no acknowledged writes are lost",
+    0
+)]
+#[case::a_written_setting("Then the setting \"appendonly\" of each master is \"yes\"", 0)]
+#[case::a_default("Then the setting \"repl-diskless-sync\" of each master is \"yes\"", 4)]
+#[case::a_file(
+    "When the document's commands are run\n\"\"\"\ndocker compose exec -T redis ls /data/appendonlydir\n\"\"\"\nThen Redis is ready within 60 seconds",
+    4
+)]
+fn a_later_major_version_tests_none_of_the_teams_commands(#[case] steps: &str, #[case] exit: i32) {
+    let answer = compose_system("redis:6.2", SYNCED, "", steps)
+        .run("verify own --guarantee OWN-1")
+        .on_one_line();
+    answer.is(exit, &[]);
+    assert_eq!(answer.output.contains("a later major version"), exit == 4, "{}", answer.output);
+}
+
 #[test]
 fn a_finding_of_the_observation_is_linked_from_the_line_of_the_guarantee() {
     let answer = system(REPLICATED, "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"")

@@ -281,6 +281,9 @@ fn resolve_image(
         applied.pulled.insert(image.to_owned());
     } else {
         applied.stand_ins.insert(image.to_owned());
+        if programs.has_newer_stand_in(image) {
+            applied.newer_stand_ins.insert(image.to_owned());
+        }
     }
     // A fixture is an example application that comes with this tool.
     if let Some(program) = resolved.fixture {

@@ -58,7 +58,7 @@ use crate::{
         faults::watch,
         own::{RustStep, command},
         stage::{
-            jobs, names,
+            assumed, jobs, names,
             services::{container_ports_behind, services},
         },
         words::{
@@ -248,6 +248,7 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 #[when(expr = "the CronJob {string} is run{repetition}")]
 async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> StepResult {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
+    assumed::record_own_commands(&mut world.stage);
     // Start to watch before the Job runs, to learn later which Redis commands it has sent.
     let redis_commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
 

@@ -187,18 +187,35 @@ pub(super) fn record_assumptions(
         world.stage.assumptions.mark_topic(VerdictTopic::MissingFile);
     }
 
-    let Some(image) = ReplacedImage::find(&world.stage) else {
-        return;
-    };
-    let mut assumptions: Vec<Assumption> =
-        answers.iter().filter_map(|answer| image.assumption_for_answer(answer)).collect();
-    if let Some(precision) = question.version_precision(&first_answer.text) {
-        assumptions.push(image.assumption_for_version(precision));
+    if let Some(image) = ReplacedImage::find(&world.stage) {
+        let mut assumptions: Vec<Assumption> =
+            answers.iter().filter_map(|answer| image.assumption_for_answer(answer)).collect();
+        if let Some(precision) = question.version_precision(&first_answer.text) {
+            assumptions.push(image.assumption_for_version(precision));
+        }
+        if !assumptions.is_empty() {
+            world.stage.assumptions.mark_topic(VerdictTopic::Version);
+        }
+        world.stage.assumptions.extend(assumptions);
     }
-    if !assumptions.is_empty() {
-        world.stage.assumptions.mark_topic(VerdictTopic::Version);
+
+    // This comes last, so that a report names a known difference first.
+    let is_own_feature = !world.stage.case.is_built_in();
+    if is_own_feature && answers.iter().any(|answer| may_depend_on_version(&world.stage, answer)) {
+        assumed::record_own_commands(&mut world.stage);
     }
-    world.stage.assumptions.extend(assumptions);
+}
+
+/// Whether another major version of Redis may give another answer. Each has `PING`, and reports a
+/// setting as the manifests write it.
+fn may_depend_on_version(stage: &ScenarioStage, answer: &RequestAnswer) -> bool {
+    let kind = &answer.source.kind;
+    if let Some(name) = kind.setting() {
+        return !stage.redis().is_ok_and(|redis| redis.role.server.config.setting(&name).is_some());
+    }
+
+    let is_pong = kind.is_command("PING") && !answer.status.is_error();
+    !is_pong && !matches!(kind, RequestKind::Log)
 }
 
 /// Whether the answer may come from Redis or its container, and not from a file or an application.

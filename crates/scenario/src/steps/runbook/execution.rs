@@ -12,7 +12,7 @@ use crate::steps::{
     blame, faults,
     faults::watch,
     redis::await_info,
-    stage::{ScenarioStage, obstacles::missing_image},
+    stage::{ScenarioStage, assumed, obstacles::missing_image},
     survival::unless_stalled,
 };
 use redis_conformance_base::{
@@ -95,6 +95,7 @@ pub(in crate::steps) async fn run_block(
     }
     require_unhindered_by_test(world, name, &output, &location)?;
     record_effects(world, &output.calls).await;
+    assumed::record_own_commands(&mut world.stage);
     if !output.succeeded() {
         let failure = explain_failure(world, name, &output, location).await?;
         return Err(failure);

@@ -15,9 +15,12 @@ use crate::steps::{
     Circumstance, Failure, StepResult, needs_applications,
     stage::{ScenarioStage, tools, workload::RedisUnderTest},
 };
-use redis_conformance_base::assumption::{
-    Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
-    check_against_assumptions,
+use redis_conformance_base::{
+    assumption::{
+        Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
+        check_against_assumptions,
+    },
+    image::ImageRef,
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
@@ -239,6 +242,28 @@ fn has_append_only_file(stage: &ScenarioStage) -> bool {
 pub(crate) fn is_stand_in(stage: &ScenarioStage, applied: &Applied, image: &str) -> bool {
     applied.stand_ins.contains(image)
         && !Programs::is_configured(&stage.case.subject.config.images, image)
+}
+
+/// Records that the user's own commands have met the servers or their files. No verdict counts then
+/// if a stand-in has a later major version than its image, because options, answers and the names
+/// of files differ between major versions.
+pub(crate) fn record_own_commands(stage: &mut ScenarioStage) {
+    let Some(image) = server_image_with_newer_stand_in(stage) else { return };
+    let text = format!(
+        "the stand-in for {image} has a later major version, so it cannot test your own commands; \
+         run with access to the registry, or name a program under `images:` in the config file"
+    );
+    let assumption =
+        Assumption::new(AssumptionKind::OtherVersion, VerdictEffect::Decides, image, text);
+    stage.assumptions.add(assumption);
+}
+
+fn server_image_with_newer_stand_in(stage: &ScenarioStage) -> Option<String> {
+    let applied = stage.applied.as_ref()?;
+    let roles = stage.roles().ok()?;
+    let is_of_server =
+        |image: &&String| roles.servers().any(|server| server.id.image == ImageRef::parse(image));
+    applied.newer_stand_ins.iter().find(is_of_server).cloned()
 }
 
 /// Returns an assumption for each setting that is too new for the server's image. The image would

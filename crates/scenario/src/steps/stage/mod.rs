@@ -325,6 +325,7 @@ impl ScenarioStage {
             applied.fixtures.extend_from_slice(&others.fixtures);
             applied.assumed.extend_from_slice(&others.assumed);
             applied.stand_ins.extend(others.stand_ins.iter().cloned());
+            applied.newer_stand_ins.extend(others.newer_stand_ins.iter().cloned());
             applied.pulled.extend(others.pulled.iter().cloned());
         }
     }
