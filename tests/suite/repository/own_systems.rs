@@ -229,3 +229,24 @@ fn a_dry_run_names_a_missing_file() {
         answer.output
     );
 }
+
+#[rstest]
+#[case::an_install_hook("pre-install", 200)]
+#[case::an_upgrade_hook("pre-install,pre-upgrade", 100)]
+fn a_variant_is_applied_as_an_upgrade(#[case] hook: &str, #[case] expected: u32) {
+    let start = "Redis runs\nWhen the variant \"few\" is applied\nAnd Redis is rolled out";
+    let repository = shop(
+        &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),
+        &clients(start, expected),
+    );
+    let limit = format!(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: limit\n  annotations:\n    helm.sh/hook: {hook}\ndata:\n  CLIENTS: '{{{{ .Values.clients }}}}'\n"
+    );
+    let redis = REDIS.replace(
+        "'{{ required \"clients\" .Values.clients }}']",
+        "$(CLIENTS)], envFrom: [{configMapRef: {name: limit}}]",
+    );
+    repository
+        .write(&[("chart/templates/limit.yaml", &limit), ("chart/templates/redis.yaml", &redis)]);
+    repository.run("verify shop --guarantee SHOP-1").is(0, &["SHOP-1"]);
+}

@@ -312,6 +312,12 @@ impl PreparedRelease {
         }
     }
 
+    /// Whether an upgrade applies this object of the installation. Helm leaves out a hook such as
+    /// `pre-install`.
+    pub(super) fn applies_at_upgrade(&self, object: &Object) -> bool {
+        self.is_templated || apply_order(object, &["upgrade"]).is_some()
+    }
+
     /// Renders an installation with these values changed.
     pub(super) async fn render_with_changes(
         &self,

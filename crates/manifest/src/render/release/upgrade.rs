@@ -1,7 +1,8 @@
 //! Works out the objects of a manifest set after its releases were upgraded.
 //!
 //! A chart may render other objects in an upgrade than in an installation: it can generate new
-//! passwords, look at the revision or the time, and look up the objects in the cluster.
+//! passwords, look at the revision or the time, and look up the objects in the cluster. Helm does
+//! not run its install hooks again.
 
 use super::install::{InstalledRelease, Releases};
 use crate::{
@@ -21,6 +22,7 @@ impl Releases {
         matters: impl Fn(&Object) -> bool,
     ) -> Result<Option<ManifestSet>, String> {
         let present_keys = keys(set);
+        let old_keys = keys(old);
         let changed_keys = keys_of_changed(old, set);
 
         let mut upgraded = None;
@@ -47,6 +49,18 @@ impl Releases {
             if let Some(rendered) = prepared.render_upgrade(&live).await? {
                 let target = upgraded.get_or_insert_with(|| set.clone());
                 apply_differences(target, &installed, &finalized_set(rendered.objects));
+            }
+
+            // A release that `old` lacks is installed, with all its hooks.
+            if own_keys.is_disjoint(&old_keys) {
+                continue;
+            }
+            for hook in installed.objects.iter().filter(|it| !prepared.applies_at_upgrade(it)) {
+                let key = hook.key();
+                let old_hook = old.get(&key);
+                if set.get(&key).map(|it| &it.json) != old_hook.map(|it| &it.json) {
+                    keep_old_object(upgraded.get_or_insert_with(|| set.clone()), &key, old_hook);
+                }
             }
         }
         Ok(upgraded)
@@ -104,6 +118,16 @@ fn apply_differences(set: &mut ManifestSet, installed: &ManifestSet, upgraded: &
         } else {
             pointer::remove(&mut object.json, &difference.pointer);
         }
+    }
+}
+
+/// Replaces the object with this key by its `old` version, or removes it if there was none.
+fn keep_old_object(set: &mut ManifestSet, key: &ObjectKey, old: Option<&Object>) {
+    let Some(index) = set.objects.iter().position(|object| object.key() == *key) else { return };
+    if let Some(old) = old {
+        set.objects[index] = old.clone();
+    } else {
+        set.objects.remove(index);
     }
 }
 
@@ -175,6 +199,52 @@ mod tests {
         #[case] expected: [&str; 2],
     ) {
         assert_eq!(json!(rendered(expression, is_templated).await.unwrap()), json!(expected));
+    }
+
+    /// Installs a chart with the ConfigMap `a`, and with this template beside it.
+    async fn install(template: &str, is_templated: bool) -> (Releases, ManifestSet) {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("templates")).unwrap();
+        for (name, text) in [
+            ("Chart.yaml", "{apiVersion: v2, name: top, version: 1.0.0}"),
+            ("templates/a.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"),
+            ("templates/b.yaml", template),
+        ] {
+            fs::write(folder.path().join(name), text).unwrap();
+        }
+
+        let mut releases = Releases::default();
+        let options = crate::LoadOptions::for_library();
+        let release =
+            Release { is_templated, ..Release::for_local_chart(folder.path(), &options.charts) };
+        let objects = releases.install_undeclared(&release, &options).await.unwrap().objects;
+        (releases, finalized_set(objects))
+    }
+
+    #[rstest::rstest]
+    #[case::an_install_hook("pre-install", true, false, Some("old"))]
+    #[case::a_new_install_hook("post-install", false, false, None)]
+    #[case::a_tool_that_only_renders("pre-install", true, true, Some("new"))]
+    #[tokio::test]
+    async fn an_install_hook_does_not_run_again(
+        #[case] hook: &str,
+        #[case] was_in_chart: bool,
+        #[case] is_templated: bool,
+        #[case] expected: Option<&str>,
+    ) {
+        let secret = |value: &str| {
+            format!(
+                "apiVersion: v1\nkind: Secret\nmetadata:\n  name: b\n  annotations:\n    \
+                 helm.sh/hook: {hook}\nstringData:\n  value: {value}\n"
+            )
+        };
+        let old_template = if was_in_chart { secret("old") } else { String::new() };
+        let (_, old) = install(&old_template, is_templated).await;
+        let (releases, new) = install(&secret("new"), is_templated).await;
+
+        let upgraded = releases.upgraded(&new, &old, |_| true).await.unwrap().unwrap_or(new);
+        let hook = upgraded.objects.iter().find(|object| object.kind() == "Secret");
+        assert_eq!(hook.and_then(|hook| hook.str_at("/stringData/value")), expected);
     }
 
     #[tokio::test]

@@ -418,7 +418,7 @@ declare!(the_variant_is_applied: AppliesManifests, MayAddPods, Names(1, "variant
 /// check waits for the rollout.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> StepResult {
-    let set = world.stage.load_set(&variant).await?;
+    let set = world.stage.load_set_over_applied(&variant).await?;
     world.stage.apply(&set.objects).await
 }
 

@@ -45,6 +45,38 @@ impl ScenarioStage {
     /// mutant, adds the stand-ins, and makes the result the current set.
     pub async fn load_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
         let rendered = self.render_variant(name).await?;
+        self.load_rendered(name, rendered).await
+    }
+
+    /// Like [`Self::load_set`], but if manifests have been applied, the charts of the variant are
+    /// upgraded over them.
+    pub(in crate::steps) async fn load_set_over_applied(
+        &mut self,
+        name: &str,
+    ) -> StepResult<Arc<ManifestSet>> {
+        if self.applied.is_none() {
+            return self.load_set(name).await;
+        }
+
+        let running = self.written_manifests()?;
+        let mut rendered = self.render_variant(name).await?;
+        if let Some(releases) = self.releases() {
+            let upgraded = Box::pin(releases.upgraded(&rendered, &running, |_| true))
+                .await
+                .map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))?;
+            if let Some(upgraded) = upgraded {
+                upgraded.register_secrets(self.evidence().redactor());
+                rendered = Arc::new(upgraded);
+            }
+        }
+        self.load_rendered(name, rendered).await
+    }
+
+    async fn load_rendered(
+        &mut self,
+        name: &str,
+        rendered: Arc<ManifestSet>,
+    ) -> StepResult<Arc<ManifestSet>> {
         // If these manifests failed to start earlier and a rule knows an edit that fixes them, the
         // scenario runs with that edit.
         let repaired = self.case.subject.start_history.repaired(rendered);
