@@ -303,7 +303,7 @@ async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
             _ => continue,
         };
         let expected = match kept {
-            KeptWrites::All => Fate::Keeps,
+            KeptWrites::All | KeptWrites::AllButLast => Fate::Keeps,
             KeptWrites::LastSnapshot | KeptWrites::Nothing => Fate::Loses,
             KeptWrites::Unknown => continue,
         };

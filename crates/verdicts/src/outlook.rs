@@ -9,6 +9,8 @@ use serde::Serialize;
 #[serde(rename_all = "kebab-case")]
 pub enum KeptWrites {
     All,
+    /// Redis may have acknowledged its newest writes before they reached its file or its replica.
+    AllButLast,
     LastSnapshot,
     Nothing,
     /// Only a run can show it.

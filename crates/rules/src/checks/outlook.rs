@@ -111,10 +111,10 @@ impl DataRetention {
         }
     }
 
-    /// Makes each loss unknown, because a replica may have the data.
+    /// Makes each loss of older writes unknown, because a replica may have the data.
     fn mark_losses_unknown(&mut self) {
         for kept in [&mut self.restart, &mut self.kill, &mut self.rollout] {
-            if *kept != KeptWrites::All {
+            if !keeps_older_writes(*kept) {
                 *kept = KeptWrites::Unknown;
                 self.why_unknown = Some(format!("{}, and a replica may take over", self.storage));
             }
@@ -127,8 +127,8 @@ impl DataRetention {
     fn apply_ignored_compose_fields(&mut self, workload: &Object) {
         let ignored_fields =
             workload.compose().map_or_default(compose::ComposeService::ignored_fields);
-        // If a kill may lose writes, a graceful stop keeps them only because Redis saves then.
-        let needs_last_save = self.kill != KeptWrites::All;
+        // If a kill may lose older writes, a graceful stop keeps them only because Redis saves then.
+        let needs_last_save = !keeps_older_writes(self.kill);
         let mut field_names = BTreeSet::new();
         for event in EVENTS {
             // The topics are the parts of Redis's behaviour on which the result depends.
@@ -162,6 +162,7 @@ impl DataRetention {
     fn describe(&self, event_names: [&str; 3]) -> String {
         let amounts = [
             (KeptWrites::All, "all"),
+            (KeptWrites::AllButLast, "all but the last writes"),
             (KeptWrites::LastSnapshot, "its last snapshot"),
             (KeptWrites::Nothing, "nothing"),
         ];
@@ -193,6 +194,10 @@ impl DataRetention {
             .collect();
         if names.is_empty() { None } else { Some(join_with_and(&names)) }
     }
+}
+
+fn keeps_older_writes(kept: KeptWrites) -> bool {
+    matches!(kept, KeptWrites::All | KeptWrites::AllButLast)
 }
 
 /// Returns `a, b and c`.
@@ -426,9 +431,12 @@ fn retention_on_volume(
     };
 
     let files = if append_only { "append-only file" } else { "snapshots" };
-    let at_kill = if append_only { KeptWrites::All } else { KeptWrites::LastSnapshot };
-    let at_graceful_stop =
-        if facts.has_shutdown_flag("nosave") { at_kill } else { KeptWrites::All };
+    let at_kill = if append_only { append_only_at_kill(facts) } else { KeptWrites::LastSnapshot };
+    let at_graceful_stop = if !append_only && facts.has_shutdown_flag("nosave") {
+        KeptWrites::LastSnapshot
+    } else {
+        KeptWrites::All
+    };
     Some(DataRetention {
         restart: if compose::has_data_in_container(workload) {
             KeptWrites::Nothing
@@ -444,6 +452,19 @@ fn retention_on_volume(
         storage: format!("{files} on {volume_text}"),
         why_unknown: None,
     })
+}
+
+/// Returns what an append-only file keeps at a kill. Only with `appendfsync always` is each write in
+/// the file before its reply, and a replica that Sentinels promote may lack it even then.
+fn append_only_at_kill(facts: &ManifestFacts<'_>) -> KeptWrites {
+    let syncs_each_write = facts
+        .known_setting_or("appendfsync", "everysec")
+        .is_some_and(|policy| policy.eq_ignore_ascii_case("always"));
+    if syncs_each_write && !facts.is_watched_by_sentinels() {
+        KeptWrites::All
+    } else {
+        KeptWrites::AllButLast
+    }
 }
 
 /// The names of the clients of a Redis, grouped by whether they reach it.

@@ -528,9 +528,14 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 
 #[rstest::rstest]
 #[case(
-    "{}",
+    "redis.conf: appendfsync always",
     "keeps all at a container restart, a kill and a rollout (append-only file on claim data); no \
      client in these files names"
+)]
+#[case("{}", "keeps all at a container restart and a rollout, all but the last writes at a kill (")]
+#[case(
+    &format!("{SENTINELS}\n{EMPTY_DIR}\nredis.conf: appendfsync always"),
+    "all but the last writes at a kill"
 )]
 #[case(
     SNAPSHOTS,
@@ -539,8 +544,8 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 )]
 #[case(
     EMPTY_DIR,
-    "keeps all at a container restart and a kill, nothing at a rollout (append-only file on an \
-     emptyDir)"
+    "keeps all at a container restart, all but the last writes at a kill, nothing at a rollout \
+     (append-only file on an emptyDir)"
 )]
 #[case(BARE, "keeps nothing at a container restart, a kill and a rollout (no volume)")]
 #[case(
@@ -553,8 +558,8 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 )]
 #[case(
     "kind: Deployment",
-    "keeps all at a container restart and a kill (append-only file on claim data), unknown at a \
-     rollout (see pods-"
+    "keeps all at a container restart, all but the last writes at a kill (append-only file on \
+     claim data), unknown at a rollout (see pods-"
 )]
 #[case(
     "volume: {hostPath: {path: /kv}, persistentVolumeClaim: null}",
@@ -582,7 +587,7 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
     "unknown at a rollout (the next pod may read other files)"
 )]
 #[case(&format!("pod: {{initContainers: [{{name: a, image: a, {ONLY_DATA}}}]}}"), "unknown at a rollout (an init container mounts its data)")]
-#[case(&format!("pod: {{initContainers: [{{name: a, image: a, command: [chown, '1', /data], {ONLY_DATA}}}]}}"), "a kill and a rollout (append-")]
+#[case(&format!("pod: {{initContainers: [{{name: a, image: a, command: [chown, '1', /data], {ONLY_DATA}}}]}}"), "and a rollout, all but the last writes at a kill (append-")]
 #[case("pod: {hostNetwork: true}\nredis.conf: requirepass example", "; open to other machines")]
 #[case("spec: {replicas: 0}", "what it keeps is unknown (it has 0 replicas)")]
 #[case(&format!("{SENTINELS}\n{EMPTY_DIR}"), "unknown at a rollout (append-only file on an emptyDir, and a replica may take over)")]
