@@ -250,3 +250,14 @@ fn a_redis_without_a_service_matters_to_a_program_that_mentions_it(
         "{report:#}"
     );
 }
+
+#[rstest]
+#[case::without_arguments("", "its last snapshot at a kill")]
+#[case::with_an_option("command: --maxmemory 100mb", "(persistence is off)")]
+#[case::with_save_points("command: --save 60 1", "its last snapshot at a kill")]
+fn an_argument_turns_the_snapshots_of_redis_6_0_off(#[case] command: &str, #[case] words: &str) {
+    let compose = format!(
+        "volumes: {{data: {{}}}}\nservices:\n  redis: {{image: 'redis:6.0', volumes: ['data:/data'], {command}}}\n"
+    );
+    Repository::of(&[("compose.yaml", &compose)]).run("check").on_one_line().is(0, &[words]);
+}

@@ -6,7 +6,10 @@
 use crate::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
 };
-use redis_conformance_manifest::{Edit, Object, roles::ScriptCommand};
+use redis_conformance_manifest::{
+    Edit, Object,
+    roles::{Config, ScriptCommand},
+};
 use redis_conformance_verdicts::finding::Finding;
 use serde_json::json;
 
@@ -56,7 +59,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             "Redis does not save at shutdown: appendonly is off and shutdown-on-sigterm is nosave";
         context.explain(why).at(config.place_of("shutdown-on-sigterm"))
     } else {
-        let why = "Redis writes nothing to disk: appendonly is off and save is empty";
+        let why = format!(
+            "Redis writes nothing to disk: appendonly is off and {}",
+            why_no_snapshots(config)
+        );
         context.explain(why).at(config.place_of("save"))
     };
     Some(advise_append_only(context, explanation))
@@ -93,8 +99,20 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let why = "the volume keeps nothing: appendonly is off and save is empty";
+    let why = format!(
+        "the volume keeps nothing: appendonly is off and {}",
+        why_no_snapshots(&facts.redis.server.config)
+    );
     Some(facts.blame_setting("save", why).fix_endangers_data())
+}
+
+/// Says why a Redis without save points has none.
+fn why_no_snapshots(config: &Config) -> &'static str {
+    if config.setting("save").is_none() && config.saves().is_empty() {
+        "save is empty, as in any Redis before 6.2 that gets arguments"
+    } else {
+        "save is empty"
+    }
 }
 
 /// Whether Redis or a `preStop` hook may write a snapshot when the pod stops.

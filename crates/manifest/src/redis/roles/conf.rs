@@ -83,6 +83,8 @@ pub struct Config {
     /// The number of lines so far, known or unknown. It gives each new line its `order`.
     line_count: usize,
     longest_file: Option<LongestFile>,
+    /// Whether the server takes no snapshots unless `save` is written.
+    pub(super) lacks_default_save_points: bool,
     pub include_cycle: Option<(String, Place)>,
 }
 
@@ -137,12 +139,12 @@ impl Config {
         bytes(self.value(name)?)
     }
 
-    /// Returns the points at which Redis writes a snapshot, as (seconds, changes). These are
-    /// Redis's defaults if `save` is not written, and none after `save ""`.
+    /// Returns the points at which Redis writes a snapshot, as (seconds, changes). These are the
+    /// defaults of its version if `save` is not written, and none after `save ""`.
     #[must_use]
     pub fn saves(&self) -> Vec<(u64, u64)> {
         let lines = self.settings("save");
-        if lines.is_empty() {
+        if lines.is_empty() && !self.lacks_default_save_points {
             return DEFAULT_SAVE_POINTS.to_vec();
         }
 

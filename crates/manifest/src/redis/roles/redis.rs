@@ -125,6 +125,12 @@ fn read_config(
     }
 
     let Some(launch) = &inspected.start.likely_launch else { return config };
+    // Before 6.2, any argument drops the default save points.
+    let image = container.image();
+    let [_, newest_version] = image.versions();
+    config.lacks_default_save_points =
+        image.family().is_some() && newest_version < (6, 2) && !launch.arguments.is_empty();
+
     let config_of_image = config.clone();
     read_command_line(launch, disk, &mut config);
     for other_launch in &inspected.start.other_launches {

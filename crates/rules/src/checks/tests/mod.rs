@@ -570,6 +570,8 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
     "(append-only file on a hostPath behind claim data), unknown at a rollout (it may move to \
      another node)"
 )]
+#[case(&format!("{SNAPSHOTS}\ncontainer: {{image: 'redis:6.0.16'}}"), "(persistence is off)")]
+#[case(&format!("{SNAPSHOTS}\ncontainer: {{image: 'redis:6'}}"), "its last snapshot at a kill")]
 #[case("redis.conf: include /other.conf", "what it keeps is unknown (the files do not show")]
 #[case("redis.conf: apendfsync always", "what it keeps is unknown (see misspelt-setting)")]
 #[case("redis.conf: replicaof other 6379", "what it keeps is unknown (it copies its master)")]
