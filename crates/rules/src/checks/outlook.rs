@@ -127,7 +127,7 @@ impl DataRetention {
     fn apply_ignored_compose_fields(&mut self, workload: &Object) {
         let ignored_fields =
             workload.compose().map_or_default(compose::ComposeService::ignored_fields);
-        // If a kill may lose older writes, a graceful stop keeps them only because Redis saves then.
+        // If a kill may lose older writes, a graceful stop keeps them only by its last save.
         let needs_last_save = !keeps_older_writes(self.kill);
         let mut field_names = BTreeSet::new();
         for event in EVENTS {
@@ -454,8 +454,8 @@ fn retention_on_volume(
     })
 }
 
-/// Returns what an append-only file keeps at a kill. Only with `appendfsync always` is each write in
-/// the file before its reply, and a replica that Sentinels promote may lack it even then.
+/// Returns what an append-only file keeps at a kill. Only with `appendfsync always` is each write
+/// in the file before its reply, and a replica that Sentinels promote may lack it even then.
 fn append_only_at_kill(facts: &ManifestFacts<'_>) -> KeptWrites {
     let syncs_each_write = facts
         .known_setting_or("appendfsync", "everysec")
