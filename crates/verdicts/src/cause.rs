@@ -15,7 +15,7 @@ pub struct Cause {
     pub text: String,
     /// The last log lines of the program that exited.
     pub last_words: Vec<String>,
-    /// The manifests do not contain what the guarantee is about.
+    /// The team's files do not contain what the guarantee is about, or what it needs.
     pub absent: bool,
 }
 

@@ -210,6 +210,8 @@ impl ScenarioResult {
             promise: "A promise".into(),
             scenario: "a scenario".into(),
             place: redis_conformance_manifest::Place::default(),
+            is_generic: false,
+            has_main_test: false,
             repetition: 1,
             outcome,
             cause: None,

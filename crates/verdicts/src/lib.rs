@@ -8,8 +8,8 @@
 //! evidence, the line to edit and the fix. A `Verdict` is the result of a whole run.
 //!
 //! Start with the types in this file, then read `exit.rs`, which gives an `Ending`: the `Exit` code
-//! and its reason. `limits.rs` checks outages and losses against the user's limits, and `change/`
-//! compares two verdicts for the command `gate`.
+//! and its reason. `shortfall.rs` says what must have been tested. `limits.rs` checks outages and
+//! losses against the user's limits, and `change/` compares two verdicts for the command `gate`.
 //!
 //! Results are serialized only for the messages of a child process and for the cache of `gate`,
 //! which one build writes and reads. The public JSON has types of its own, in the crate `report`.
@@ -36,6 +36,7 @@ pub mod redaction;
 pub mod rule_ids;
 mod seen_loss;
 mod shard;
+mod shortfall;
 pub mod survival;
 mod texts;
 pub mod title;
@@ -57,6 +58,7 @@ use redis_conformance_manifest::{Place, Remark};
 use redis_conformance_plan::{config_file::Exemption, spec::StepLine};
 use serde::{Deserialize, Serialize};
 pub use shard::ShardScope;
+pub use shortfall::Shortfall;
 use std::{path::PathBuf, time::Duration};
 
 /// The result of one scenario.
@@ -107,6 +109,13 @@ pub struct ScenarioResult {
     pub scenario: String,
     /// Feature file and line of the scenario.
     pub place: Place,
+    /// Whether the scenario is one of those for any manifests. No system can exempt it.
+    #[serde(default)]
+    pub is_generic: bool,
+    /// Whether the scenario is a variant in `cargo test`, where another test has the main
+    /// scenarios of its guarantee.
+    #[serde(default)]
+    pub has_main_test: bool,
     /// Which repetition this was, from 1.
     pub repetition: usize,
     /// How the scenario ended.

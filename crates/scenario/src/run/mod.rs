@@ -261,6 +261,8 @@ impl Runner {
             promise: case.promise.clone(),
             scenario: case.scenario.name.clone(),
             place: case.scenario.place.clone(),
+            is_generic: case.is_generic(),
+            has_main_test: false,
             repetition: case.repetition,
             outcome,
             cause: None,
