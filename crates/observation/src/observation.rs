@@ -509,6 +509,9 @@ pub struct ConnectionAttempt {
     /// Cluster.
     #[serde(skip)]
     pub is_of_setup: bool,
+    /// Whether the run passes only if it tries the connection.
+    #[serde(skip)]
+    pub is_required: bool,
     pub after_event: bool,
     pub result: ConnectionOutcome,
     /// The error, or what is unknown.

@@ -65,6 +65,8 @@ pub struct AppConnection {
     pub address: String,
     /// The Redis workloads that the connection reaches or is meant to reach.
     pub(super) redis: Vec<ObjectKey>,
+    /// Whether the address names a Redis of the manifests, and the client is outside its pods.
+    pub(super) names_redis: bool,
     /// `None` if a test cannot try the connection.
     pub dial: Option<Dial>,
     pub fault: Option<ConnectionFault>,
@@ -229,6 +231,7 @@ impl AppConnection {
             place: setting.place.clone(),
             address,
             redis: Vec::new(),
+            names_redis: false,
             dial: None,
             fault: None,
             sources: FactSources::default(),
@@ -241,6 +244,15 @@ impl AppConnection {
             outdated: None,
             old_logins: Vec::new(),
         }
+    }
+
+    /// Whether an application evidently has the address of this Redis. A run that does not try such
+    /// a connection does not pass.
+    pub fn must_be_tried(&self) -> bool {
+        let has_certain_client =
+            !self.is_assumed && self.clients.iter().any(|client| !self.doubtful.contains(client));
+        let is_of_application = has_certain_client && !self.is_cluster_setup;
+        self.names_redis && is_of_application && self.outdated.is_none()
     }
 
     /// Describes the clients for a report: `Deployment shop/web and 2 more`.
@@ -404,6 +416,10 @@ impl AppConnection {
                 self.redis = workload_keys(network.redis_in(&namespace));
             }
             Destination::Unknown(why) => self.unknown = Some(why),
+            Destination::DependsOnNamespace(why) => {
+                self.names_redis = !network.servers.contains_key(&self.workload);
+                self.unknown = Some(why);
+            }
             // The loopback that remains is that of a Kubernetes node, for a pod with `hostNetwork`.
             // The caller never passes `Found`.
             Destination::External | Destination::Loopback { .. } | Destination::Found(_) => {
@@ -451,9 +467,12 @@ impl AppConnection {
                 Some(words.fill("connections from a {pod} of Redis itself are not checked"));
             return Some(self);
         }
+        self.names_redis = true;
         if ports.at_requested_port.is_none() && !service.has_known_ports(network) {
-            self.unknown =
-                Some(words.fill("the {manifests} do not show whether Redis listens on that port"));
+            self.unknown = Some(words.fill(
+                "the {manifests} do not show whether Redis listens on that port; give Redis the \
+                 port as an argument",
+            ));
             return Some(self);
         }
 

@@ -158,7 +158,7 @@ impl ApplicationAnalysis {
             {
                 connection.fault = None;
                 connection.dial = None;
-                connection.unknown = Some("a variable in its value is not set".into());
+                connection.unknown = Some("a variable in its value is not set; set it".into());
             }
 
             // A client with two addresses of one Redis may write to one and read from the other.

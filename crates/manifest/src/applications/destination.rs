@@ -51,6 +51,8 @@ pub(super) enum Destination<'s> {
     External,
     /// The manifests do not show where the name leads, for this reason.
     Unknown(String),
+    /// The name is that of a Redis, if it and its client are applied to the right namespaces.
+    DependsOnNamespace(String),
 }
 
 /// A Service that a host name leads to, with the servers or the proxy behind it.
@@ -398,8 +400,9 @@ impl<'s> RedisNetwork<'s> {
             // `default` may only mean that a manifest has no namespace. Both may end up in the same
             // one.
             Some(elsewhere) if namespace == "default" || elsewhere.namespace == "default" => {
-                Destination::Unknown(format!(
-                    "it depends on the namespace that {elsewhere} and its client are applied to"
+                Destination::DependsOnNamespace(format!(
+                    "it depends on the namespace that {elsewhere} and its client are applied to; \
+                     state the namespace of both"
                 ))
             }
             Some(elsewhere) => Destination::Missing {

@@ -248,14 +248,19 @@ impl SurvivalRun {
     ) -> Result<Option<&'static str>> {
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
-        if self.has_recorded_problems() || has_blocked_sidecar {
+        if self.has_recorded_problems() {
             return Ok(Some("the deployment is not healthy"));
+        }
+        if has_blocked_sidecar {
+            return Ok(Some("a sidecar of Redis crashes, or its image is not available"));
         }
 
         let server = self.plan.set.get(&dial.server);
         let can_server_run = server.is_some_and(|server| self.plan.can_run(server));
         if !can_server_run {
-            return Ok(Some("an image of the workload behind its Service is not available"));
+            return Ok(Some(
+                "an image of the workload behind its Service is not available; supply it",
+            ));
         }
 
         let depends_on_policies = dial.pod.is_some();
@@ -265,7 +270,7 @@ impl SurvivalRun {
         match self.target().capability(Capability::NetworkPolicies).await {
             Ok(()) => Ok(None),
             Err(TargetError::Unsupported(_)) => {
-                Ok(Some("this target does not enforce network policies"))
+                Ok(Some("this target does not enforce network policies; use one that does"))
             }
             Err(error) => Err(error.into()),
         }
@@ -362,6 +367,7 @@ impl SurvivalRun {
             setting: connection.setting.clone(),
             address: redactor.text(&connection.address),
             is_of_setup: connection.is_cluster_setup,
+            is_required: connection.must_be_tried(),
             after_event,
             result: outcome.result,
             reason: reason.map(|reason| redactor.text(&reason)),
@@ -440,13 +446,13 @@ impl SurvivalRun {
             ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
                 if dial.login == ClientLogin::TestCredentials =>
             {
-                Some("the login of the test does not work there")
+                Some("the login of the test does not work there; supply its own by --with FILE")
             }
             ConnectionOutcome::LoginRefused if has_unrunnable_job && predicted_fault.is_none() => {
-                Some("a Job that may create its user cannot run here")
+                Some("a Job that may create its user cannot run here; supply its image")
             }
             ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted_fault.is_none() => {
-                Some("its policies do not let it reach the DNS server of this target")
+                Some("its policies do not let it reach the DNS server of this target; use kind")
             }
             _ => None,
         }
