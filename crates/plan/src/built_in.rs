@@ -29,6 +29,8 @@ pub struct BuiltIn {
     pub topics: &'static [StepTopic],
     /// The small servers that run in place of the images of its applications.
     pub servers: &'static [ExampleServer],
+    /// The ids of the guarantees that call the HTTP API of one of these servers.
+    pub example_api_guarantees: &'static [&'static str],
     /// The published images that its steps start beside the manifests.
     pub backend_images: &'static [&'static str],
     /// The mutants of its own guarantees, in several lists.
@@ -86,6 +88,7 @@ impl BuiltIn {
             files: &[],
             topics: &[],
             servers: &[],
+            example_api_guarantees: &[],
             backend_images: &[],
             mutants: &[],
             generic_mutants: GenericMutants::None,

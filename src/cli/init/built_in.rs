@@ -3,7 +3,12 @@
 //! The guarantees of a built-in system cite sections of Markdown documents. This file finds such
 //! documents by their titles, and then the manifests that they describe.
 
-use super::{CommandError, DiscoveredRedis, links::ManifestLinks, manifests::SystemManifests};
+use super::{
+    CommandError, DiscoveredRedis,
+    links::ManifestLinks,
+    manifests::SystemManifests,
+    needs::{self, Need},
+};
 use anyhow::Context as _;
 use redis_conformance_base::root::BaseFolder;
 use redis_conformance_manifest::{
@@ -15,7 +20,6 @@ use redis_conformance_plan::{
     built_in::{BuiltIn, BuiltIns},
     spec::{Document, Markdown, System},
 };
-use redis_conformance_report::plural;
 use redis_conformance_scenario::selection::home::locate_built_ins;
 use std::{
     cmp::Reverse,
@@ -36,19 +40,18 @@ pub(super) struct DocumentedSystem<'f> {
     pub(super) redis: &'f DiscoveredRedis<'f>,
     /// Whether the Redis is in Kubernetes manifests that bear the system's name.
     pub(super) is_certain: bool,
-    /// How many of its guarantees have a scenario for these manifests.
-    guarantee_count: usize,
+    /// The id and the need of each guarantee that has a scenario for these manifests.
+    needs: Vec<(String, Option<Need>)>,
 }
 
 impl DocumentedSystem<'_> {
     pub(super) fn summary(&self) -> String {
         let documents = join_paths(&self.documents);
         format!(
-            "The built-in system {} tests the guarantees of {documents} (manifests: {}). {} will \
-             run.",
+            "The built-in system {} tests the guarantees of {documents} (manifests: {}).\n{}",
             self.name,
             join_paths(&self.manifests.paths),
-            plural(self.guarantee_count, "guarantee")
+            needs::summary(&self.needs)
         )
     }
 
@@ -133,6 +136,10 @@ impl<'f> SystemSearch<'f> {
         let resolved =
             System::resolve(self.built_ins, system.name, home, tree, BaseFolder::CURRENT)?;
         let guarantees = resolved.documents.iter().flat_map(|feature| &feature.guarantees);
+        let needs = guarantees
+            .filter(|guarantee| !guarantee.scenarios.is_empty())
+            .map(|guarantee| (guarantee.id.clone(), Need::of_built_in(system, guarantee)))
+            .collect();
 
         let is_compose = redis.deployment.candidate.kind == CandidateKind::Compose;
         Ok(DocumentedSystem {
@@ -142,7 +149,7 @@ impl<'f> SystemSearch<'f> {
             manifests,
             redis,
             is_certain: is_named_after(redis, system) && !is_compose,
-            guarantee_count: guarantees.filter(|guarantee| !guarantee.scenarios.is_empty()).count(),
+            needs,
         })
     }
 

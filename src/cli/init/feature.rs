@@ -6,6 +6,7 @@
 use super::{
     draft::{DraftedRule, RuleBody, rules},
     guarantees::{FirstGuarantees, FirstRule, FirstScenario},
+    needs::{self, Need},
     recognize::{ExampleTopology, RecognizedRule},
 };
 use redis_conformance_base::redact::Redactor;
@@ -27,7 +28,8 @@ const MAX_QUOTE_LENGTH: usize = 120;
 /// `start_step` is the step that starts Redis.
 pub(super) fn for_manifests(guarantees: &FirstGuarantees, start_step: &str) -> (String, String) {
     let mut text = FEATURE_HEADER.to_owned();
-    let mut summary = format!("{} will run:\n", plural(guarantees.rules.len(), "guarantee"));
+    let mut summary =
+        format!("{} will get a verdict:\n", plural(guarantees.rules.len(), "guarantee"));
     for (number, FirstRule { name, scenarios }) in (1..).zip(&guarantees.rules) {
         let _ = writeln!(summary, "  REDIS-{number}  {name}");
         let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {name}\n");
@@ -61,11 +63,14 @@ pub(super) fn for_documents(
     let mut text = format!("{FEATURE_HEADER}{DRAFT_INSTRUCTIONS}");
     let mut summary = String::new();
     let mut rule_number = 0;
+    let mut rule_needs = Vec::new();
     for document in documents {
         let rules = rules(document, topology);
         summarize(document, &rules, &mut summary);
         for rule in &rules {
             rule_number += 1;
+            let is_draft = matches!(rule.body, RuleBody::Draft(_));
+            rule_needs.push((format!("REDIS-{rule_number}"), is_draft.then_some(Need::Scenario)));
             text.push_str(&render_rule(
                 rule,
                 rule_number,
@@ -76,8 +81,11 @@ pub(super) fn for_documents(
         }
     }
 
-    let feature = if rule_number > 0 { Some(text) } else { None };
-    (feature, summary)
+    if rule_needs.is_empty() {
+        return (None, summary);
+    }
+    let _ = writeln!(summary, "{}", needs::summary(&rule_needs));
+    (Some(text), summary)
 }
 
 /// Appends the number of Rules to `summary`, and the headings that are too ambiguous to cite.

@@ -14,6 +14,7 @@ mod job;
 mod links;
 mod manifests;
 mod members;
+mod needs;
 #[cfg(test)]
 mod origin;
 mod recognize;

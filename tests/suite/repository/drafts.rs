@@ -82,9 +82,13 @@ fn standings(report: &Value) -> Value {
 fn each_scenario_gets_a_verdict_and_no_draft_a_tick() {
     let repository =
         Repository::of(&[("k8s/redis.yaml", &redis("shop")), ("docs/redis.md", DOCUMENT)]);
-    repository
-        .run("init --document docs/redis.md")
-        .is(0, &["Rules with a scenario: 5; drafts, which are not tested: 2"]);
+    repository.run("init --document docs/redis.md").is(
+        0,
+        &[
+            "Rules with a scenario: 5; drafts, which are not tested: 2",
+            "5 of 7 guarantees will get a verdict",
+        ],
+    );
     let run = repository.run("verify my-redis --format json");
     let expected = json!([
         ["Acknowledged writes survive when Redis is deleted", "holds"],

@@ -162,7 +162,7 @@ fn client(name: &str) -> String {
 }
 
 #[rstest]
-#[case::single(REDIS, "2 guarantees will run", "in 3 scenarios")]
+#[case::single(REDIS, "2 guarantees will get a verdict", "in 3 scenarios")]
 #[case::sentinels(SENTINELS, "REDIS-4  Without a quorum", "in 5 scenarios")]
 #[case::cluster(CLUSTER, "REDIS-3  A replica takes over", "in 4 scenarios")]
 fn the_first_feature_has_no_mistakes(
@@ -298,7 +298,14 @@ fn a_namesake_for_developers_does_not_hide_the_use(#[case] namespace: &str, #[ca
 fn the_guarantees_of_a_built_in_system_are_counted_and_errors_named() {
     let broken = REDIS.replace("--appendonly", "--dir, /tmp, --appendonly");
     let repository = Repository::of(&[("redis.yaml", &broken), ("cache.md", CACHE)]);
-    repository.run("init").is(0, &["27 guarantees will run", "`check` finds 1 error"]);
+    repository.run("init").is(
+        0,
+        &[
+            " of 27 guarantees will get a verdict",
+            "HA-23, HA-24: an application",
+            "`check` finds 1 error",
+        ],
+    );
 }
 
 #[rstest]

@@ -92,6 +92,8 @@ pub enum Property {
 
     /// It checks alert rules, monitors or dashboards.
     ReadsMonitoring,
+    /// It needs `promtool`.
+    RunsPromtool,
     /// It sets the value of a metric, for the steps that check alerts.
     StatesMetric,
     /// It reads back the acknowledged writes from a backup.

@@ -528,7 +528,7 @@ async fn the_client_is_scraped(world: &mut World) -> StepResult {
     Failure::all(failures)
 }
 
-declare!(each_alert_can_fire: ReadsMonitoring);
+declare!(each_alert_can_fire: ReadsMonitoring, RunsPromtool);
 /// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are
 /// not simulated counts as not asked.
 #[then("each alert can fire")]
@@ -626,7 +626,7 @@ fn explain_never_firing(alert: &Rule, simulation: &AlertSimulation) -> Failure {
         .fixed_by(format!("Correct the `expr` of {}, or remove the alert.", alert.name))
 }
 
-declare!(the_dashboard_is_there: ReadsMonitoring);
+declare!(the_dashboard_is_there: ReadsMonitoring, RunsPromtool);
 /// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and
 /// checks its queries with `promtool`. Fix: Provide a dashboard with the `uid` {1} and a valid
 /// query in each panel.
@@ -653,7 +653,7 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> StepResult {
     query_check.map_err(|error| invalid_dashboard_query(dashboard, &error))
 }
 
-declare!(no_alert_fires: ReadsMonitoring);
+declare!(no_alert_fires: ReadsMonitoring, RunsPromtool);
 /// Tests the alert rules with simulated metrics in which one value is at this level, such as
 /// `90 percent of maxmemory in use`.
 #[then(expr = "no alert fires at {int} {}")]
@@ -672,7 +672,7 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> StepR
     check_no_alert_fires(&world.stage, &simulation, simulation_length(), no_fix).await
 }
 
-declare!(an_alert_fires: ReadsMonitoring);
+declare!(an_alert_fires: ReadsMonitoring, RunsPromtool);
 /// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must
 /// fire in time.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
@@ -686,7 +686,7 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
     check_an_alert_fires(&world.stage, &simulation, &format!("{value} {measure}"), limit).await
 }
 
-declare!(an_alert_fires_after: ReadsMonitoring);
+declare!(an_alert_fires_after: ReadsMonitoring, RunsPromtool);
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or
 /// `a replica without its master`.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]

@@ -271,7 +271,7 @@ async fn the_metric_rises(
     state_metric(world, &series, SeriesValue::Grows(growth_per_second)).await
 }
 
-declare!(the_alert_fires: ReadsMonitoring);
+declare!(the_alert_fires: ReadsMonitoring, RunsPromtool);
 /// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is
 /// simulated, and counts from their change.
 #[then(expr = "the alert {string} fires within {duration}")]
@@ -320,7 +320,7 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
         .pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))
 }
 
-declare!(the_alert_does_not_fire: ReadsMonitoring);
+declare!(the_alert_does_not_fire: ReadsMonitoring, RunsPromtool);
 /// The alert must stay silent for this long on the stated metrics. It is not tested unless each
 /// metric that it reads has a value.
 #[then(expr = "the alert {string} does not fire within {duration}")]
@@ -332,7 +332,7 @@ async fn the_alert_does_not_fire(
     check_silence(world, Some(&name), Some(time.0)).await
 }
 
-declare!(no_alert_fires_on_stated_metrics: ReadsMonitoring);
+declare!(no_alert_fires_on_stated_metrics: ReadsMonitoring, RunsPromtool);
 /// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric
 /// that no alert reads tests nothing.
 #[then("no alert fires")]

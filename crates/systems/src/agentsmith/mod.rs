@@ -17,6 +17,7 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
     // The heading for this system's steps in the list of all steps, and the file that has them.
     topics: &[("Job queues", &["agentsmith/steps.rs"])],
     servers: &[DISPATCHER],
+    example_api_guarantees: &["BUS-5", "BUS-12"],
     mutants: &[mutants::MUTANTS],
     // Of the mutants for the guarantees of any Redis, only those about workers apply.
     generic_mutants: GenericMutants::OfWorker(DISPATCHER.name),

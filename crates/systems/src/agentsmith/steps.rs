@@ -53,7 +53,7 @@ const TTL_NO_EXPIRY: i64 = -1;
 /// scenario.
 const API: ExampleApi = ExampleApi {
     system: "agentsmith",
-    guarantees: &["BUS-5", "BUS-12"],
+    guarantees: super::SYSTEM.example_api_guarantees,
     program: "dispatcher",
     requests: "POST /jobs, GET /jobs, GET /jobs/ID",
     probe_paths: &["/healthz", "/readyz", "/jobs"],

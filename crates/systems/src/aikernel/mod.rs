@@ -18,6 +18,7 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
         &["aikernel/steps/cache/", "aikernel/steps/metrics.rs", "aikernel/steps/rewrite.rs"],
     )],
     servers: &[CACHE_CLIENT],
+    example_api_guarantees: &["HA-23", "HA-24"],
     mutants: &[mutants::MUTANTS],
     // Of the mutants for the guarantees of any Redis, only those about failover and about uses such
     // as a cache apply.

@@ -12,6 +12,7 @@ use crate::steps::{
     words::{GRAMMAR, StepCheck, StepCommand, unescaped},
 };
 use cucumber::gherkin::Step;
+use redis_conformance_monitoring::Promtool;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_rules as rules;
 
@@ -93,6 +94,11 @@ pub fn needs_applications(step: &Step) -> bool {
     Property::NeedsApplications.applies_to(step)
         || kinds.contains(&"workload")
         || sends_to_a_service
+}
+
+/// Whether the step needs `promtool`, and this machine does not have it.
+pub fn lacks_promtool(step: &Step) -> bool {
+    Property::RunsPromtool.applies_to(step) && Promtool::find().is_err()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::steps::{Failure, StepFunction, StepResult, codegen::PARAMETER_PATTERN
 use cucumber::gherkin;
 pub use hint::nearest_step;
 pub(crate) use inspect::inspect;
-pub use inspect::{files_read_by, named_by, needs_applications};
+pub use inspect::{files_read_by, lacks_promtool, named_by, needs_applications};
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::{built_in::BuiltIns, spec::definitions};
 use redis_conformance_verdicts::finding::Fix;

@@ -28,7 +28,7 @@ use std::{fmt, sync::Arc, time::Duration};
 /// that skips the scenario if a client lacks the API.
 const CLIENT_API: ExampleApi = ExampleApi {
     system: "aikernel",
-    guarantees: &["HA-23", "HA-24"],
+    guarantees: crate::aikernel::SYSTEM.example_api_guarantees,
     program: "cache-client",
     requests: "/redis, /things, /workload, /watch",
     probe_paths: &["/healthz", "/metrics", "/redis"],
