@@ -46,7 +46,6 @@ const FEATURE: &str = r#"Feature: Shop
     Scenario: on a large one
       Given a cluster with 99 nodes
       And Redis runs
-      When Redis is killed
       Then the setting "appendonly" of each master is "yes"
 
   @SHOP-3

@@ -26,6 +26,7 @@ struct Expected {
     tree: String,
     document: String,
     fails: BTreeSet<String>,
+    exit: i32,
 }
 
 fn expected() -> Vec<Expected> {
@@ -39,13 +40,14 @@ fn expected() -> Vec<Expected> {
         .filter(|line| !line.is_empty())
         .map(|line| {
             let cells: Vec<&str> = line.split('\t').collect();
-            let [tree, document, fails] = cells[..] else {
-                panic!("a row needs three cells: {line:?}")
+            let [tree, document, fails, exit] = cells[..] else {
+                panic!("a row needs four cells: {line:?}")
             };
             Expected {
                 tree: tree.into(),
                 document: document.into(),
                 fails: fails.split(' ').filter(|id| *id != "-").map(ToOwned::to_owned).collect(),
+                exit: exit.parse().expect("an exit code"),
             }
         })
         .collect();
@@ -123,7 +125,7 @@ fn differences(row: &Expected) -> Vec<String> {
     if seen.is_empty() {
         wrong.push("nothing was tried".into());
     }
-    let code = if row.fails.is_empty() { 0 } else { 1 };
+    let code = row.exit;
     if output.code != Some(code) {
         let (reason, words) = (&report["exit"]["reason"], output.stderr);
         wrong.push(format!(

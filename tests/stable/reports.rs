@@ -337,7 +337,7 @@ fn documents_citations_and_the_findings_of_mutants_still_have_their_fields() {
 #[test]
 fn a_side_check_still_leaves_its_guarantee_not_tested() {
     let output = shop::run(shop::folder().path(), include_str!("side-check.sh"));
-    output.passes();
+    output.is(4, &[]);
     let report = output.json();
     assert_eq!(
         [0, 1].map(|index| &report["guarantees"][index]["standing"]),

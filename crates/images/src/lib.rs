@@ -465,7 +465,7 @@ impl Programs {
     }
 
     /// Whether the image has the name of one of our example servers.
-    pub fn has_example_name(&self, image: &str) -> bool {
+    fn has_example_name(&self, image: &str) -> bool {
         self.example_server(reference::repository(&ImageRef::parse(image))).is_some()
     }
 

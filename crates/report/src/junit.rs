@@ -16,7 +16,7 @@ use quick_junit::{
     Report, TestCase, TestCaseStatus as Status, TestSuite,
 };
 use redis_conformance_verdicts::{
-    Outcome, Reported, ScenarioResult,
+    Ending, Exit, Outcome, Reported, ScenarioResult,
     change::Change,
     finding::Severity,
     rule_ids,
@@ -30,9 +30,12 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
     report.set_time(run.took);
     let results = ProblemInputs::new(&run.verdict);
     let problems = results.problems();
+    // An interrupted run has one error, and the scenarios that it left out are skipped.
+    let untested =
+        if run.verdict.interrupted { Vec::new() } else { run.verdict.untested_scenarios() };
 
     for scenarios in group_by_feature(&run.verdict.scenarios) {
-        report.add_test_suite(feature_suite(&scenarios, run, &problems));
+        report.add_test_suite(feature_suite(&scenarios, &untested, run, &problems));
     }
 
     // Findings that belong to no scenario get a suite each. Hints are minor findings that reports
@@ -57,13 +60,26 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
     }
 
     if let Some(ending) = run.early_ending() {
-        let mut status = Status::non_success(Error);
-        status.set_type(ending.exit.to_string()).set_message(ending.reason);
-        let mut suite = TestSuite::new("redis-conformance");
-        suite.add_test_case(new_test_case("run", "the run finishes", status, &[]));
-        report.add_test_suite(suite);
+        add_ending(&mut report, "the run finishes", ending);
     }
+    fail_with_the_run(&mut report, run.exit());
     xml(&report)
+}
+
+/// Adds an error if the run does not pass, and no test case shows that.
+fn fail_with_the_run(report: &mut Report, ending: Ending) {
+    if ending.exit != Exit::Conformant && report.failures + report.errors == 0 {
+        add_ending(report, "the run passes", ending);
+    }
+}
+
+/// Adds a test case about the whole run, with the reason for its exit code as an error.
+fn add_ending(report: &mut Report, name: &str, ending: Ending) {
+    let mut status = Status::non_success(Error);
+    status.set_type(ending.exit.to_string()).set_message(ending.reason);
+    let mut suite = TestSuite::new("redis-conformance");
+    suite.add_test_case(new_test_case("run", name, status, &[]));
+    report.add_test_suite(suite);
 }
 
 /// Groups scenarios by system and feature, in the order of their first appearance.
@@ -82,8 +98,10 @@ fn group_by_feature(scenarios: &[ScenarioResult]) -> Vec<Vec<&ScenarioResult>> {
 }
 
 /// Returns the suite for the scenarios of one feature, of which there must be at least one.
+/// `untested` has the scenarios that keep the run from passing.
 fn feature_suite(
     scenarios: &[&ScenarioResult],
+    untested: &[&ScenarioResult],
     run: &RunReport,
     problems: &[ReportedProblem<'_, '_>],
 ) -> TestSuite {
@@ -101,7 +119,14 @@ fn feature_suite(
     properties.extend(run.verdict.remarks.iter().map(|remark| ("remark", remark.text.as_str())));
     suite.add_properties(properties);
 
-    suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run, problems)));
+    for &scenario in scenarios {
+        let status = if untested.iter().any(|other| std::ptr::eq(*other, scenario)) {
+            untested_status(scenario)
+        } else {
+            scenario_status(scenario, run, problems)
+        };
+        suite.add_test_case(scenario_case(scenario, status, run, problems));
+    }
     suite
 }
 
@@ -142,7 +167,7 @@ pub(super) fn change(comparison: &Compared, _: &Style) -> String {
     }
 
     for reason in &all_results.undecided {
-        suite.add_test_case(not_compared_case("not tested", Status::skipped(), reason));
+        suite.add_test_case(not_compared_case("not tested", Status::non_success(Error), reason));
     }
     for omitted in &all_results.not_run {
         suite.add_test_case(not_compared_case("not run", Status::skipped(), &omitted.system));
@@ -154,7 +179,11 @@ pub(super) fn change(comparison: &Compared, _: &Style) -> String {
             &error.reason,
         ));
     }
-    xml(Report::new("redis-conformance gate").add_test_suite(suite))
+
+    let mut report = Report::new("redis-conformance gate");
+    report.add_test_suite(suite);
+    fail_with_the_run(&mut report, all_results.exit(comparison.strict));
+    xml(&report)
 }
 
 /// Returns the test case for the result of one event or guarantee in both versions. `change.turn`
@@ -167,7 +196,7 @@ fn change_case(change: &Change, comparison: &Compared, headlines: &[String]) -> 
     let mut status = if fails {
         Status::non_success(Failure)
     } else if is_undecided {
-        Status::skipped()
+        Status::non_success(Error)
     } else {
         Status::success()
     };
@@ -241,10 +270,10 @@ fn describe_survival(survival: &Survival) -> String {
 
 fn scenario_case(
     scenario: &ScenarioResult,
+    status: Status,
     run: &RunReport,
     problems: &[ReportedProblem<'_, '_>],
 ) -> TestCase {
-    let status = scenario_status(scenario, run, problems);
     let output = scenario_output(scenario, run, problems);
     let repetition =
         if scenario.repetition > 1 { format!(" #{}", scenario.repetition) } else { String::new() };
@@ -254,6 +283,18 @@ fn scenario_case(
     let mut case = new_test_case(&class, &name, status, &output);
     case.set_time(scenario.took);
     case
+}
+
+/// Returns the error for a scenario that had to be tested, and was not or only in part.
+fn untested_status(scenario: &ScenarioResult) -> Status {
+    let reason = if scenario.outcome == Outcome::Passed {
+        Vec::from_iter(scenario.not_asked_reasons()).join("; ")
+    } else {
+        scenario.labelled_message()
+    };
+    let message = format!("not tested: {reason}");
+    let description = describe_ending(scenario, None, &reason);
+    with_explanation(Status::non_success(Error), "not-tested", &message, description)
 }
 
 fn scenario_status(
@@ -385,6 +426,7 @@ fn xml(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use redis_conformance_base::capability::Capability;
     use redis_conformance_verdicts::{Verdict, survival::Fate};
 
     #[test]
@@ -409,6 +451,24 @@ mod tests {
                 && rendered.contains(r#" type="lost">"#),
             "{rendered}"
         );
+    }
+
+    #[rstest::rstest]
+    #[case::a_limit_of_the_target(Capability::PowerLoss, false, r#"type="not-proven-here""#, 0)]
+    #[case::strict(Capability::PowerLoss, true, r#"name="the run passes""#, 1)]
+    #[case::a_missing_tool(Capability::Program("promtool".into()), false, r#"type="not-tested""#, 1)]
+    fn the_report_has_an_error_if_the_run_does_not_pass(
+        #[case] capability: Capability,
+        #[case] strict: bool,
+        #[case] text: &str,
+        #[case] errors: usize,
+    ) {
+        let outcomes = [Outcome::Passed, Outcome::Unsupported { capability, reason: "no".into() }];
+        let scenarios = outcomes.map(|outcome| ScenarioResult::sample("A-1", outcome)).into();
+        let verdict = Verdict { scenarios, ..Verdict::default() };
+        let rendered = render(&RunReport { verdict, strict, ..RunReport::sample() }, &Style::PLAIN);
+        assert!(rendered.contains(text), "{rendered}");
+        assert_eq!(rendered.matches("<error ").count(), errors, "{rendered}");
     }
 
     #[test]

@@ -82,7 +82,7 @@ pub struct RunReport {
     pub started: String,
     /// Wall time of the whole run.
     pub took: Duration,
-    /// Whether a guarantee that cannot be proven on this target counts as undecided.
+    /// Whether a scenario that a limit of the target leaves out keeps the run from passing.
     pub strict: bool,
     /// The disruptive events, such as a deleted pod, that every Redis must survive.
     pub required: Vec<SurvivalEvent>,

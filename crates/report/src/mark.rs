@@ -25,7 +25,7 @@ pub(super) enum OutcomeMark {
     Warning,
     /// Nothing failed, but a part could not be tested.
     InPart,
-    /// Not tested, which fails the run.
+    /// Not tested, because the scenario was skipped.
     Undecided,
     /// Not tested, because the target or the files lack something.
     NotTested,

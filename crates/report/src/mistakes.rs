@@ -195,9 +195,11 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
     let mut out =
         format!("\n{}\n", style.paint(Paint::Strong, "The unchanged manifests do not pass"));
     // `Standing` is ordered from best to worst.
-    for guarantee in
-        baseline.guarantees().iter().filter(|guarantee| guarantee.standing > Standing::HoldsInPart)
-    {
+    for guarantee in baseline.guarantees() {
+        if guarantee.standing <= Standing::HoldsInPart && guarantee.untested_scenarios().is_empty()
+        {
+            continue;
+        }
         let (sign, paint) = sign(guarantee.standing);
         let _ = writeln!(
             out,

@@ -81,6 +81,7 @@ pub(super) fn render(
     }
     write_guarantees(&mut out, guarantees, &problems, &notes_as_remarks, detail, style);
     write_not_tested(&mut out, guarantees, style);
+    out.push_str(&super::exemptions::suggestion(run, style));
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
     write_caveats(&mut out, run, detail, style);
     let every_remark = all_remarks(run, notes_as_remarks, coverage);

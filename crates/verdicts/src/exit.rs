@@ -12,7 +12,7 @@
 use super::{
     Fate, Guarantee, Mutation, Outcome, Standing, Verdict,
     finding::Severity,
-    id_order, sorted_ids,
+    sorted_ids,
     survival::{self, Survival},
 };
 use redis_conformance_manifest::{Vocabulary, compose::Wording};
@@ -57,7 +57,7 @@ documented! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
     #[serde(rename_all = "kebab-case")]
     Exit, code: u8 {
-        /// Every guarantee that could be tested holds.
+        /// All that is promised was tested, and holds.
         Conformant = 0,
         /// A guarantee is violated or blocked, an exporter crashes, or the manifests have an error
         /// or cannot be applied.
@@ -66,7 +66,8 @@ documented! {
         Usage = 2,
         /// No verdict: the test itself failed, or the target or the input cannot be used.
         Unusable = 3,
-        /// Not tested: a guarantee, a Redis or a limit could not be tested, or no Redis was found.
+        /// Not tested: a guarantee, Redis, connection or limit was not tested, or no Redis was
+        /// found.
         Undecided = 4,
         /// A mutant survived: no scenario noticed the broken manifests, or nothing turns a
         /// guarantee red.
@@ -131,8 +132,8 @@ impl Ending {
 }
 
 impl Verdict {
-    /// Returns the exit code of this verdict and the reason. With `strict`, a guarantee that could
-    /// not be proven on this target makes the run undecided.
+    /// Returns the exit code of this verdict and the reason. With `strict`, not even a limit of the
+    /// target excuses a scenario.
     ///
     /// Precedence: interrupted, violated, broken, undecided. A bug in this program (70) is not a
     /// verdict; the caller catches it.
@@ -171,34 +172,10 @@ impl Verdict {
             );
         }
 
-        // A guarantee is undecided if a scenario was skipped on purpose, and that never passes. It
-        // is not proven if the target (the environment of the run) cannot run its scenarios. That
-        // passes without `strict`, except in the cases below.
-        if counts.undecided > 0 || self.scenarios.iter().any(has_stand_in_that_does_not_start) {
-            return Ending::new(Exit::Undecided, format!("not tested: {}", self.untested_ids()));
-        }
-        if let Some(reason) = self.first_untested_subject() {
+        if let Some(reason) = self.why_untested(strict) {
             return Ending::new(Exit::Undecided, reason);
         }
-        // If the target cannot start pods as the users that they need, only the scenarios that read
-        // the manifests have run. That is too little to pass.
-        if self.scenarios.iter().any(needs_another_user) {
-            return Ending::new(
-                Exit::Undecided,
-                format!(
-                    "pods cannot run as the users that they need here; not tested: {}",
-                    self.untested_ids()
-                ),
-            );
-        }
-        if counts.holds == 0 {
-            return Ending::new(
-                Exit::Undecided,
-                format!("not tested: {}", self.ids_with(Standing::NotProven)),
-            );
-        }
-
-        self.exit_when_none_failed(strict)
+        self.exit_when_none_failed()
     }
 
     fn exit_when_interrupted(&self) -> Ending {
@@ -219,8 +196,8 @@ impl Verdict {
         )
     }
 
-    /// Returns the exit code of a run in which some guarantees hold and none failed.
-    fn exit_when_none_failed(&self, strict: bool) -> Ending {
+    /// Returns the exit code of a run in which no guarantee failed, and enough was tested.
+    fn exit_when_none_failed(&self) -> Ending {
         let counts = self.counts();
         // `holds` includes the guarantees that were tested only in part.
         let fully_holding = counts.holds - counts.in_part;
@@ -234,10 +211,6 @@ impl Verdict {
                 format!("all {} guarantees", counts.holds)
             };
             return Ending::new(Exit::Conformant, format!("{subject} {verb}"));
-        }
-        if strict {
-            let reason = format!("not tested: {}; --strict requires all", self.untested_ids());
-            return Ending::new(Exit::Undecided, reason);
         }
 
         let mut parts = vec![match fully_holding {
@@ -311,18 +284,6 @@ impl Verdict {
         if parts.is_empty() { None } else { Some(parts.join("; ")) }
     }
 
-    /// Returns the start of the first finding (reported problem) about something untested, such as
-    /// `Deployment shop/redis was not tested`. The reason after the `: ` is left out, because the
-    /// report shows it with the finding itself.
-    fn first_untested_subject(&self) -> Option<String> {
-        let first = self
-            .findings()
-            .into_iter()
-            .find(|reported| reported.finding.severity == Severity::Untested)?;
-        let subject = first.finding.text.split(": ").next()?;
-        Some(subject.chars().take_while(|letter| !letter.is_control()).collect())
-    }
-
     /// Returns the names and terms that all scenarios share.
     pub fn wording(&self) -> Wording {
         let unchanged = Wording::default();
@@ -332,7 +293,7 @@ impl Verdict {
 
     /// Returns `prefix` followed by the names of the events that `is_wanted` accepts. `None` if
     /// there are none.
-    fn list_events(
+    pub(super) fn list_events(
         &self,
         prefix: &str,
         is_wanted: impl Fn(Standing, &Survival) -> bool,
@@ -353,7 +314,7 @@ impl Verdict {
     /// Describes the first doubt, with the events that have it. A doubt is a reason why an event
     /// that lost no writes still proves nothing, such as a race in the manifests that may lose
     /// writes another time.
-    fn describe_doubt(&self) -> Option<String> {
+    pub(super) fn describe_doubt(&self) -> Option<String> {
         let doubt = self.event_results().find_map(|(_, survival)| survival.doubt())?;
         let kept = self.list_events("this run kept the writes at", |_, survival| {
             survival.doubt() == Some(doubt)
@@ -362,7 +323,7 @@ impl Verdict {
     }
 
     /// Whether there are events, and all of them ended with this fate.
-    fn all_events_ended_as(&self, fate: survival::Fate) -> bool {
+    pub(super) fn all_events_ended_as(&self, fate: survival::Fate) -> bool {
         self.event_results().next().is_some()
             && self.event_results().all(|(_, survival)| survival.fate == fate)
     }
@@ -380,25 +341,9 @@ impl Verdict {
             return Ending::new(Exit::Unusable, reason);
         }
 
-        if let Some(reason) = self.first_untested_subject() {
-            if self.all_events_ended_as(survival::Fate::NotTried) {
-                return Ending::new(Exit::Undecided, format!("no event ran; {reason}"));
-            }
+        if let Some(reason) = self.why_untested(strict) {
             return Ending::new(Exit::Undecided, reason);
         }
-
-        if strict {
-            let not_proven = self.list_events("not tested: --strict requires", |standing, _| {
-                standing == Standing::NotProven
-            });
-            if let Some(reason) = not_proven {
-                return Ending::new(Exit::Undecided, reason);
-            }
-            if let Some(doubt) = self.describe_doubt() {
-                return Ending::new(Exit::Undecided, format!("--strict: {doubt}"));
-            }
-        }
-
         Ending::new(Exit::Conformant, self.describe_passed_events())
     }
 
@@ -547,18 +492,6 @@ impl Verdict {
                 .filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()),
         )
     }
-
-    /// Lists the ids of the guarantees of which at least one scenario could not be tested here.
-    fn untested_ids(&self) -> String {
-        let mut guarantees = self.guarantees();
-        guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
-        let gaps = guarantees.into_iter().filter_map(|guarantee| match guarantee.standing {
-            Standing::NotProven | Standing::Undecided => Some(guarantee.id),
-            Standing::HoldsInPart => Some(format!("{} in part", guarantee.id)),
-            _ => None,
-        });
-        gaps.collect::<Vec<_>>().join(", ")
-    }
 }
 
 /// Lists the required events that ended with one of `wanted_fates`, each with its Redis. An entry
@@ -581,36 +514,6 @@ fn list_required(
         }
     }
     names.join(", ")
-}
-
-/// Whether the target cannot run the scenario's pods as the users that they need.
-fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
-    matches!(
-        scenario.outcome,
-        Outcome::Unsupported {
-            capability: redis_conformance_base::capability::Capability::RunAsUser,
-            ..
-        }
-    )
-}
-
-/// Whether the scenario could not run because a stand-in failed: a program of this machine that
-/// runs in place of an image. Unlike a fault that the target cannot inject, this leaves the
-/// deployment itself untested.
-fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
-    let Outcome::Unsupported {
-        capability: redis_conformance_base::capability::Capability::Program(image),
-        ..
-    } = &scenario.outcome
-    else {
-        return false;
-    };
-
-    // `assumed` lists how the run differed from production, and that includes each stand-in.
-    scenario
-        .assumed
-        .iter()
-        .any(|assumption| assumption.subject == *image && assumption.explains_failure())
 }
 
 impl Mutation {
@@ -718,6 +621,10 @@ mod tests {
         Outcome::Unsupported { capability: Capability::PowerLoss, reason: "no".into() }
     }
 
+    fn without_image() -> Outcome {
+        Outcome::Unsupported { capability: Capability::Program("shop".into()), reason: "no".into() }
+    }
+
     fn verdict(outcomes: &[(&str, Outcome)]) -> Verdict {
         let scenarios = outcomes
             .iter()
@@ -734,8 +641,8 @@ mod tests {
     #[case::broken_beats_undecided(&[("A-1", broken()), ("A-2", skipped())], false, Exit::Unusable)]
     #[case::broken_never_counts_as_passed(&[("A-1", PASSED), ("A-1", broken())], false, Exit::Unusable)]
     #[case::skipped(&[("A-1", PASSED), ("A-2", skipped())], false, Exit::Undecided)]
-    #[case::not_proven_here(&[("A-1", PASSED), ("A-2", unsupported())], false, Exit::Conformant)]
-    #[case::strict(&[("A-1", PASSED), ("A-2", unsupported())], true, Exit::Undecided)]
+    #[case::another_guarantee_excuses_nothing(&[("A-1", PASSED), ("A-2", unsupported())], false, Exit::Undecided)]
+    #[case::an_image_is_no_limit_of_the_target(&[("A-1", PASSED), ("A-1", without_image())], false, Exit::Undecided)]
     #[case::part_of_a_guarantee(&[("A-1", PASSED), ("A-1", unsupported())], false, Exit::Conformant)]
     #[case::part_of_a_guarantee_strict(&[("A-1", PASSED), ("A-1", unsupported())], true, Exit::Undecided)]
     #[case::nothing_proven_at_all(&[("A-1", unsupported())], false, Exit::Undecided)]
@@ -763,10 +670,13 @@ mod tests {
         assert_eq!(ending.reason, "2 of 3 guarantees are violated: A-2, A-3");
         let ending =
             verdict(&[("A-1", PASSED), ("A-1", unsupported()), ("A-2", unsupported())]).exit(false);
-        assert_eq!(ending.reason, "nothing is violated; tested in part: A-1; not tested: A-2");
+        assert_eq!(ending.reason, "not tested: A-2");
+        let in_part = verdict(&[("A-1", PASSED), ("A-1", unsupported())]);
+        assert_eq!(in_part.exit(false).reason, "nothing is violated; tested in part: A-1");
+        assert_eq!(in_part.exit(true).reason, "not tested: A-1 in part; --strict requires all");
         let ending = verdict(&[("A-10", unsupported()), ("A-9", unsupported()), ("A-1", PASSED)])
             .exit(false);
-        assert_eq!(ending.reason, "1 of 3 guarantees holds; not tested: A-9, A-10");
+        assert_eq!(ending.reason, "not tested: A-9, A-10");
     }
 
     fn killed() -> Fate {

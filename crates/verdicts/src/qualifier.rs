@@ -213,9 +213,6 @@ mod tests {
             (verdict.guarantees()[0].standing, verdict.is_fully_tested()),
             (Standing::HoldsInPart, false)
         );
-        assert_eq!(
-            (verdict.exit(false).exit, verdict.exit(true).exit),
-            (Exit::Conformant, Exit::Undecided)
-        );
+        assert_eq!(verdict.exit(false).exit, Exit::Undecided);
     }
 }

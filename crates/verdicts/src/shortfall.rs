@@ -4,9 +4,13 @@
 //! `gate`, JUnit and `cargo test` all ask this module which shortfalls count.
 
 use super::{
-    Guarantee, Outcome, ScenarioResult, Verdict, finding::GuaranteeGap, survival::Survival,
+    Guarantee, Outcome, ScenarioResult, Standing, Verdict,
+    finding::{GuaranteeGap, Severity},
+    id_order,
+    survival::Fate,
 };
 use redis_conformance_base::capability::Capability;
+use redis_conformance_observation::observation::{ConnectionAttempt, ConnectionOutcome};
 
 /// Why a scenario has no verdict, or one for only a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +86,13 @@ impl<'v> Guarantee<'v> {
         }
         untested
     }
+
+    /// Whether a scenario was not tested in full, be it excused or not. Events do not count.
+    fn has_shortfall(&self) -> bool {
+        self.scenarios
+            .iter()
+            .any(|scenario| scenario.survival.is_none() && scenario.shortfall().is_some())
+    }
 }
 
 impl Verdict {
@@ -91,10 +102,239 @@ impl Verdict {
         self.guarantees().iter().flat_map(Guarantee::untested_scenarios).collect()
     }
 
-    /// Returns the events that did not run for lack of something that the team can supply.
-    pub(super) fn events_without_input(&self) -> impl Iterator<Item = &Survival> {
-        self.event_and_worker_results()
-            .filter(|(scenario, _)| scenario.shortfall() == Some(Shortfall::Suppliable))
-            .map(|(_, survival)| survival)
+    /// Says what keeps a run without a failure from passing. `None` if all that the team promised
+    /// was tested. With `strict`, not even a limit of the target excuses a scenario.
+    pub(super) fn why_untested(&self, strict: bool) -> Option<String> {
+        let reason = self
+            .untested_guarantees(strict)
+            .or_else(|| self.first_untested_subject())
+            .or_else(|| self.first_event_without_input())
+            .or_else(|| self.first_untried_connection());
+        if reason.is_some() || !strict {
+            return reason;
+        }
+
+        let left_out = self.list_events("not tested: --strict requires", |standing, _| {
+            standing == Standing::NotProven
+        });
+        left_out.or_else(|| self.describe_doubt().map(|doubt| format!("--strict: {doubt}")))
+    }
+
+    /// Lists the guarantees that were not tested enough, as in `not tested: in part`.
+    fn untested_guarantees(&self, strict: bool) -> Option<String> {
+        let mut guarantees = self.guarantees();
+        guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
+
+        let mut ids = Vec::new();
+        let mut advice = "";
+        for guarantee in guarantees {
+            if guarantee.untested_scenarios().is_empty() {
+                if !strict || !guarantee.has_shortfall() {
+                    continue;
+                }
+                advice = "; --strict requires all";
+            }
+            let extent = if guarantee.standing == Standing::HoldsInPart { " in part" } else { "" };
+            ids.push(format!("{}{extent}", guarantee.id));
+        }
+
+        if ids.is_empty() { None } else { Some(format!("not tested: {}{advice}", ids.join(", "))) }
+    }
+
+    /// Returns the start of the first finding (reported problem) about something untested, such as
+    /// `Deployment shop/redis was not tested`. The reason after the `: ` is left out, because the
+    /// report shows it with the finding itself.
+    fn first_untested_subject(&self) -> Option<String> {
+        let first = self
+            .findings()
+            .into_iter()
+            .find(|reported| reported.finding.severity == Severity::Untested)?;
+        let start = first.finding.text.split(": ").next()?;
+        let subject: String = start.chars().take_while(|letter| !letter.is_control()).collect();
+
+        if self.all_events_ended_as(Fate::NotTried) {
+            return Some(format!("no event ran; {subject}"));
+        }
+        Some(subject)
+    }
+
+    /// Describes the first event that did not run for lack of something that the team can supply.
+    fn first_event_without_input(&self) -> Option<String> {
+        let (scenario, survival) = self
+            .event_and_worker_results()
+            .find(|(scenario, _)| scenario.shortfall() == Some(Shortfall::Suppliable))?;
+        let event = survival.event.name_in(self.wording().words());
+        Some(format!("not tested: {event}: {}", scenario.first_line_of_reason()))
+    }
+
+    /// Describes the first connection of an application that no event has tried.
+    fn first_untried_connection(&self) -> Option<String> {
+        let mut attempts: Vec<(&str, &ConnectionAttempt)> = Vec::new();
+        for (scenario, survival) in self.event_and_worker_results() {
+            let system = scenario.system.as_str();
+            attempts.extend(survival.details.connections.iter().map(|attempt| (system, attempt)));
+        }
+
+        let (_, untried) = attempts.iter().find(|(system, attempt)| {
+            attempt.is_required && !was_tried(system, attempt, &attempts)
+        })?;
+        let reason = untried.reason.as_deref().map_or_default(|reason| format!(": {reason}"));
+        Some(format!("not tested: {} of {}{reason}", untried.setting, untried.clients.join(", ")))
+    }
+}
+
+/// Whether any of `attempts` has tried the same connection. Each comes with its system.
+fn was_tried(
+    system: &str,
+    connection: &ConnectionAttempt,
+    attempts: &[(&str, &ConnectionAttempt)],
+) -> bool {
+    let key = (system, &connection.clients, &connection.setting, &connection.address);
+    attempts.iter().any(|(other_system, other)| {
+        other.result != ConnectionOutcome::NotTried
+            && (*other_system, &other.clients, &other.setting, &other.address) == key
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Cause, Exit,
+        survival::{Event, Survival},
+    };
+    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+
+    /// How a scenario ends, in the terms of the team.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    enum End {
+        Holds,
+        HoldsInPart,
+        NoPowerCut,
+        NoImage,
+        NoUidRange,
+        NoSecret,
+        Skipped,
+        Broken,
+        Violated,
+    }
+
+    const ENDS: [End; 9] = [
+        End::Holds,
+        End::HoldsInPart,
+        End::NoPowerCut,
+        End::NoImage,
+        End::NoUidRange,
+        End::NoSecret,
+        End::Skipped,
+        End::Broken,
+        End::Violated,
+    ];
+    const EVENTS: [Event; 3] = [Event::PodDeleted, Event::Rollout, Event::NodeLost];
+
+    fn scenario(id: &str, end: End) -> ScenarioResult {
+        let lacking = |capability| Outcome::Unsupported { capability, reason: "no".into() };
+        let outcome = match end {
+            End::Holds | End::HoldsInPart => Outcome::Passed,
+            End::NoPowerCut => lacking(Capability::PowerLoss),
+            End::NoImage => lacking(Capability::Program("shop".into())),
+            End::NoUidRange => lacking(Capability::RunAsUser),
+            End::NoSecret => lacking(Capability::Field("password".into())),
+            End::Skipped => Outcome::Skipped { reason: "a draft".into() },
+            End::Broken => Outcome::Broken { step: String::new(), message: "no".into() },
+            End::Violated => Outcome::Failed { step: String::new(), message: "no".into() },
+        };
+
+        let mut result = ScenarioResult::sample(id, outcome);
+        if end == End::HoldsInPart {
+            result.gap = Some(GuaranteeGap::InPart);
+        }
+        if end == End::NoSecret {
+            result.cause = Some(Cause { absent: true, ..Cause::default() });
+        }
+        result
+    }
+
+    /// `connection` is what became of the one connection of an application, if the event ran.
+    fn event_row(event: Event, end: End, connection: ConnectionOutcome) -> ScenarioResult {
+        let fate = if end == End::Holds { Fate::Keeps } else { Fate::NotTried };
+        let mut survival = Survival::sample(event, fate, None);
+        if end == End::Holds {
+            survival.details.connections.push(ConnectionAttempt {
+                connection: 0,
+                clients: vec!["Deployment shop/web".into()],
+                setting: "REDIS_URL".into(),
+                address: "redis:6379".into(),
+                is_of_setup: false,
+                is_required: true,
+                after_event: false,
+                result: connection,
+                reason: None,
+            });
+        }
+        ScenarioResult { survival: Some(Box::new(survival)), ..scenario("GEN-1", end) }
+    }
+
+    /// Most scenarios hold, or else hardly a run would pass.
+    fn any_end() -> impl Strategy<Value = End> {
+        prop_oneof![6 => Just(End::Holds), 2 => Just(End::NoPowerCut), 1 => select(ENDS.to_vec())]
+    }
+
+    fn any_event() -> impl Strategy<Value = (End, ConnectionOutcome)> {
+        let end = any_end().prop_filter("an event has no parts", |end| *end != End::HoldsInPart);
+        (end, select(vec![ConnectionOutcome::Works, ConnectionOutcome::NotTried]))
+    }
+
+    fn holds_or_is_beyond_the_target(end: End) -> bool {
+        matches!(end, End::Holds | End::NoPowerCut)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(2048) })]
+
+        #[test]
+        fn a_run_passes_exactly_if_all_that_is_promised_was_tested_and_holds(
+            guarantees in vec(vec(any_end(), 1..4), 0..4),
+            events in vec(any_event(), 0..=EVENTS.len()),
+            requires_rollout in any::<bool>(),
+            has_unread_redis in prop::bool::weighted(0.1),
+            strict in any::<bool>(),
+        ) {
+            let mut verdict = Verdict::default();
+            for (number, ends) in guarantees.iter().enumerate() {
+                let id = format!("A-{number}");
+                verdict.scenarios.extend(ends.iter().map(|end| scenario(&id, *end)));
+            }
+            for (event, (end, connection)) in EVENTS.into_iter().zip(&events) {
+                verdict.scenarios.push(event_row(event, *end, *connection));
+            }
+            if has_unread_redis {
+                let finding = crate::finding::Finding::not_tested("prod".into(), "prod".into(), None);
+                verdict.other_findings.push(crate::Reported::new(finding, "shop", None));
+            }
+            let required = if requires_rollout { vec![Event::Rollout] } else { Vec::new() };
+
+            let event_ends = events.iter().map(|(end, _)| end);
+            let ends: Vec<End> = guarantees.iter().flatten().chain(event_ends).copied().collect();
+            let nothing_lacks = ends.iter().copied().all(holds_or_is_beyond_the_target);
+            let each_guarantee_holds = guarantees.iter().all(|ends| ends.contains(&End::Holds));
+            let connection_was_tried =
+                events.is_empty() || events.contains(&(End::Holds, ConnectionOutcome::Works));
+            let limit_is_met =
+                !requires_rollout || events.get(1).is_some_and(|(end, _)| *end == End::Holds);
+            let is_strict_enough = !strict || !ends.contains(&End::NoPowerCut);
+            let rows = [
+                !ends.is_empty(),
+                nothing_lacks,
+                each_guarantee_holds,
+                limit_is_met,
+                !has_unread_redis,
+                connection_was_tried,
+                is_strict_enough,
+            ];
+
+            let ending = verdict.exit_with_required(strict, &required);
+            prop_assert_eq!(ending.exit == Exit::Conformant, !rows.contains(&false), "{:?}", ending);
+        }
     }
 }

@@ -13,8 +13,6 @@ impl ScenarioResult {
             Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
                 vec![step, message]
             }
-            // The exit code compares the image with the subjects of assumptions, so both must be
-            // edited alike.
             Outcome::Unsupported { capability: Capability::Program(image), reason } => {
                 vec![image, reason]
             }

@@ -32,7 +32,6 @@ pub(super) struct Summary {
 struct OutcomeTally {
     /// For each note, the passed tests that have it.
     tests_by_note: BTreeMap<String, Vec<String>>,
-    has_passed_test: bool,
     has_failed_test: bool,
 }
 
@@ -40,7 +39,6 @@ impl OutcomeTally {
     fn add(&mut self, test: &str, outcome: &TestOutcome) {
         match outcome {
             TestOutcome::Passed { notes } => {
-                self.has_passed_test = true;
                 for note in notes {
                     self.tests_by_note.entry(note.clone()).or_default().push(test.to_owned());
                 }
@@ -119,10 +117,7 @@ fn unexplained_failure(
         return Some(output.explain_failure());
     }
 
-    // A run that tested no guarantee exits with 4, and its ignored tests give the reasons.
-    let are_all_ignored = !tally.has_passed_test && !tally.has_failed_test;
-    let succeeded = output.exit == Some(Exit::Conformant)
-        || (are_all_ignored && output.exit == Some(Exit::Undecided));
+    let succeeded = output.exit == Some(Exit::Conformant);
     if !lacks_outcomes && (succeeded || tally.has_failed_test) {
         return None;
     }

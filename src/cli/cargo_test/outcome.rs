@@ -6,21 +6,15 @@
 
 use redis_conformance_report::{Format, RunReport, Style};
 use redis_conformance_scenario::protocol::TestOutcome;
-use redis_conformance_verdicts::{Exit, Outcome, ScenarioResult, Verdict};
+use redis_conformance_verdicts::{Exit, Outcome, ScenarioResult, Shortfall, Verdict};
 use std::collections::BTreeSet;
 
-/// Judges a run that holds only the scenarios of one test. If `is_excused`, the target need not
-/// support any of them.
-pub(super) fn test_outcome(run: &RunReport, is_excused: bool) -> TestOutcome {
+/// Judges a run that holds only the scenarios of one test.
+pub(super) fn test_outcome(run: &RunReport) -> TestOutcome {
     let run_exit = run.exit();
     let verdict = &run.verdict;
 
-    let are_all_unsupported = verdict
-        .scenarios
-        .iter()
-        .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
-    let is_optional = is_excused && !run.strict && are_all_unsupported;
-    if run_exit.exit != Exit::Conformant && !is_optional {
+    if run_exit.exit != Exit::Conformant && !is_event_beyond_the_target(run) {
         let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
         return TestOutcome::Failed { report: report.unwrap_or_default() };
     }
@@ -38,6 +32,15 @@ pub(super) fn test_outcome(run: &RunReport, is_excused: bool) -> TestOutcome {
     }
     notes.extend(caveats(verdict));
     TestOutcome::Passed { notes }
+}
+
+/// Whether the test is an event that the target cannot make, and that no flag asks for. Alone it
+/// looks like a run without any event, which only the whole run can tell.
+fn is_event_beyond_the_target(run: &RunReport) -> bool {
+    let is_beyond_the_target = |scenario: &ScenarioResult| {
+        scenario.survival.is_some() && scenario.shortfall() == Some(Shortfall::TargetLimit)
+    };
+    !run.strict && run.required.is_empty() && run.verdict.scenarios.iter().all(is_beyond_the_target)
 }
 
 /// Describes the scenarios that the target does not support. `None` if there are none.

@@ -27,21 +27,42 @@ fn the_page_of_exit_codes_is_current() {
     }
     page.push_str(
         "
-If several apply, the exit code is the first of 70, 130, 1, 3 and 4. To let a CI job pass although \
-         something was not tested, write `redis-conformance verify || [ $? -eq 4 ]`.
+If several apply, the exit code is the first of 70, 130, 1, 3 and 4.
+
+## What exit code 0 needs
+
+The same rule decides in `verify` and `gate`, in JUnit and in `cargo test`.
+
+| you have | exit code 0 needs | otherwise |
+|---|---|---|
+| a guarantee that is selected and not exempt | all its scenarios ran, checked all that they \
+         cover, and hold | 1 if one fails, else 4 |
+| `limits` or `uses` in the config file | they are met, and each name fits something | 1, or 4 if \
+         not measured; 2 for a name |
+| a file that may hold or change a Redis | it was read | 1 if its own tool refuses it, else 4 |
+| an application with an address of that Redis | the events tried its connection | 4 |
+| a change | each edit is tested, without effect or accepted | 4 |
+
+With exit code 4, the report says what to supply, such as an image, a tool or a Secret. For a \
+         guarantee, it also prints the lines that [exempt](configuration.md#exempt-a-guarantee) \
+         it. A guarantee about something that your manifests do not contain needs an exemption \
+         too.
+
+A target may have a real limit, as kind cannot cut the power. A scenario that needs more is named \
+         and left out, if another scenario of its guarantee holds and [tests as \
+         much](../guarantees/features.md#side-checks). An event that the target cannot make is \
+         named too, and counts only if you require it or no event ran. `verify --strict` leaves \
+         nothing out, and gives 4 instead.
 
 ## By command
 
-* `verify`: if a guarantee or an event is not tested because of the target, such as too few nodes, \
-         the exit code stays 0. It is 4 with `--strict`, if nothing was tested, if a stand-in \
-         cannot start, or if pods need a uid range that you lack. An event of `--require` that \
-         was not tested always gives 4. `--dry-run` exits with 2 if a feature has a mistake.
+* `verify`: as above. `--dry-run` tests nothing, and exits with 2 if a feature has a mistake.
 * `check`: 1 for an error, and with `--strict` for a warning. 4 if there is no Redis, or one that \
          cannot be checked.
 * `fix`: the code of `verify` on the fixed manifests.
-* `gate`: 1 if something got worse, and 4 if it [cannot \
-         tell](../changes/gate.md#if-the-gate-is-red). 2 if `verify` could not start after the \
-         change, and 3 if the changed files cannot be read or the base does not exist.
+* `gate`: as above, for all that the change can affect. 1 if something got worse, and 4 if it \
+         [cannot tell](../changes/gate.md#if-the-gate-is-red). 2 if `verify` could not start after \
+         the change, and 3 if the changed files cannot be read or the base does not exist.
 * `mutate`: the code of `verify` if the unchanged manifests do not pass. Otherwise 5 if it finds a \
          [gap in your guarantees](../guarantees/mutate.md), and 4 if no mistake changes what a \
          guarantee checks.

@@ -183,11 +183,6 @@ impl TargetArgs {
         ["local", "docker"].contains(&self.target.as_str())
     }
 
-    /// Whether the pods run on a cluster in Docker, whose nodes get their images from this machine.
-    pub(super) fn creates_cluster(&self) -> bool {
-        ["kind", "k3d"].contains(&self.target.as_str())
-    }
-
     /// Whether pods reach servers outside the run. Those of a local target never do.
     pub(super) fn reaches_network(&self) -> bool {
         self.allow_network && !self.is_local()

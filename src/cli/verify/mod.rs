@@ -113,7 +113,7 @@ pub(super) struct VerifyArgs {
     #[arg(long, conflicts_with_all = ["request", "keep", "format"], help_heading = headings::RUN)]
     pub(super) dry_run: bool,
 
-    /// Exit with 4 if anything could not be tested.
+    /// Exit with 4 also for what the target cannot test.
     #[arg(long, help_heading = headings::LIMITS)]
     strict: bool,
 

@@ -49,7 +49,8 @@ impl VerifyArgs {
         }
         let mut verification = Verification::open(self, arguments, config)?;
         let mut selected = verification.settings.select_cases(&verification.session);
-        let results = verification.run_cases(&mut selected);
+        let mut results = verification.run_cases(&mut selected);
+        selected.tests.mark_variants(&mut results);
         // This ends only the progress display. `close` below cleans up the target.
         verification.session.finish();
 

@@ -393,7 +393,7 @@ fn a_privileged_sidecar_is_named() {
   - {name: tuner, image: busybox, securityContext: {privileged: true}}\n";
     let steps =
         "Given the manifests\nThen Redis must not run as root and must not escalate its privileges";
-    verify(pod, steps, "").is(0, &["in part", "the privileged container tuner"]);
+    verify(pod, steps, "").is(4, &["in part", "the privileged container tuner"]);
 }
 
 #[rstest]
@@ -450,7 +450,7 @@ fn a_restart_that_differs_from_docker_holds_in_part(
         "Given Redis runs\nWhen the document's commands are run\n\"\"\"\n{script}\n\"\"\"\n{PING}"
     );
     let answer = verify(&manifests, &steps, "    start: [redis]");
-    answer.is(0, words.as_slice());
+    answer.is(if words.is_some() { 4 } else { 0 }, words.as_slice());
     assert_eq!(answer.output.contains("in part"), words.is_some(), "{}", answer.output);
 }
 

@@ -51,7 +51,7 @@ fn apply_k_gets_a_tick_only_with_a_kustomization(#[case] tree: &str, #[case] is_
     let tree = format!("{}/fixtures/trees/{tree}", env!("CARGO_MANIFEST_DIR"));
     let answer = Repository::of(&[])
         .run(&format!("verify agentsmith --guarantee BUS-13 --manifests '{tree}'"));
-    answer.passes();
+    answer.is(if is_in_part { 4 } else { 0 }, &[]);
     assert_eq!(answer.output.contains("apply -k was not tried"), is_in_part, "{}", answer.output);
 }
 

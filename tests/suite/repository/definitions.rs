@@ -135,7 +135,7 @@ fn a_draft(#[case] name: &str, #[case] exit: i32, #[case] ending: &str) {
         .run("verify shop --report html=html --report junit=junit")
         .is(exit, &[&remedies[..], &[ending]].concat());
     repository.shell("cat html").is(0, &remedies);
-    repository.shell("cat junit").is(0, &[&remedies[..], &["skipped=\"2\""]].concat());
+    repository.shell("cat junit").is(0, &[&remedies[..], &["errors=\"2\""]].concat());
 }
 
 #[test]

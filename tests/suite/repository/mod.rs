@@ -14,6 +14,7 @@ mod documents;
 mod drafts;
 mod dry_run;
 mod gherkin;
+mod green;
 mod guarded;
 mod hints;
 mod init;

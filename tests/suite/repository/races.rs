@@ -61,5 +61,5 @@ fn a_lucky_scenario_holds_in_part() {
         ("redis-conformance.yaml", "systems: {shop: {features: f.feature, manifests: k8s}}\n"),
         ("f.feature", feature),
     ]);
-    repository.run("verify shop --strict").is(4, &["SHOP-1 in part", "pods-overlap"]);
+    repository.run("verify shop").is(4, &["SHOP-1 in part", "pods-overlap"]);
 }

@@ -125,6 +125,13 @@ impl Failure {
         Unsupported { capability, reason: reason.into() }.into()
     }
 
+    /// The step needs `input`, which the team can supply: `reason` says how. Unlike a limit of the
+    /// target, no other scenario makes up for it.
+    pub(crate) fn lacks_input(input: &str, reason: impl Into<String>) -> Self {
+        let cause = Cause { text: reason.into(), absent: true, ..Cause::default() };
+        Self::unsupported(Capability::Field(input.to_owned()), cause.text.clone()).caused_by(cause)
+    }
+
     /// The step is inconclusive: it could not decide whether the guarantee holds.
     pub fn broken(reason: impl Into<String>) -> Self {
         Self::new(FailureReason::Broken(reason.into()))

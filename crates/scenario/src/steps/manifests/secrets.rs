@@ -5,7 +5,6 @@
 
 use crate::steps::{Failure, StepResult, World, stage::invented::supply_advice};
 use cucumber::then;
-use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place};
 
 /// Compares the decoded value in the manifests. A later step can connect to it if it is the address
@@ -52,7 +51,7 @@ fn missing_secret(world: &World, set: &ManifestSet, secret: &ObjectKey, key: &st
     // In a user's own feature, this step says that the files hold the Secret. The requirements
     // document of a built-in system does not say so, and the step then counts as not tested.
     if world.stage.case.is_built_in() && may_be_kept_outside && !is_in_other_namespace {
-        return Failure::unsupported(Capability::Field(key.to_owned()), supply_advice(secret));
+        return Failure::lacks_input(key, supply_advice(secret));
     }
 
     let place = Place::of_file(&world.stage.case.subject.system.manifests);

@@ -16,10 +16,7 @@ use crate::steps::{
     world::runtime::ServerInstance,
 };
 use cucumber::{gherkin, then, when};
-use redis_conformance_base::{
-    capability::Capability,
-    wait::{Look, Until},
-};
+use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_manifest::roles::Server;
 use redis_conformance_observation::observation::{WriteOutcome, WriteStreak};
 use redis_conformance_plan::spec::{Property, declare};
@@ -230,7 +227,7 @@ async fn the_restore_works_or_is_ignored(world: &mut World) -> StepResult {
         "{WHY_DUMP_IS_IGNORED}; add your own procedures to README.md as the blocks `# runbook: \
          backup` and `# runbook: restore`"
     );
-    let failure_if_ignored = Failure::unsupported(Capability::Field("restore".into()), reason);
+    let failure_if_ignored = Failure::lacks_input("restore", reason);
     check_restore(world, Some(failure_if_ignored)).await
 }
 

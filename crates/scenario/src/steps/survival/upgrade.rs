@@ -9,10 +9,7 @@ use crate::steps::{
     stage::{admission::admit_clients, assumed},
     survival::deploy,
 };
-use redis_conformance_base::{
-    assumption::{Assumption, AssumptionKind},
-    capability::Capability,
-};
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::{
     ManifestSet, Roles,
     applications::ApplicationAnalysis,
@@ -79,10 +76,7 @@ async fn load_old_manifests(world: &World) -> StepResult<Arc<ManifestSet>> {
         // deliberately broken copy of them, the upgrade then introduces that mistake.
         None if case.is_generic() => case.subject.needed().await.map(|(set, _note)| set),
         None => {
-            return Err(Failure::unsupported(
-                Capability::Field("upgrade".into()),
-                "name the old manifests with --from",
-            ));
+            return Err(Failure::lacks_input("upgrade", "name the old manifests with --from"));
         }
     };
 

@@ -1,0 +1,87 @@
+//! Exit code 0 says that all that the team promised was tested.
+
+use super::Repository;
+use rstest::rstest;
+
+const REDIS: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis}
+spec:
+  serviceName: redis
+  selector: {matchLabels: {app: redis}}
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+      - {name: redis, image: 'redis:7', args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+";
+const SYSTEM: &str = "systems:\n  shop:\n    features: shop.feature\n    manifests: k8s\n";
+const READS: &str = "Scenario: the image\nGiven the manifests\n\
+    Then the field \"/image\" of the Redis container matches \"redis:7*\"";
+const NEEDS_THE_SHOP: &str = "Scenario: the shop\nGiven Redis runs\n\
+    Then the workload \"shop\" is ready within 60 seconds";
+
+/// An application whose image no registry has. `variable` is its entry of `env`.
+fn shop(namespace: &str, variable: &str) -> String {
+    format!(
+        "apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: shop, namespace: {namespace}}}
+spec:
+  selector: {{matchLabels: {{app: shop}}}}
+  template:
+    metadata: {{labels: {{app: shop}}}}
+    spec:
+      containers: [{{name: shop, image: 'registry.example/shop:1', env: [{{name: REDIS_URL, {variable}}}]}}]
+"
+    )
+}
+
+#[rstest]
+#[case::wholly(NEEDS_THE_SHOP.to_owned())]
+#[case::beside_a_scenario_that_holds(format!(
+    "Scenario: PING\nGiven Redis runs\nThen Redis answers \"PING\" with \"PONG\"\n{NEEDS_THE_SHOP}"
+))]
+fn a_guarantee_without_its_image_passes_only_when_it_is_exempt(#[case] scenarios: String) {
+    let feature =
+        format!("Feature: Shop\n@SHOP-1\nRule: A\n{READS}\n@SHOP-2\nRule: B\n{scenarios}\n");
+    let repository = Repository::of(&[
+        ("k8s/redis.yaml", REDIS),
+        ("k8s/shop.yaml", &shop("default", "value: 'redis://redis:6379'")),
+        ("shop.feature", &feature),
+        ("redis-conformance.yaml", SYSTEM),
+    ]);
+    let exemption = "    exempt:\n      SHOP-2: YOUR REASON\n";
+    repository
+        .run("verify --report junit=junit.xml")
+        .is(4, &["registry.example/shop:1", exemption, "not tested (exit 4): SHOP-2"]);
+    repository.shell("cat junit.xml").is(0, &["<error ", "type=\"not-tested\""]);
+
+    repository.write(&[("redis-conformance.yaml", &format!("{SYSTEM}{exemption}"))]);
+    repository.run("verify").is(0, &["exempt and not tested: SHOP-2"]);
+}
+
+#[rstest]
+#[case::in_an_unknown_namespace("shop", "value: 'redis://redis'", 4, "state the namespace of both")]
+#[case::beside_redis("default", "value: 'redis://redis'", 0, "reaches redis")]
+#[case::of_another_redis("default", "value: 'redis://kv.example.org'", 0, "is external")]
+#[case::without_an_address(
+    "default",
+    "valueFrom: {secretKeyRef: {name: shop, key: url}}",
+    0,
+    "keeps all"
+)]
+fn a_connection_to_this_redis_must_be_tried(
+    #[case] namespace: &str,
+    #[case] variable: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    Repository::of(&[("redis.yaml", REDIS), ("shop.yaml", &shop(namespace, variable))])
+        .run("verify . --event container-killed")
+        .on_one_line()
+        .is(exit, &[words]);
+}
