@@ -174,7 +174,7 @@ fn a_terminal_spoils_a_backup(#[case] flag: &str, #[case] exit: i32) {
 }
 
 #[rstest]
-#[case::a_variable("TAG=6.2 docker compose up -d", 0, "was not recreated")]
+#[case::a_variable("TAG=6.2 docker compose up -d", 4, "was not recreated")]
 #[case::the_file(
     "sed -i s/7.0/6.2/ \"$REPOSITORY_ROOT/compose.yaml\"; docker compose down; docker compose up -d",
     4,
@@ -222,7 +222,7 @@ fn a_variable_for_a_stopped_service_earns_no_plain_tick(
     );
     let script = commands(&format!("docker compose stop\n{assignment} docker compose up -d"));
     let answer = verify(&compose, &format!("{WRITTEN}\n{script}\n{KEPT}"));
-    answer.is(0, &[]);
+    answer.is(if is_named { 4 } else { 0 }, &[]);
     assert_eq!(
         answer.output.contains("the variable EVICTION was not used"),
         is_named,

@@ -287,7 +287,7 @@ impl RedisRequest {
                 for other in other_masters {
                     world.record_not_checked(
                         format!("master {}", other.title),
-                        &format!("was not asked, only {}", first.title),
+                        &format!("was not asked, only {}; send it to each master", first.title),
                     );
                 }
             }

@@ -180,7 +180,8 @@ impl World {
         let checked = self.stage.redis()?.workload.name;
         for other in self.other_redis()? {
             let reason = format!(
-                "was not checked, only {checked}; add a scenario with: Given Redis \"{}\" runs",
+                "was not checked, only {checked}; give each a scenario that names it, as in: \
+                 Given Redis \"{}\" runs",
                 other.name
             );
             self.record_not_checked(format!("Redis {}", other.name), &reason);
