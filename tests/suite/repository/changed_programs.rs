@@ -110,3 +110,10 @@ fn a_new_image_that_cannot_run_does_not_pass(
 ) {
     gate(base, &format!("sed -i {edit} compose.yaml")).is(exit, &[words]);
 }
+
+#[test]
+fn a_new_rule_whose_image_is_missing_does_not_pass() {
+    let rule = r#"printf '%s\n' @SHOP-2 'Rule: It runs' 'Scenario: it is ready' 'Given Redis runs' \
+'Then the workload "web" is ready' >>shop.feature"#;
+    history(WITHOUT_PROGRAM, rule).run("gate --base HEAD~").is(4, &["SHOP-2"]);
+}

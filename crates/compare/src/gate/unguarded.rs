@@ -23,7 +23,7 @@ use redis_conformance_scenario::{
     case::Case,
     steps::phrase::{files_read_by, named_by},
 };
-use redis_conformance_verdicts::{Outcome, ScenarioResult};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, Shortfall};
 use std::{collections::BTreeMap, path::Path};
 
 /// A part of the manifests that a scenario checks.
@@ -94,6 +94,9 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         }
         Outcome::Unsupported { capability: Capability::NetworkPolicies, .. } => {
             vec![CheckedPart::NetworkPolicies]
+        }
+        Outcome::Unsupported { .. } if result.shortfall() == Some(Shortfall::Suppliable) => {
+            checked_by_steps(case, result)
         }
         Outcome::Broken { .. } => checked_by_steps(case, result),
         Outcome::Failed { .. } if result.is_blocked() => checked_by_steps(case, result),

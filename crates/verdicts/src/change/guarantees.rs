@@ -5,8 +5,8 @@
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
-    Outcome, Reported, ScenarioResult, Standing, Verdict, blocked::BLOCKED_LABEL, finding::Finding,
-    mask_numbered_words, qualifier,
+    Outcome, Reported, ScenarioResult, Shortfall, Standing, Verdict, blocked::BLOCKED_LABEL,
+    finding::Finding, mask_numbered_words, qualifier,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -307,7 +307,10 @@ impl<'v> IndexedRuns<'v> {
 
         match new.outcome {
             Outcome::Failed { .. } => self.turn_of_new_failure(id),
-            Outcome::Skipped { .. } | Outcome::Broken { .. } => Turn::Unknown,
+            Outcome::Broken { .. } => Turn::Unknown,
+            _ if new.shortfall().is_some_and(|lack| lack != Shortfall::TargetLimit) => {
+                Turn::Unknown
+            }
             _ if base_standing.is_none() => Turn::New,
             // The change may have replaced a scenario that passed by one that cannot run here.
             Outcome::Unsupported { .. }
@@ -338,6 +341,8 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     let base_hid_missing_proof = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
     if fails_earlier(old, new) {
         Turn::Worse
+    } else if holds_in_part(new) && old.outcome == Outcome::Passed && !holds_in_part(old) {
+        Turn::Unknown
     } else if base_hid_missing_proof || are_untested_alike(old, new) {
         Turn::Same
     } else {
@@ -346,6 +351,11 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
             Some(Found::Standing(new.outcome.standing())),
         )
     }
+}
+
+/// Whether the scenario passed without asking every member that it covers.
+fn holds_in_part(result: &ScenarioResult) -> bool {
+    result.outcome == Outcome::Passed && result.shortfall().is_some()
 }
 
 /// Whether both scenarios fail at the same step. Words with digits in the step's text are ignored.
@@ -368,6 +378,7 @@ fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
 fn are_untested_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Unsupported { .. }, Outcome::Unsupported { .. }) => true,
+        (Outcome::Passed, Outcome::Passed) => holds_in_part(old) && holds_in_part(new),
         (Outcome::Skipped { .. }, Outcome::Skipped { .. })
         | (Outcome::Broken { .. }, Outcome::Broken { .. }) => {
             new.retried.is_none()
