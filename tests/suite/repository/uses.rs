@@ -125,6 +125,13 @@ fn a_redis_without_a_volume_that_stops_saving_is_worse_unless_its_data_does_not_
     gate(file, [&before, &after], "container-killed").is(exit, &[words]);
 }
 
+#[test]
+fn a_name_alone_does_not_let_a_workload_stop_saving() {
+    let before = TEMPORARY.replace("metadata: {name: redis}", "metadata: {name: cache}");
+    let after = before.replace("volumeMounts", "args: [--save, ''], volumeMounts");
+    gate("all.yaml", [&before, &after], "container-terminated").is(1, &["worse than before"]);
+}
+
 #[rstest]
 #[case::a_new_redis("compose.yaml", "services: {web: {image: shop}}".into(), BROKER.into(), 1)]
 #[case::a_new_client("compose.yaml", BROKER.replace("CELERY_BROKER", "REDIS"), BROKER.into(), 1)]

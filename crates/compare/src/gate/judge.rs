@@ -345,29 +345,56 @@ fn ephemeral_redis(set: &ComparedSet, configs: &[Config; 2], pairs: &[RedisPair]
     let mut names = Vec::new();
     for after in Roles::of(&state.needed_objects).redis {
         let pair = pairs.iter().find(|pair| pair.after.server.id == after.server.id);
-        let was_ephemeral =
-            pair.is_none_or(|pair| is_ephemeral(&pair.before, set, Side::Base, configs));
-        if was_ephemeral && is_ephemeral(&after, set, Side::Change, configs) {
+        let is_ephemeral = match pair {
+            Some(pair) => {
+                let in_base = ephemeral_reason(&pair.before, set, Side::Base, configs);
+                in_base.is_some() && ephemeral_reason(&after, set, Side::Change, configs).is_some()
+            }
+            // A new cache gets the errors that `verify` gives it.
+            None => {
+                ephemeral_reason(&after, set, Side::Change, configs) == Some(Ephemeral::Development)
+            }
+        };
+        if is_ephemeral {
             names.push(after.server.id.workload.to_string());
         }
     }
     names
 }
 
-/// Whether the Redis has no lasting volume and no stated use, and is a cache or for development.
-fn is_ephemeral(redis: &Redis, set: &ComparedSet, side: Side, configs: &[Config; 2]) -> bool {
-    let Some(state) = &set.states[side] else { return false };
+/// Why a Redis without a lasting volume or a stated use is not expected to keep its data.
+#[derive(PartialEq)]
+enum Ephemeral {
+    Development,
+    Cache,
+}
+
+fn ephemeral_reason(
+    redis: &Redis,
+    set: &ComparedSet,
+    side: Side,
+    configs: &[Config; 2],
+) -> Option<Ephemeral> {
+    let state = set.states[side].as_ref()?;
     let has_stated_use =
         configs.iter().any(|config| config.stated_use(&redis.server.id.workload).is_some());
     if has_stated_use || redis.data.volume.outlives_the_pod() {
-        return false;
+        return None;
     }
 
     let stated_use = None;
     let hides_findings = true;
     let usage = state.applications.usage(redis, stated_use, hides_findings);
-    let is_for_development = usage.development.is_some() || is_development_overlay(set, side);
-    is_for_development || usage.kind() == Some(Use::Cache)
+    if usage.development.is_some() || is_development_overlay(set, side) {
+        return Some(Ephemeral::Development);
+    }
+
+    // A Compose service keeps its data by an anonymous volume that the team never asked for, so any
+    // sign of a cache is enough. Elsewhere the clients must say so.
+    let has_unasked_volume = state.needed_objects.platform().keeps_image_volumes;
+    let is_cache =
+        usage.is_explicit_cache() || (has_unasked_volume && usage.kind() == Some(Use::Cache));
+    is_cache.then_some(Ephemeral::Cache)
 }
 
 /// Whether the set, and each overlay that is tested as this set, is named for development.

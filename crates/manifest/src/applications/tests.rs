@@ -200,6 +200,8 @@ fn five_thousand_equal_connections_are_one() {
 #[case("REDIS_URL=redis://redis CELERY_CONCURRENCY=5", false)]
 #[case("QUEUE_URL=redis://redis QUEUE_CONNECTION=database", false)]
 #[case("JOBS_URL=redis://redis", false)]
+#[case("SOCKETIO_MESSAGE_QUEUE=redis://redis", false)]
+#[case("WEBSOCKET_BROKER_URL=redis://redis", false)]
 fn only_a_setting_for_the_broker_names_one(#[case] variables: &str, #[case] expected: bool) {
     let usage = usage(&(redis("") + &application("web", "shop", variables)));
     assert_eq!(usage.is_production_broker, expected);

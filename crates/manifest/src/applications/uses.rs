@@ -52,6 +52,21 @@ const NEUTRAL_WORDS: [&str; 12] = [
 /// Words in the name of a worker that takes its jobs from elsewhere.
 const OTHER_BROKERS: [&str; 8] =
     ["amqp", "kafka", "nats", "pubsub", "rabbit", "rabbitmq", "servicebus", "sqs"];
+/// Words in the names of settings for a broker that passes messages on and stores none.
+const PUB_SUB_WORDS: [&str; 12] = [
+    "broadcast",
+    "channel",
+    "channels",
+    "pub",
+    "publish",
+    "pubsub",
+    "realtime",
+    "socket",
+    "socketio",
+    "websocket",
+    "websockets",
+    "ws",
+];
 /// Words in the names of settings that choose a backend.
 const BACKEND_WORDS: [&str; 8] =
     ["driver", "store", "type", "backend", "connection", "adapter", "handler", "engine"];
@@ -289,7 +304,8 @@ impl ClientContainer<'_> {
         let is_of_redis_library =
             job_libraries::named_by(&setting.words).is_some_and(|library| library.needs_redis);
         let is_for_jobs = is_of_redis_library || setting.has_word(&["broker", "queue", "queues"]);
-        is_for_jobs && !self.settings.iter().any(chooses_other_queue)
+        let has_jobs_elsewhere = self.settings.iter().any(chooses_other_queue);
+        is_for_jobs && !has_jobs_elsewhere && !setting.has_word(&PUB_SUB_WORDS)
     }
 
     fn has_other_broker(&self) -> bool {
