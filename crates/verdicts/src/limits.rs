@@ -179,6 +179,15 @@ impl Verdict {
     }
 }
 
+impl Survival {
+    /// Whether a measured time is over one of these limits. A busy machine can cause that.
+    pub fn has_time_over(&self, limits: &PathLimits) -> bool {
+        let outage = limits.max_outage.map(|limit| compare_outage(self, limit));
+        let loss = limits.max_loss.map(|limit| compare_loss(self, limit));
+        [outage, loss].iter().any(|check| matches!(check, Some(LimitCheck::MeasuredTooLong(_))))
+    }
+}
+
 /// Returns the result of the same event on the same Redis, if the verdict has tried it.
 fn same_event_in<'v>(verdict: &'v Verdict, other: &Survival) -> Option<&'v Survival> {
     for (scenario, survival) in verdict.event_results() {
@@ -358,6 +367,20 @@ mod tests {
         let mut limits = PathLimits::default();
         limits.max_outage.replace(Duration::from_secs(seconds));
         limits
+    }
+
+    #[rstest]
+    #[case::within(Fate::Keeps, 15, false)]
+    #[case::over(Fate::Keeps, 16, true)]
+    #[case::whatever_the_machine_does(Fate::Waits, 16, false)]
+    fn only_a_measured_time_may_be_over_by_chance(
+        #[case] fate: Fate,
+        #[case] seconds: u64,
+        #[case] is_over: bool,
+    ) {
+        let sample = Survival::sample(Event::NodeLost, fate, None);
+        let survival = Survival { down_ms: Some(seconds * 1000), ..sample };
+        assert_eq!(survival.has_time_over(&max_outage(15)), is_over);
     }
 
     #[rstest]

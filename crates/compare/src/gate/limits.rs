@@ -4,6 +4,7 @@
 
 use super::{set::ComparedSet, state::DeploymentState};
 use redis_conformance_plan::config_file::PathLimits;
+use redis_conformance_scenario::protocol::RunResults;
 use redis_conformance_verdicts::survival::Event;
 use std::path::Path;
 
@@ -16,6 +17,16 @@ impl ComparedSet {
         }
         let states = self.with_copies().flat_map(|set| &set.states).flatten();
         states.flat_map(|state| limits_in_version(state, redis)).cloned().collect()
+    }
+
+    /// Whether an event of these results has a measured time that is over a limit.
+    pub(super) fn has_time_over_limit(&self, results: &RunResults) -> bool {
+        for event in results.scenarios.iter().filter_map(|result| result.survival.as_deref()) {
+            if self.limits_for(&event.redis).iter().any(|limits| event.has_time_over(limits)) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the events that run only on request, and that a limit requires.

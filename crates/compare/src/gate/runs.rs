@@ -207,6 +207,10 @@ impl JobRun<'_> {
     /// A failure that the `other` version does not share may be bad luck. In the cache, it would
     /// excuse a real regression in the next change.
     fn cache_unless_racy(&self, key: &str, results: &RunResults, other: &RunResults) {
+        if self.set.has_time_over_limit(results) {
+            return;
+        }
+
         // Timing does not decide the events of a single Redis.
         let mut deployments = self.set.states.iter().flatten();
         let may_race = deployments.any(|state| state.has_guarantees || !state.is_single_pod(None));
