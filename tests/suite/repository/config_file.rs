@@ -123,3 +123,15 @@ fn a_name_may_fit_a_redis_that_the_command_does_not_test(
     repository.write(&[("web/compose.yaml", compose)]);
     repository.run(command).passes();
 }
+
+#[test]
+fn gate_reports_the_data_and_the_entry_that_a_renamed_redis_leaves_behind() {
+    let repository = shop_with(CONFIG, "uses: {jobs: queue}\n");
+    let renamed = REDIS.replacen("{name: jobs}", "{name: tasks}", 1);
+    repository.write(&[("k8s/jobs.yaml", &renamed)]);
+    repository.commit();
+    let answer = repository.run("gate --base HEAD~1 --event container-killed").on_one_line();
+    let has_both =
+        answer.output.contains("uses.jobs names no Redis") && answer.output.contains("data-jobs");
+    assert!(matches!(answer.code, Some(1 | 4)) && has_both, "{}", answer.output);
+}

@@ -81,7 +81,7 @@ pub(super) async fn build_sets(
     changes.undecided.dedup();
 
     sets.retain(ComparedSet::has_runnable_redis);
-    Box::pin(check_config_names(&sides, &sets)).await?;
+    Box::pin(check_config_names(&sides, &sets, changes)).await?;
     let mut sets = sharing::without_copies(sets, changes);
     predictions::compare(&mut sets, &sides);
     changes.manifest_differences.extend(summary::summarise(&sides, &sets));
@@ -107,9 +107,13 @@ fn check_given_names(
 
 /// Fails with the error of `verify` if a name of the changed config file fits no Redis. A change
 /// that edits neither these names nor a Redis is not held back.
+///
+/// If the change leaves a name behind by removing or renaming a Redis, it is undecided instead, so
+/// that the report can also say what becomes of the data.
 async fn check_config_names(
     [base, change]: &[ComparedSide<'_>; 2],
     sets: &[ComparedSet],
+    changes: &mut Changes,
 ) -> Result<(), CommandError> {
     let has_same_names =
         base.config.uses == change.config.uses && base.config.limits == change.config.limits;
@@ -121,7 +125,18 @@ async fn check_config_names(
     for rendered in change.rendered.values().flatten() {
         names.add_subject(&rendered.subject).await;
     }
-    names.check(&change.version.repository_top).await
+    match names.check(&change.version.repository_top).await {
+        Err(problem) if has_same_names && sets.iter().any(drops_a_redis_name) => {
+            changes.undecided.push(change.version.portable_message(&problem));
+            Ok(())
+        }
+        outcome => outcome,
+    }
+}
+
+fn drops_a_redis_name(set: &ComparedSet) -> bool {
+    let [Some(old), new] = &set.states else { return false };
+    new.as_ref().is_none_or(|new| !old.redis_workloads.is_subset(&new.redis_workloads))
 }
 
 /// Returns for each system one set for its guarantees, followed by the sets for its events.
