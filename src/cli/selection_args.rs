@@ -17,7 +17,11 @@ use redis_conformance_scenario::{
     selection::{ChartSettings, Selection, home::is_checkout},
 };
 use redis_conformance_systems::BUILT_INS;
-use std::{collections::BTreeMap, path::PathBuf, thread::available_parallelism};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    thread::available_parallelism,
+};
 
 /// The default of `--evidence`.
 pub(super) const DEFAULT_EVIDENCE_FOLDER: &str = ".redis-conformance/evidence";
@@ -258,9 +262,7 @@ impl SelectionArgs {
     /// the named systems. The scenarios of a system are not held to limits.
     pub(super) fn with_limited_paths(&self, config: &Config) -> Self {
         let sources = &config.systems.sources;
-        let selects_only_systems =
-            self.manifests.is_empty() && self.names.iter().all(|name| sources.contains_key(name));
-        if sources.is_empty() || !selects_only_systems {
+        if sources.is_empty() || !self.manifests.is_empty() {
             return self.or_current_folder(config);
         }
 
@@ -270,6 +272,9 @@ impl SelectionArgs {
             (self.names.clone(), Vec::new())
         };
         paths.extend(names.iter().filter_map(|system| limited_manifests(system, config)));
+        for named_path in self.names.iter().filter(|name| !sources.contains_key(*name)) {
+            paths.retain(|path| !config.is_at_or_below(path, Path::new(named_path)));
+        }
         if paths.is_empty() {
             return self.clone();
         }

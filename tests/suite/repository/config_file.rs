@@ -67,6 +67,7 @@ fn gate_passes_the_change_that_corrects_the_name() {
 #[rstest]
 #[case::plain("verify", "k8s", 1)]
 #[case::a_named_system("verify shop", "k8s/jobs.yaml", 1)]
+#[case::a_system_beside_a_path("verify shop other", "k8s", 1)]
 #[case::one_guarantee("verify --guarantee SHOP-1", "k8s", 0)]
 #[case::without_limits("verify --no-config-limits", "k8s", 0)]
 fn the_limits_are_tested_beside_the_systems(
@@ -75,7 +76,9 @@ fn the_limits_are_tested_beside_the_systems(
     #[case] exit: i32,
 ) {
     let config = format!("{SYSTEM}limits: {{{path}: {{require: [container-killed]}}}}\n");
-    shop_with(CONFIG, &config).run(command).is(exit, &["SHOP-1"]);
+    let repository = shop_with(CONFIG, &config);
+    repository.write(&[("other/compose.yaml", "services:\n  pages: {image: 'redis:7'}\n")]);
+    repository.run(command).is(exit, &["SHOP-1"]);
 }
 
 #[rstest]
