@@ -175,6 +175,14 @@ fn the_first_feature_has_no_mistakes(
     repository.run("verify --dry-run").is(0, &["no mistakes", scenarios]);
 }
 
+#[test]
+fn a_failover_does_not_pass_for_a_restart_policy() {
+    let compose = COMPOSE_SENTINELS.replace(", restart: always", "");
+    let repository = Repository::of(&[("compose.yaml", &compose)]);
+    repository.run("init").on_one_line().is(0, &["it lacks `restart: unless-stopped`"]);
+    repository.shell("! grep -q 'Rule: Redis comes back' redis.feature").passes();
+}
+
 #[rstest]
 #[case::sentinels("redis.yaml", SENTINELS, "all 4 guarantees hold")]
 #[case::compose("compose.yaml", COMPOSE_SENTINELS, "all 4 guarantees hold")]
