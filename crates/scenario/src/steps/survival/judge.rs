@@ -323,8 +323,11 @@ async fn diagnose_for_guarantee(
     let plan = deploy::plan_with_usage(world, run)?;
     let mut diagnosis = world.diagnose(&plan, observation, &event_verdict.symptoms).await;
     for finding in &mut diagnosis.findings {
-        let is_only_risk =
-            finding.basis == Basis::Predicted && !rules::is_about_connection(finding);
+        // A rule may predict from a measurement, such as the time of a save.
+        let explains_symptom =
+            event_verdict.symptoms.iter().any(|symptom| finding.evidence.contains(&symptom.text));
+        let is_prediction = finding.basis == Basis::Predicted && !explains_symptom;
+        let is_only_risk = is_prediction && !rules::is_about_connection(finding);
         if is_only_risk && finding.severity == Severity::Error {
             finding.severity = Severity::Warning;
         }
@@ -344,9 +347,14 @@ pub(super) fn require_promised_data(world: &World, run: &SurvivalRun) -> StepRes
 
     let (lost, _) = observation.lost_count_and_period_ms();
     let loss = if lost > 0 { format!(", although {lost} writes were lost") } else { String::new() };
+    let remedy = if plan.usage.is_explicit_cache() {
+        "for a cache, write: Then Redis recovers within 60 seconds"
+    } else {
+        "state a store under `uses` in the config file, or write: Then no acknowledged writes are \
+         lost"
+    };
     Err(Failure::skipped(format!(
-        "no data is promised at this event, so the step cannot fail{loss}; state a store under \
-         `uses` in the config file, or write: Then no acknowledged writes are lost"
+        "no data is promised at this event, so the step cannot fail{loss}; {remedy}"
     )))
 }
 
