@@ -11,7 +11,7 @@ use crate::steps::{
     Failure, StepResult, World,
     client_pods::client_in,
     stage::{
-        names,
+        assumed, names,
         services::{container_ports_behind, services},
     },
 };
@@ -214,6 +214,7 @@ async fn listen(
         return Ok(port.address);
     }
 
+    assumed::record_own_commands(&mut world.stage);
     let client = client_in(world, &namespace).await?;
     let cannot_open = |error: std::io::Error| {
         Failure::broken(format!("no port on loopback can be opened: {error}"))

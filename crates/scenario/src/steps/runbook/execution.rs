@@ -95,7 +95,10 @@ pub(in crate::steps) async fn run_block(
     }
     require_unhindered_by_test(world, name, &output, &location)?;
     record_effects(world, &output.calls).await;
-    assumed::record_own_commands(&mut world.stage);
+    // A block reaches the deployment only through `kubectl` and `docker`.
+    if !output.calls.is_empty() {
+        assumed::record_own_commands(&mut world.stage);
+    }
     if !output.succeeded() {
         let failure = explain_failure(world, name, &output, location).await?;
         return Err(failure);

@@ -8,7 +8,7 @@
 //! premise of a recommendation only adds a note.
 
 use super::World;
-use crate::steps::{StepResult, faults::QuickRestart, stage::assumed};
+use crate::steps::{StepResult, faults::QuickRestart};
 use redis_conformance_base::assumption::Assumption;
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_survival::run::peers;
@@ -109,9 +109,6 @@ impl World {
         // That proves nothing if a shell command ran too, which may have connected elsewhere.
         let has_used_only_steps =
             premises.rust_step_used_scenario && !premises.has_run_local_command;
-        if premises.own_code_connected.is_some() && has_connected_if_any {
-            assumed::record_own_commands(&mut self.stage);
-        }
         self.require_premise(
             Premise::OwnCodeConnected,
             has_connected_if_any || has_used_only_steps,
