@@ -11,7 +11,6 @@ use super::{
 };
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_plan::spec::Markdown;
-use redis_conformance_report::plural;
 use std::fmt::Write as _;
 
 const FEATURE_HEADER: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \
@@ -28,9 +27,10 @@ const MAX_QUOTE_LENGTH: usize = 120;
 /// `start_step` is the step that starts Redis.
 pub(super) fn for_manifests(guarantees: &FirstGuarantees, start_step: &str) -> (String, String) {
     let mut text = FEATURE_HEADER.to_owned();
-    let mut summary =
-        format!("{} will get a verdict:\n", plural(guarantees.rules.len(), "guarantee"));
-    for (number, FirstRule { name, scenarios }) in (1..).zip(&guarantees.rules) {
+    let mut summary = String::new();
+    let mut rule_needs = Vec::new();
+    for (number, FirstRule { name, scenarios, need }) in (1..).zip(&guarantees.rules) {
+        rule_needs.push((format!("REDIS-{number}"), *need));
         let _ = writeln!(summary, "  REDIS-{number}  {name}");
         let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {name}\n");
         for FirstScenario { name, steps } in scenarios {
@@ -38,6 +38,8 @@ pub(super) fn for_manifests(guarantees: &FirstGuarantees, start_step: &str) -> (
             let _ = write!(text, "\n    Scenario: {name}\n      {start_step}\n      {steps}\n");
         }
     }
+
+    let _ = writeln!(summary, "{}", needs::summary(&rule_needs));
 
     if !guarantees.omissions.is_empty() {
         text.push('\n');

@@ -3,7 +3,7 @@
 //!
 //! A guarantee that the manifests do not set out to keep is left out, with the reason.
 
-use super::members::Members;
+use super::{members::Members, needs::Need};
 use k8s_openapi::api::core::v1::{PodSpec, Volume};
 use redis_conformance_manifest::{applications::RedisUsage, roles::Redis};
 use redis_conformance_observation::{events::Event, persistence::PersistenceSetup};
@@ -22,6 +22,8 @@ pub(super) struct FirstGuarantees {
 pub(super) struct FirstRule {
     pub(super) name: String,
     pub(super) scenarios: Vec<FirstScenario>,
+    /// What it lacks for a verdict.
+    pub(super) need: Option<Need>,
 }
 
 #[derive(Debug)]
@@ -85,7 +87,7 @@ impl FirstGuarantees {
     }
 
     fn add(&mut self, name: impl Into<String>, scenarios: Vec<FirstScenario>) {
-        self.rules.push(FirstRule { name: name.into(), scenarios });
+        self.rules.push(FirstRule { name: name.into(), scenarios, need: None });
     }
 
     fn add_recovery(&mut self, members: &Members<'_>, deletion: Restart, survived: &[Restart]) {
@@ -209,7 +211,12 @@ impl FirstGuarantees {
             usage.connections.iter().any(|connection| connection.dial.is_some());
         let are_all_connections_understood =
             usage.connections.iter().all(|connection| connection.unknown.is_none());
-        if !has_testable_connection || !are_all_connections_understood {
+        let can_hold = has_testable_connection && are_all_connections_understood;
+        // Without the Rule, `verify` would pass although such a connection was never tried.
+        let has_untestable_connection = usage.connections.iter().any(|connection| {
+            connection.must_be_tried() && connection.dial.is_none() && connection.fault.is_none()
+        });
+        if !can_hold && !has_untestable_connection {
             return;
         }
 
@@ -217,7 +224,11 @@ impl FirstGuarantees {
             name: Restart::Kill.step(),
             steps: steps_before_check(members, Restart::Kill) + " every application reaches Redis",
         };
-        self.add("The applications reach Redis after a restart", vec![scenario]);
+        self.rules.push(FirstRule {
+            name: "The applications reach Redis after a restart".into(),
+            scenarios: vec![scenario],
+            need: has_untestable_connection.then_some(Need::Connection),
+        });
     }
 }
 

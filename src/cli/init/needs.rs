@@ -13,6 +13,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Need {
     Scenario,
+    Connection,
     Promtool,
     ExampleApi,
     ServerImage,
@@ -36,6 +37,7 @@ impl Need {
     fn description(self) -> &'static str {
         match self {
             Self::Scenario => "a scenario in place of the draft",
+            Self::Connection => "connections that a test can try; `verify` says what is unknown",
             Self::Promtool => "promtool, which is not installed",
             Self::ExampleApi => "an application with the HTTP API of our example",
             Self::ServerImage => "the images of your servers, from a registry or from Docker",

@@ -85,3 +85,14 @@ fn a_connection_to_this_redis_must_be_tried(
         .on_one_line()
         .is(exit, &[words]);
 }
+
+#[test]
+fn the_first_guarantees_do_not_pass_over_a_connection_that_cannot_be_tried() {
+    let shop = shop("shop", "value: 'redis://redis'");
+    let repository = Repository::of(&[("redis.yaml", REDIS), ("shop.yaml", &shop)]);
+    repository.run("init").is(0, &["2 of 3 guarantees will get a verdict", "REDIS-3: connections"]);
+    repository
+        .run("verify my-redis --guarantee REDIS-3")
+        .on_one_line()
+        .is(4, &["state the namespace of both"]);
+}
