@@ -49,7 +49,10 @@ const FEATURE: &str = r#"Feature: Shop
       Then the setting "appendonly" of each master is "yes"
 
   @SHOP-3
-  Rule: All of this needs a larger cluster
+  Rule: Only a side check runs without a larger cluster
+    Scenario: the image
+      Given the manifests
+      Then the field "/image" of the Redis container matches "redis*"
     Scenario: on a large one
       Given a cluster with 99 nodes
       And Redis runs

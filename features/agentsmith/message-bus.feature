@@ -118,7 +118,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Then Redis requests "100m" of cpu and "128Mi" of memory
       And Redis is limited to "500m" of cpu and "384Mi" of memory
 
-    @long
+    @long @side-check
     Scenario: a full, fragmented Redis with 64 MB of output buffers is not OOM-killed
       Given Redis runs
       And memory limits are enforced

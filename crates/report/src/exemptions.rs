@@ -48,7 +48,7 @@ pub(super) fn suggestion(run: &RunReport, style: &Style) -> String {
         lines.push(format!("  {system}:\n    exempt:"));
         lines.extend(ids.iter().map(|id| format!("      {id}: YOUR REASON")));
     }
-    let advice = style.wrap(&format!("To pass without these tests, add to {FILE}:"), 0, 2);
+    let advice = style.wrap(&format!("To pass without these tests, merge this into {FILE}:"), 0, 2);
     format!("\n{advice}\n\n{}\n", strip_control_chars(&lines.join("\n")))
 }
 

@@ -26,7 +26,7 @@ pub enum Shortfall {
 impl Shortfall {
     fn from_missing(capability: &Capability) -> Self {
         match capability {
-            Capability::Program(_) | Capability::RunAsUser => Self::Suppliable,
+            Capability::Program(_) | Capability::RunAsUser | Capability::Shell => Self::Suppliable,
             Capability::MemoryLimit
             | Capability::PowerLoss
             | Capability::NodeFaults
@@ -38,7 +38,6 @@ impl Shortfall {
             | Capability::StorageClasses
             | Capability::SharedStorage
             | Capability::RootOwnedVolumes
-            | Capability::Shell
             | Capability::Field(_) => Self::TargetLimit,
         }
     }

@@ -252,7 +252,7 @@ impl SurvivalRun {
             return Ok(Some("the deployment is not healthy"));
         }
         if has_blocked_sidecar {
-            return Ok(Some("a sidecar of Redis crashes, or its image is not available"));
+            return Ok(Some("a sidecar of Redis does not run; fix it, or supply its image"));
         }
 
         let server = self.plan.set.get(&dial.server);

@@ -29,7 +29,7 @@ pub use failover::QuickRestart;
 pub(crate) use record::FaultTimeline;
 pub use record::{record_fault_start, record_healing_step, record_item, restart_recovery_clock};
 pub(super) use recovery::{Downtime, await_delayed_refusal, require_unaided_recovery};
-use redis_conformance_base::assumption::VerdictTopic;
+use redis_conformance_base::{assumption::VerdictTopic, capability::Capability};
 use redis_conformance_manifest::Place;
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
@@ -144,11 +144,8 @@ pub(super) async fn inject_fault(
     let outcome = world.inject_with(Some(similar_kind.event()), inject).await?;
 
     if outcome.was_graceful {
-        world.stage.assumptions.mark_topic(VerdictTopic::Stop);
-        world.record_not_checked(
-            "a crash".into(),
-            "was not tested: this cluster can only end the pod gracefully",
-        );
+        let reason = "this cluster can only end the pod gracefully; run it on kind";
+        return Err(Failure::unsupported(Capability::Field("a crash".into()), reason));
     }
     if outcome.outlived_grace_period {
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
