@@ -117,3 +117,30 @@ fn a_new_rule_whose_image_is_missing_does_not_pass() {
 'Then the workload "web" is ready' >>shop.feature"#;
     history(WITHOUT_PROGRAM, rule).run("gate --base HEAD~").is(4, &["SHOP-2"]);
 }
+
+#[test]
+fn the_program_of_a_kustomization_is_tested_without_a_system() {
+    let pod =
+        "{apiVersion: v1, kind: Pod, metadata: {name: jobs}, spec: {containers: [{name: redis,
+  image: 'bitnamilegacy/redis:7.2', args: [--appendonly, 'yes', --appendfsync, always],
+  volumeMounts: [{name: data, mountPath: /data}]}], volumes: [{name: data, emptyDir: {}}]}}\n";
+    let program = "#!/bin/sh\ncd /data\nexec redis-server --protected-mode no \"$@\"\n";
+    let repository = Repository::of(&[
+        ("k8s/kustomization.yaml", "resources: [pod.yaml]\n"),
+        ("k8s/pod.yaml", pod),
+        ("redis-conformance.yaml", "images: {'bitnamilegacy/redis:*': tools/start}\n"),
+        ("tools/start", program),
+    ]);
+    for script in ["chmod +x tools/start", "sed -i '$s/$/ --appendonly no/' tools/start"] {
+        repository.shell(script).passes();
+        repository.commit();
+    }
+    repository.run("gate --base HEAD~ --event container-killed").is(1, &["LOSES writes"]);
+}
+
+#[test]
+fn an_installed_program_does_not_test_the_code_of_a_built_service() {
+    let base = r#"sed -i "s,image: 'registry.example/web:1',build: app," compose.yaml
+echo 'FROM scratch' >app/Dockerfile; sed -i 's,registry.example/web: app/start,web: sleep,' redis-*"#;
+    gate(base, "echo bye >app/word").is(4, &["the change to app/word was not tested"]);
+}

@@ -59,6 +59,21 @@ impl ImagePrograms {
         digest(&self.0)
     }
 
+    /// Whether the programs of the `other` version have the same code.
+    pub(super) fn has_same_code(&self, other: &Self) -> bool {
+        self.code().eq(other.code())
+    }
+
+    fn code(&self) -> impl Iterator<Item = (&PathBuf, &String)> {
+        self.0.iter().flat_map(|program| &program.files).filter(|(file, _)| may_be_code(file))
+    }
+
+    /// Whether a program of the repository runs in place of this image.
+    pub(super) fn has_code_for(&self, image: &str) -> bool {
+        let program = self.0.iter().find(|program| program.replaces(image));
+        program.is_some_and(|program| !program.files.is_empty())
+    }
+
     /// Returns the code of the programs that run for the workloads of these objects.
     pub(super) fn code_for(&self, objects: &ManifestSet) -> FileDigests {
         let mut code = FileDigests::new();
@@ -71,13 +86,16 @@ impl ImagePrograms {
 }
 
 impl ImageProgram {
+    fn replaces(&self, image: &str) -> bool {
+        Programs::is_configured(&BTreeMap::from([(self.pattern.clone(), PathBuf::new())]), image)
+    }
+
     fn runs_in(&self, objects: &ManifestSet) -> bool {
-        let entry = BTreeMap::from([(self.pattern.clone(), PathBuf::new())]);
         objects
             .workloads()
             .flat_map(|workload| workload.containers())
             .filter_map(|container| container.json["image"].as_str())
-            .any(|image| Programs::is_configured(&entry, image))
+            .any(|image| self.replaces(image))
     }
 }
 
@@ -131,7 +149,11 @@ pub(super) fn is_edited(
     let [old, new] = versions.each_ref().map(|version| {
         let path = version.path_in_repository(&config_file.with_file_name(program))?;
         let top = &version.repository_top;
-        let mut code = digests_below(top.join(path).parent()?, top);
+        let file = top.join(path);
+        // The image that a cluster gets for a binary has no other file of its folder.
+        let sees_folder = has_shebang(&file) || Programs::is_server(&file);
+        let mut code =
+            digests_below(if sees_folder { file.parent()? } else { file.as_path() }, top);
         code.retain(|file, _| may_be_code(file) && !is_manifest_name(file));
         Some(code)
     });
@@ -158,7 +180,7 @@ fn visible_folder(program: &Path) -> &Path {
     }
 }
 
-/// Returns the digest of each file and link below a folder of the copy at `top`.
+/// Returns the digest of each file and link at or below a path of the copy at `top`.
 fn digests_below(folder: &Path, top: &Path) -> FileDigests {
     let mut digests = FileDigests::new();
     for file in files_below(folder, BaseFolder::CURRENT) {

@@ -148,7 +148,8 @@ fn nested_releases(side: &mut ComparedSide<'_>) -> BTreeSet<NestedRelease> {
     nested
 }
 
-/// Returns the releases whose declarations or files differ, or that lose one of their parents.
+/// Returns the releases whose declarations or files differ, or that lose one of their parents. An
+/// edited program under `images:` may run in any release.
 fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
     let [before, after] = sides;
     let old = list_releases(before);
@@ -160,11 +161,13 @@ fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
     let new_nested = nested_releases(after);
     names.extend(old_nested.difference(&new_nested).map(|nested| nested.name.clone()));
 
+    let edits_program = !before.programs.has_same_code(&after.programs);
     for (side, releases) in [(before, old), (after, new)] {
         for ListedRelease { release, .. } in releases {
             let inputs = side.inputs_of_release(&release);
             // If only rendering would show all inputs, assume that one of them has changed.
-            if inputs.may_be_incomplete || inputs.files.iter().any(|file| diff.changes(file)) {
+            let may_differ = edits_program || inputs.may_be_incomplete;
+            if may_differ || inputs.files.iter().any(|file| diff.changes(file)) {
                 names.insert(release.name);
             }
         }

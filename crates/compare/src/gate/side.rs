@@ -181,7 +181,8 @@ impl<'a> ComparedSide<'a> {
     /// Returns the names of the candidates to render: those that the user named, and those that may
     /// differ in the `other` version.
     pub(super) fn touched_candidates(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
-        let has_same_settings = self.settings_digest() == other.settings_digest();
+        let has_same_settings = self.settings_digest() == other.settings_digest()
+            && self.programs.has_same_code(&other.programs);
         let touch_check = TouchCheck::new(self, other, diff);
 
         let mut names = BTreeSet::new();

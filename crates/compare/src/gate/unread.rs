@@ -15,7 +15,6 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use redis_conformance_base::text;
-use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
     Object, RedisContent, compose,
     inventory::{CandidateKind, is_in_excluded_folder},
@@ -204,8 +203,8 @@ pub(super) fn report_builds(
         let file = reported_path(&file, change.version);
         let reason = format!(
             "the change to {} was not tested, because both versions of {} get the same image; \
-             name a program for it under `images:` in the config file, or test it with `docker \
-             compose build` and `verify`",
+             name a program of the repository under `images:` in the config file, or test it with \
+             `docker compose build` and `verify`",
             file.display(),
             service.report_name()
         );
@@ -225,8 +224,8 @@ fn runs_built_image(
     // sources are compared already.
     let is_redis = service.json["metadata"]["annotations"][compose::BUILD_ANNOTATION].is_string();
     let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
-    // Under `images:`, the config file may name a program that runs in place of the image.
-    if is_redis || Programs::is_configured(&change.config.images, image) {
+    // A program of the repository that runs in place of the image has the change's code.
+    if is_redis || change.programs.has_code_for(image) {
         return false;
     }
     uses_applications(state, base) || is_named_by_script(service, state, change.version)
