@@ -144,3 +144,20 @@ fn an_installed_program_does_not_test_the_code_of_a_built_service() {
 echo 'FROM scratch' >app/Dockerfile; sed -i 's,registry.example/web: app/start,web: sleep,' redis-*"#;
     gate(base, "echo bye >app/word").is(4, &["the change to app/word was not tested"]);
 }
+
+#[rstest]
+#[case::copied("COPY ./app /app", "app/word", 4)]
+#[case::not_copied("COPY ./app /app", "LICENSE", 0)]
+#[case::copied_with_all("COPY . .", "LICENSE", 4)]
+#[case::ignored("COPY . .", "Jenkinsfile", 0)]
+fn only_the_files_of_a_built_image_count(
+    #[case] copy: &str,
+    #[case] file: &str,
+    #[case] exit: i32,
+) {
+    let base = format!(
+        r#"{WITHOUT_PROGRAM}; sed -i "s,image: 'registry.example/web:1',build: .," compose.yaml
+printf 'FROM scratch\n{copy}\n' >Dockerfile; echo Jenkinsfile >.dockerignore"#
+    );
+    gate(&base, &format!("echo edited >{file}")).is(exit, &[]);
+}

@@ -13,6 +13,7 @@ mod applications;
 mod applied_objects;
 mod blocked;
 mod budget;
+mod build_context;
 mod charts;
 mod configs;
 mod diff;

@@ -5,6 +5,7 @@
 //! pass.
 
 use super::{
+    build_context::BuildContext,
     diff::Diff,
     gaps::CoverageGap,
     programs::may_be_code,
@@ -197,7 +198,7 @@ pub(super) fn report_builds(
         };
         let edited = edited_dockerfile
             .or(edited_compose_file)
-            .or_else(|| edited_code_in(&build.context, new, change, diff));
+            .or_else(|| edited_code_in(service, new, change, diff));
         let Some(file) = edited else { continue };
 
         let file = reported_path(&file, change.version);
@@ -257,21 +258,22 @@ fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<Portab
     })
 }
 
-/// Returns the first edited file of a build context that may be part of the program. A file that
-/// Redis gets, such as its `redis.conf`, is tested with Redis.
+/// Returns the first edited file in the image of a service that may be part of its program. A file
+/// that Redis gets, such as its `redis.conf`, is tested with Redis.
 fn edited_code_in(
-    context: &Path,
+    service: &Object,
     state: &DeploymentState,
     side: &ComparedSide<'_>,
     diff: &Diff,
 ) -> Option<PathBuf> {
-    let context = side.version.path_in_repository(context)?;
+    let build = service.compose()?.build.as_ref()?;
+    let context = BuildContext::read(&build.context, &build.dockerfile.file, side.version)?;
     let places = state.needed_objects.objects.iter().flat_map(Object::all_places);
     let files_of_redis: BTreeSet<PathBuf> =
         places.filter_map(|place| side.version.path_in_repository(&place.file)).collect();
 
     let mut edited = diff.edited.difference(&files_of_redis);
-    edited.find(|file| file.starts_with(&context) && is_code(file, side, diff)).cloned()
+    edited.find(|file| context.uses(file) && is_code(file, side, diff)).cloned()
 }
 
 /// Whether a run of the deployment starts applications, and not only Redis. A guarantee does not

@@ -124,6 +124,23 @@ pub(super) fn digest_of_options(build: &Value) -> String {
     hex::encode(hash.finalize())
 }
 
+/// Returns the paths of its context that a Dockerfile reads. `None` if it may read any: it mounts
+/// the context, or it copies nothing itself, as when its base image does that.
+pub fn paths_read_by_dockerfile(dockerfile: &str) -> Option<Vec<PathBuf>> {
+    let mut mounts = dockerfile.split_whitespace().filter(|word| word.starts_with("--mount"));
+    if mounts.any(|mount| mount.contains("type=bind") || !mount.contains("type=")) {
+        return None;
+    }
+
+    let mut paths = Vec::new();
+    for DockerInstruction { name, words } in parse_instructions(dockerfile) {
+        if let ("COPY" | "ADD", [sources @ .., _destination]) = (name.as_str(), words.as_slice()) {
+            paths.extend(sources.iter().map(|source| fixed_part(source)));
+        }
+    }
+    if paths.is_empty() { None } else { Some(paths) }
+}
+
 /// Cuts the source of a `COPY` before its first wildcard or variable, so that a pattern stands for
 /// its folder: `conf/*.conf` gives `conf`.
 fn fixed_part(source: &str) -> PathBuf {

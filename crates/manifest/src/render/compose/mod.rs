@@ -82,6 +82,7 @@ pub use development::{Development, is_for_development};
 pub use dns::is_loopback;
 pub(crate) use dns::{Dns, DnsAnswer};
 pub use docker_host::publish_port;
+pub use dockerfile::paths_read_by_dockerfile;
 pub use facts::{ComposeService, ServiceBuild, ServiceMounts, ServiceNetwork};
 pub use fields::is_field as is_service_field;
 pub(crate) use life::read_lifecycle_annotation;
