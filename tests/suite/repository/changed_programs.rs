@@ -94,6 +94,8 @@ fn a_program_that_reaches_beyond_its_pod_needs_trust(#[case] base: &str, #[case]
 }
 
 const WITHOUT_PROGRAM: &str = "sed -i /^images/d redis-*";
+const WITH_MANUAL: &str = "sed -i /^images/d redis-*
+echo '  manual: {image: registry.example/manual:1}' >>compose.yaml";
 const WITH_WORKER: &str = "sed -i /^images/d redis-*
 echo '  worker: {image: registry.example/worker:1, environment: [REDIS_HOST=redis]}' >>compose.yaml";
 
@@ -101,6 +103,12 @@ echo '  worker: {image: registry.example/worker:1, environment: [REDIS_HOST=redi
 #[case::its_tag(WITHOUT_PROGRAM, "s/web:1/web:2/", 4, "the change edits what it checks")]
 #[case::its_name(WITHOUT_PROGRAM, "s/web:1/site:1/", 4, "the change edits what it checks")]
 #[case::of_a_worker(WITH_WORKER, "s/worker:1/worker:2/", 4, "the change edits what it checks")]
+#[case::but_not_of_an_unrelated_service(
+    WITH_MANUAL,
+    "s/manual:1/manual:2/",
+    0,
+    "as before: SHOP-1"
+)]
 #[case::but_no_other_edit(WITHOUT_PROGRAM, "s/1s/2s/", 0, "not tested, as before: SHOP-1")]
 fn a_new_image_that_cannot_run_does_not_pass(
     #[case] base: &str,

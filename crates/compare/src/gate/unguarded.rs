@@ -15,7 +15,8 @@ use redis_conformance_base::{
     capability::Capability, glob::Glob, products::mentions_redis, redact::REDACTED,
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
+    ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference,
+    applications::ApplicationAnalysis, service_selects,
 };
 use redis_conformance_monitoring::{Dashboard, has_rules};
 use redis_conformance_plan::spec::Property;
@@ -31,7 +32,7 @@ enum CheckedPart {
     /// Alert rules, monitors and dashboards.
     Monitoring,
     NetworkPolicies,
-    /// The images of the applications, and the programs that run in their place.
+    /// The images of the applications that the scenario needs, and the programs under `images:`.
     ApplicationCode,
     /// The configuration of the workloads with this image.
     Image(String),
@@ -155,7 +156,7 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         });
     }
 
-    // An application may need others that no step names, such as its worker.
+    // An application may need other clients of Redis that no step names, such as its worker.
     if starts_applications(case) {
         parts.push(CheckedPart::ApplicationCode);
     }
@@ -182,27 +183,29 @@ impl CheckedPart {
             if kind == "variant"
                 && let Some(variant) = state.variants.get(&name)
             {
-                fingerprints.extend(self.fingerprints_of_objects(variant));
+                fingerprints.extend(self.fingerprints_of_objects(variant, case));
             }
         }
-        fingerprints.extend(self.fingerprints_of_objects(&state.rendered.manifests));
+        fingerprints.extend(self.fingerprints_of_objects(&state.rendered.manifests, case));
         fingerprints.sort();
         fingerprints
     }
 
-    fn fingerprints_of_objects(&self, set: &ManifestSet) -> Vec<String> {
+    fn fingerprints_of_objects(&self, set: &ManifestSet, case: &Case) -> Vec<String> {
         let index = ObjectIndex::new(set);
         match self {
             Self::File(_) => Vec::new(),
             Self::Monitoring => monitoring_contents(set),
-            Self::ApplicationCode => application_images(set),
+            Self::ApplicationCode => application_images(set, case),
             Self::NetworkPolicies => {
                 set.of_kind("NetworkPolicy").map(|policy| policy.json["spec"].to_string()).collect()
             }
             Self::Image(image) => {
                 configuration_digests(&index, |workload| runs_image(workload, image))
             }
-            Self::Workload(name) => configuration_digests_by_name(&index, name),
+            Self::Workload(name) => {
+                configuration_digests(&index, |workload| answers_to(workload, name, set))
+            }
             Self::Object { name, pointer } => {
                 let pointer = pointer.as_deref().unwrap_or_default();
                 let named = set.objects.iter().filter(|object| object.is_called(name));
@@ -232,28 +235,35 @@ fn configuration_digests(
     selected.map(|workload| configuration_digest(&workload, index)).collect()
 }
 
-/// Returns the digests for the workloads that have this name, or are behind a Service that has it.
-fn configuration_digests_by_name(index: &ObjectIndex<'_>, name: &str) -> Vec<String> {
-    let services: Vec<&Object> =
-        index.manifests.of_kind("Service").filter(|service| service.is_called(name)).collect();
-    configuration_digests(index, |workload| {
-        workload.object.is_called(name)
-            || services.iter().any(|service| service_selects(service, workload))
-    })
+/// Whether the workload has this name, or is behind a Service that has it.
+fn answers_to(workload: &Workload<'_>, name: &str, set: &ManifestSet) -> bool {
+    let mut services = set.of_kind("Service").filter(|service| service.is_called(name));
+    workload.object.is_called(name) || services.any(|service| service_selects(service, workload))
 }
 
 fn runs_server(workload: &Workload<'_>, roles: &Roles) -> bool {
     roles.servers().any(|server| server.id.workload == workload.object.key())
 }
 
-/// Returns the images of the workloads that run neither Redis nor Sentinel.
-fn application_images(set: &ManifestSet) -> Vec<String> {
+/// Returns the images of the applications that a step names, and of the clients of Redis that
+/// start beside it.
+fn application_images(set: &ManifestSet, case: &Case) -> Vec<String> {
     let roles = Roles::of(set);
-    set.workloads()
-        .filter(|workload| !runs_server(workload, &roles))
-        .flat_map(|workload| workload.containers())
-        .map(|container| container.json["image"].to_string())
-        .collect()
+    let clients = ApplicationAnalysis::from_set(set).client_objects(set);
+    let named: Vec<(&str, String)> = case.scenario.steps.iter().flat_map(named_by).collect();
+    let allowed = case.subject.config.systems.start.get(&case.subject.system.name);
+
+    let mut images = Vec::new();
+    for workload in set.workloads().filter(|workload| !runs_server(workload, &roles)) {
+        let object = workload.object;
+        let may_start = allowed.is_none_or(|names| names.iter().any(|name| object.is_called(name)));
+        let is_named = named.iter().any(|(_, name)| answers_to(&workload, name, set));
+        if is_named || (may_start && clients.contains(&object.key())) {
+            images
+                .extend(workload.containers().map(|container| container.json["image"].to_string()));
+        }
+    }
+    images
 }
 
 /// Returns the contents of all alert rules, monitors and dashboards.
