@@ -141,12 +141,17 @@ impl Repository {
         Ok(split_at_nul(&output).map(to_path).collect())
     }
 
-    /// Returns the paths that git neither tracks nor ignores. A folder without any tracked file is
-    /// listed in place of its files.
+    /// Returns the files that git neither tracks nor ignores.
     pub(crate) fn untracked(&self) -> Result<Vec<PathBuf>, VersionError> {
+        let output = self.run_git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
+        Ok(split_at_nul(&output).map(to_path).collect())
+    }
+
+    /// Returns the topmost folders that have no tracked file and are not ignored.
+    pub(crate) fn untracked_folders(&self) -> Result<Vec<PathBuf>, VersionError> {
         let output =
             self.run_git(&["ls-files", "--others", "--exclude-standard", "--directory", "-z"])?;
-        Ok(split_at_nul(&output).map(to_path).collect())
+        Ok(split_at_nul(&output).filter(|entry| entry.ends_with(b"/")).map(to_path).collect())
     }
 
     /// Returns the files that differ between two versions. A moved file is listed under both names.

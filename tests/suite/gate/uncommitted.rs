@@ -11,6 +11,7 @@ const NOTHING: &str = "nothing that Redis needs has changed";
 #[case::of_redis("a/r.yaml", forgetful(), 4, UNTESTED)]
 #[case::that_breaks_its_file("a/r.yaml", "redis: [\n".to_owned(), 4, UNTESTED)]
 #[case::in_a_new_file("a/s.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
+#[case::in_a_new_project("b/c/compose.yaml", "services:\n  redis: {image: redis}\n".to_owned(), 4, UNTESTED)]
 #[case::of_a_comment("a/r.yaml", format!("# note\n{CLAIM}"), 0, NOTHING)]
 #[case::of_another_file("notes.txt", "more\n".to_owned(), 0, NOTHING)]
 #[case::in_the_folder_of_a_tool("cache/r.yaml", CLAIM.to_owned(), 0, NOTHING)]

@@ -9,7 +9,9 @@ use super::{
     version::{VersionCheckout, copy_files},
 };
 use crate::versions::{Repository, VersionError};
-use redis_conformance_manifest::normalize_path;
+use redis_conformance_base::root::BaseFolder;
+use redis_conformance_manifest::{compose::is_compose_file, is_kustomization_file, normalize_path};
+use redis_conformance_plan::spec::is_feature;
 use redis_conformance_verdicts::change::{AccountedEdit, Changes, EditState};
 use std::{
     fs, io,
@@ -21,9 +23,6 @@ const MAX_NAMED_FILES: usize = 3;
 
 /// Returns the edited files, relative to the top of the repository. `subfolder` is the folder from
 /// which the paths of the request begin.
-///
-/// Of the untracked files, only YAML beside tracked files counts. A CI job leaves many others in
-/// its checkout, such as reports and caches.
 pub(super) fn files(
     repository: &Repository,
     request: &GateRequest<'_>,
@@ -35,13 +34,39 @@ pub(super) fn files(
         .shared_files()
         .map(|file| normalize_path(&subfolder.join(file)))
         .collect();
-    let mut files = repository.untracked()?;
-    files.retain(|file| is_yaml(file) && !given.contains(file));
+    let mut files = new_files(repository)?;
+    files.retain(|file| !given.contains(file));
 
     files.extend(repository.uncommitted()?);
     files.sort();
     files.dedup();
     Ok(files)
+}
+
+/// Returns the untracked files that may be meant for a commit: YAML and features beside tracked
+/// files, and each new folder with a deployment or a feature. A CI job leaves many others in its
+/// checkout, such as reports and caches.
+fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
+    let mut others = repository.untracked()?;
+    let mut files = Vec::new();
+    for folder in repository.untracked_folders()? {
+        let inside: Vec<PathBuf> =
+            others.extract_if(.., |file| file.starts_with(&folder)).collect();
+        let is_hidden =
+            folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
+        if !is_hidden && inside.iter().any(|file| is_entry_point(&repository.top.join(file))) {
+            files.extend(inside);
+        }
+    }
+
+    files.extend(others.into_iter().filter(|file| is_yaml(file) || is_feature(file)));
+    Ok(files)
+}
+
+/// Whether the file is a feature, or makes its folder a kustomization, chart or Compose project.
+fn is_entry_point(file: &Path) -> bool {
+    let is_compose = is_yaml(file) && is_compose_file(file, BaseFolder::CURRENT);
+    is_compose || is_feature(file) || is_kustomization_file(file) || file.ends_with("Chart.yaml")
 }
 
 fn is_yaml(file: &Path) -> bool {
