@@ -150,7 +150,7 @@ impl ChangeJudge<'_> {
         let [old, new] = self.configs;
         changes.add_removed_rules();
         changes.add_exemptions(&old.systems, &new.systems);
-        changes.add_removed_steps();
+        changes.add_removed_steps(&old.systems);
         changes.accept(|id, path| accepted_reason(self.configs, id, path));
     }
 

@@ -77,10 +77,15 @@ impl Changes {
     }
 
     /// Adds an undecided result for each Rule that loses a check or a fault. It stands beside the
-    /// result of the remaining steps, which cannot show that the promise is still kept.
-    pub fn add_removed_steps(&mut self) {
+    /// result of the remaining steps, which cannot show that the promise is still kept. A
+    /// guarantee that the base exempts, by its settings `old`, promises nothing.
+    pub fn add_removed_steps(&mut self, old: &Systems) {
         for RuleEdit { system, id, removed_step, .. } in &self.rule_edits {
             let Some(step) = removed_step else { continue };
+            if old.exemption(system, id).is_some() {
+                continue;
+            }
+
             let what = format!("without the step `{step}`");
             self.changes.push(Change {
                 after: Some(Found::Standing(Standing::NotProven)),
