@@ -7,7 +7,7 @@
 //! failed step, in which `{1}` stands for the step's first argument.
 
 use crate::steps::{
-    Failure, Premise, StepResult, World,
+    Circumstance, Failure, Premise, StepResult, World,
     faults::{
         inject_fault, last_fault_or_healing_time, record::record_failover, record_healing_step,
         set_recovery_limit, watch::run_with_updated_records,
@@ -442,7 +442,8 @@ async fn the_master_stands_still(world: &mut World) -> StepResult {
             "it was frozen for {} ms and not for {}",
             began.elapsed().as_millis(),
             freeze_time.as_millis()
-        )));
+        ))
+        .due_to(Some(Circumstance::Stall)));
     }
     Ok(())
 }
