@@ -129,7 +129,9 @@ fn a_system_does_not_pass_on_its_manifests_alone() {
         r#"unshare --map-user 54321 --map-group 54321 "$0" verify aikernel --guarantee HA-16"#,
         4,
     );
-    assert!(text.contains("pods cannot run as the users that they need"), "{text}");
+    for part in ["has no uid range; run `sudo usermod", "not tested (exit 4): HA-16"] {
+        assert!(text.contains(part), "{text}");
+    }
 }
 
 #[rstest]

@@ -52,8 +52,6 @@ const TTL_NO_EXPIRY: i64 = -1;
 /// dispatcher with another one violates no guarantee: [`ExampleApi::missing_api_failure`] skips the
 /// scenario.
 const API: ExampleApi = ExampleApi {
-    system: "agentsmith",
-    guarantees: super::SYSTEM.example_api_guarantees,
     program: "dispatcher",
     requests: "POST /jobs, GET /jobs, GET /jobs/ID",
     probe_paths: &["/healthz", "/readyz", "/jobs"],

@@ -20,10 +20,6 @@ const DEFAULT_PORT: u64 = 8080;
 
 /// The HTTP API that steps expect of an application, although the guarantees do not require it.
 pub struct ExampleApi {
-    /// The name of the built-in system that the guarantees belong to.
-    pub system: &'static str,
-    /// The ids of the guarantees that need the API.
-    pub guarantees: &'static [&'static str],
     /// The example server that implements the API.
     pub program: &'static str,
     /// A description of the requests that the steps send, for messages.
@@ -76,18 +72,10 @@ impl ExampleApi {
     /// Returns the failure that skips the scenario because the application lacks this API. That is
     /// no fault of the manifests.
     pub fn missing_api_failure(&self, problem: &str) -> Failure {
-        let entries: Vec<String> = self
-            .guarantees
-            .iter()
-            .map(|id| format!("      {id}: our application has another API"))
-            .collect();
         Failure::skipped(format!(
-            "{}; {}. In {FILE}, name a program with that API under `images`, or exempt the \
-             guarantee:\nsystems:\n  {}:\n    exempt:\n{}",
+            "{}; {}. In {FILE}, name a program with that API:\nimages:\n  IMAGE: /path/to/program",
             self.requirement(),
-            problem.replace('\n', " "),
-            self.system,
-            entries.join("\n")
+            problem.replace('\n', " ")
         ))
     }
 

@@ -27,8 +27,6 @@ use std::{fmt, sync::Arc, time::Duration};
 /// The HTTP API that a client must have for these steps. `missing_api_failure` returns the failure
 /// that skips the scenario if a client lacks the API.
 const CLIENT_API: ExampleApi = ExampleApi {
-    system: "aikernel",
-    guarantees: crate::aikernel::SYSTEM.example_api_guarantees,
     program: "cache-client",
     requests: "/redis, /things, /workload, /watch",
     probe_paths: &["/healthz", "/metrics", "/redis"],
