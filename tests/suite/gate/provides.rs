@@ -351,16 +351,21 @@ fn a_dropped_restart_policy_is_said() {
     between(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &after)], &[]).is(0, &["warning[compose-no-restart-policy]: The service stays down after a reboot\n    service kv"]);
 }
 
-#[rstest]
-#[case::a_named_volume("    volumes: ['kept:/data']\nvolumes: {kept: {}}\n")]
-#[case::an_append_only_file("    command: --appendonly yes\n")]
-fn an_anonymous_volume_promised_nothing(#[case] more: &str) {
-    let answer = at_upgrade(
-        &[("c/compose.yaml", COMPOSE)],
-        &[("c/compose.yaml", &format!("{COMPOSE}{more}"))],
-    );
+fn adding_to_compose(more: &str) -> Finished {
+    at_upgrade(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &format!("{COMPOSE}{more}"))])
+}
+
+#[test]
+fn a_first_named_volume_is_no_regression() {
+    let answer = adding_to_compose("    volumes: ['kept:/data']\nvolumes: {kept: {}}\n");
     answer.is(0, &[PASSES]);
     assert!(!answer.output.contains("error["), "{}", answer.output);
+}
+
+#[test]
+fn an_append_only_file_must_not_drop_the_snapshot_on_an_anonymous_volume() {
+    adding_to_compose("    command: --appendonly yes\n")
+        .is(1, &["error[append-only-ignores-snapshot]"]);
 }
 
 #[rstest]
