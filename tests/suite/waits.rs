@@ -115,6 +115,15 @@ fn a_liveness_probe_that_fails_is_awaited(#[case] handler: &str, #[case] kills: 
     );
 }
 
+#[test]
+fn a_liveness_probe_that_logs_in_by_a_literal_variable_passes() {
+    let fields = "args: [--requirepass, '$(WORD)']
+        env: [{name: WORD, value: only-for-this-test}]
+        livenessProbe: {exec: {command: [sh, -c, 'redis-cli -a $(WORD) ping | grep -q PONG']}, periodSeconds: 1, timeoutSeconds: 10}";
+    let report = report(verify(0, fields, "--event pod-deleted"));
+    assert_eq!(report["exit"]["code"], 0, "{report:#}");
+}
+
 #[rstest::rstest]
 #[case::a_vendor_may_ship_it("vendor/redis:7", "[sh, -c, /health/ping]", 600)]
 #[case::a_kubelet_counts_no_command_that_cannot_start("redis:7", "[/health/ping]", 8)]

@@ -27,7 +27,7 @@ pub use object::{
     defaults,
     edit::{Edit, with_field_addresses},
     error::ManifestError,
-    expand::{expand, expand_within_budget},
+    expand::{expand, expand_within_budget, probe_command},
     fact::FactSource,
     files::{
         is_kustomization_file, is_manifest_name, kustomization_in, normalize_path, parallel_map,

@@ -1,6 +1,10 @@
-//! Expands `$(NAME)` in a container's command, arguments and variables, as Kubernetes does.
+//! Expands `$(NAME)` in a container's command, arguments, variables and probes, as Kubernetes does.
 
-use super::guard::{Cost, Guard, GuardError};
+use super::{
+    guard::{Cost, Guard, GuardError},
+    json,
+};
+use serde_json::Value;
 
 /// Like [`expand`], but fails if the inserted values are too large. `guard` holds the size budget,
 /// which keeps variables that refer to each other from growing without bound.
@@ -12,6 +16,27 @@ pub fn expand_within_budget(
     let expanded = expand(text, &|name: &str| lookup_within(guard, name, lookup));
     guard.check()?;
     Ok(expanded)
+}
+
+/// Returns the command of an `exec` probe as the kubelet runs it. `env` is the container's list of
+/// that name.
+///
+/// The kubelet takes each `value` as it is written, so a variable with `valueFrom` is empty. A
+/// reference to any other variable, such as one of `envFrom`, stays.
+///
+/// # Errors
+///
+/// Fails if the command outgrows the budget for text.
+pub fn probe_command(probe: &Value, env: &[Value]) -> Result<Vec<String>, GuardError> {
+    let guard = Guard::default();
+    let lookup = |name: &str| {
+        let variable = env.iter().rfind(|variable| variable["name"] == name)?;
+        Some(json::text(variable, "/value").to_owned())
+    };
+    json::list(probe, "/exec/command")
+        .iter()
+        .map(|word| expand_within_budget(&guard, word.as_str().unwrap_or_default(), &lookup))
+        .collect()
 }
 
 /// Looks up a variable and charges its length to the budget. Returns `None` once that is exceeded.

@@ -18,7 +18,7 @@ use crate::{
 use redis_conformance_manifest::{
     FactSource, LooseEnd, LooseEndFinder, Object, ObjectIndex, Roles, Workload,
     applications::{AppConnection, ApplicationAnalysis, ConnectionFaultKind, RedisUsage},
-    json, parallel_map,
+    parallel_map, probe_command,
     roles::{Redis, ScriptCommand, Server, commands_of},
 };
 use redis_conformance_verdicts::{finding::Finding, outlook::Outlook};
@@ -364,10 +364,16 @@ impl<'a> ManifestFacts<'a> {
         if is_tcp_probe { Some(false) } else { None }
     }
 
-    /// Returns the commands that an `exec` probe runs. Empty for any other probe.
+    /// Returns the commands that an `exec` probe runs. Empty for any other probe, and for one that
+    /// is too large to expand. A reference to a variable with `valueFrom` stays, so that a finding
+    /// can name it.
     pub(super) fn probe_commands(&self, probe: &str) -> Vec<ScriptCommand> {
-        self.field_value(probe)
-            .map_or_default(|probe| commands_of(json::list(probe, "/exec/command")))
+        let mut env =
+            self.field_value("env").and_then(Value::as_array).cloned().unwrap_or_default();
+        env.retain(|variable| variable["valueFrom"].is_null());
+        let command = self.field_value(probe).and_then(|probe| probe_command(probe, &env).ok());
+        let words: Vec<Value> = command.into_iter().flatten().map(Value::String).collect();
+        commands_of(&words)
     }
 }
 

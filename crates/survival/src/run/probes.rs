@@ -5,12 +5,14 @@
 //! the kubelet acts.
 
 use super::SurvivalRun;
-use crate::Result;
+use crate::{Result, SurvivalError};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Probe as ProbeSpec;
 use redis_conformance_base::wait;
+use redis_conformance_manifest::{json::list, probe_command};
 use redis_conformance_observation::{capacity::Probe, view::Member};
 use redis_conformance_target::TargetError;
+use serde_json::json;
 use std::time::Duration;
 
 // Kubernetes' defaults for the fields of a probe.
@@ -110,6 +112,20 @@ impl SurvivalRun {
         Ok(code.filter(|code| *code != COMMAND_NOT_FOUND).map(|code| code == 0))
     }
 
+    /// Returns the probe's command as the kubelet runs it in the member's container.
+    fn expanded_command(&self, member: &Member, spec: &ProbeSpec) -> Result<Vec<String>> {
+        let pod = self.deployment.pod(member);
+        let container = pod
+            .typed
+            .spec
+            .iter()
+            .flat_map(|pod| pod.containers.iter().chain(pod.init_containers.iter().flatten()))
+            .find(|container| container.name == member.container);
+        probe_command(&json!(spec), list(&json!(container), "/env")).map_err(|refusal| {
+            SurvivalError::Undecided(format!("the command of a probe {refusal}"))
+        })
+    }
+
     /// Runs the probe's command. Returns `None` if it exceeds its timeout by more than `slack`, or
     /// if the container is gone.
     pub(super) async fn exit_code_of_probe(
@@ -118,7 +134,8 @@ impl SurvivalRun {
         spec: &ProbeSpec,
         slack: Duration,
     ) -> Result<Option<i32>> {
-        let command = exec_command(spec);
+        let words = self.expanded_command(member, spec)?;
+        let command: Vec<&str> = words.iter().map(String::as_str).collect();
         let timeout = Duration::from_secs(timeout_seconds(spec)) + slack;
         let container = self.deployment.container(member);
         let execution = self.target().exec(&container, &command, b"");

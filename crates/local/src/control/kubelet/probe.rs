@@ -8,6 +8,7 @@ use super::super::{
     super::runtime::{ExecError, Network, Running},
     json::{list, number, text},
 };
+use redis_conformance_manifest::probe_command;
 use serde_json::Value;
 use std::{
     io,
@@ -107,7 +108,10 @@ pub(super) async fn run_probe(
     time_limit: Duration,
 ) -> ProbeOutcome {
     if !probe["exec"].is_null() {
-        return probe_exec(probe, process, time_limit).await;
+        return match probe_command(probe, list(container, "/env")) {
+            Ok(command) => probe_exec(&command, process, time_limit).await,
+            Err(refusal) => ProbeOutcome::Unknown(format!("the command {refusal}")),
+        };
     }
 
     let is_http = !probe["httpGet"].is_null();
@@ -146,15 +150,10 @@ fn named_port(container: &Value, name: &str) -> Option<u16> {
     u16::try_from(number(port, "/containerPort")?).ok()
 }
 
-async fn probe_exec(probe: &Value, process: &Running, time_limit: Duration) -> ProbeOutcome {
-    let command: Vec<String> = list(probe, "/exec/command")
-        .iter()
-        .map(|word| word.as_str().unwrap_or_default().to_owned())
-        .collect();
-
+async fn probe_exec(command: &[String], process: &Running, time_limit: Duration) -> ProbeOutcome {
     let extra_environment = &[];
     let stdin = &[];
-    match process.exec(&command, extra_environment, stdin, Some(time_limit)).await {
+    match process.exec(command, extra_environment, stdin, Some(time_limit)).await {
         Ok(output) if output.code == 0 => ProbeOutcome::Success,
         Ok(output) => {
             let mut printed = [output.stdout, output.stderr].concat();

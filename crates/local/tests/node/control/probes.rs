@@ -12,6 +12,7 @@ crate::tests![
     a_frozen_redis_still_takes_tcp_connections,
     a_startup_probe_holds_the_others_back,
     a_startup_probe_that_never_succeeds_restarts_the_container,
+    a_probe_gets_the_variables_as_they_are_written,
     a_probe_over_http_needs_a_good_status,
     a_probe_that_cannot_be_run_kills_nothing,
     a_container_that_keeps_ending_backs_off,
@@ -121,6 +122,22 @@ async fn a_startup_probe_that_never_succeeds_restarts_the_container() -> Result<
             pod["status"]["containerStatuses"][0]["restartCount"] == 1
         })
         .await?;
+    scene.end().await
+}
+
+async fn a_probe_gets_the_variables_as_they_are_written() -> Result<()> {
+    let scene = Scene::new().await?;
+    let env = json!([
+        { "name": "PORT", "value": "1" },
+        { "name": "PORT", "value": "6379" },
+        { "name": "NESTED", "value": "$(PORT)" },
+        { "name": "POD", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } },
+    ]);
+    let script = "echo '$(PORT),$(NESTED),$(POD),$(HOSTNAME),$$(PORT)'; exit 1";
+    let probe = json!({ "exec": { "command": ["sh", "-c", script] }, "periodSeconds": 1 });
+    let container = json!({ "env": env, "readinessProbe": probe });
+    scene.put(&[workload("Deployment", "redis", container)]).await?;
+    scene.told("redis", "Unhealthy", "failed: 6379,$(PORT),,$(HOSTNAME),$(PORT)").await?;
     scene.end().await
 }
 

@@ -14,7 +14,10 @@ use super::{
     script::{ScriptCommand, ScriptWalk},
     service_links::ServiceLinks,
 };
-use crate::{Container, ObjectIndex, Workload, object::guard::Guard};
+use crate::{
+    Container, ObjectIndex, Workload,
+    object::{expand::probe_command, guard::Guard, json::list},
+};
 use redis_conformance_shell::{Files, ParentProcess, file_name, has_words};
 
 /// When a container runs a script.
@@ -222,9 +225,15 @@ pub(super) fn handler_walk(
     field: &str,
     start: &ScriptWalk,
 ) -> ScriptWalk {
+    // The kubelet expands nothing in a hook, whose field is below `lifecycle`. A probe that is too
+    // large to expand is read as it is written, too.
+    let probe = container.json.get(field);
+    let expanded = probe.and_then(|probe| probe_command(probe, list(container.json, "/env")).ok());
+
     let mut words: Vec<ScriptWord> = Vec::new();
-    for (pointer, item) in container.items(&format!("{field}/exec/command")) {
-        if let Some(word) = item.as_str() {
+    for (index, (pointer, item)) in container.items(&format!("{field}/exec/command")).enumerate() {
+        if let Some(written) = item.as_str() {
+            let word = expanded.as_ref().map_or(written, |command| command[index].as_str());
             words.push((word.to_owned(), container.workload.object.place_of(&pointer)));
         }
     }

@@ -235,7 +235,8 @@ impl<'p> ServiceConverter<'p> {
     /// `failureThreshold` of 90.
     fn set_readiness_probe(&mut self) {
         let check = &self.service["healthcheck"];
-        let command = health_check_command(check);
+        let command: Vec<String> =
+            health_check_command(check).into_iter().map(escape_references).collect();
         if check["disable"] == true || command.is_empty() {
             return;
         }
