@@ -80,6 +80,31 @@ fn the_delay_of_a_probe_is_in_the_outage_and_not_in_the_run() {
     }
 }
 
+/// `kind_ms` is the shortest outage that was measured on kind, which needs 3 s to replace a pod.
+#[rstest::rstest]
+#[case("readinessProbe", 5, 30, 32_400)]
+#[case("startupProbe", 0, 30, 32_100)]
+#[case("readinessProbe", 5, 10, 13_000)]
+#[case("startupProbe", 0, 10, 12_000)]
+#[case("readinessProbe", 10, 10, 13_100)]
+#[case("readinessProbe", 0, 10, 3_100)]
+fn an_outage_lasts_until_the_tick_of_a_probe(
+    #[case] probe: &str,
+    #[case] delay: u64,
+    #[case] period: u64,
+    #[case] kind_ms: u64,
+) {
+    let folder = write_manifests(delay, "");
+    let file = folder.path().join("redis.yaml");
+    let manifests = fs::read_to_string(&file).expect("read");
+    let opening = format!("{probe}: {{periodSeconds: {period}, ");
+    fs::write(file, manifests.replace("readinessProbe: {", &opening)).expect("written");
+
+    let report = report(start(folder, "--event pod-deleted"));
+    let down_ms = report["survival"][0]["results"]["pod-deleted"]["down_ms"].as_u64();
+    assert!(down_ms.is_some_and(|ms| ms.abs_diff(kind_ms) <= 4000), "{report:#}");
+}
+
 #[test]
 #[ignore = "slow: waits for a crash loop"]
 fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {

@@ -99,15 +99,18 @@ fn ready(container: &Value) -> Wait {
     for name in ["startupProbe", "readinessProbe"] {
         let Some(probe) = container.get(name).filter(|probe| probe.is_object()) else { continue };
         let delay = field(probe, "initialDelaySeconds", 0);
-        let more = field(probe, "periodSeconds", 10)
-            * count(probe, "successThreshold", 1).saturating_sub(1);
-        least += delay + more;
-        parts.push(format!("{name}.initialDelaySeconds {}", delay.as_secs()));
+        let period = field(probe, "periodSeconds", 10);
+        // Only a readiness probe can run before its first tick.
+        let ticks = delay.as_secs().div_ceil(period.as_secs().max(1));
+        let first = period.as_secs() * ticks.max(u64::from(name == "startupProbe"));
+        let more = period * count(probe, "successThreshold", 1).saturating_sub(1);
+        least = least.max(Duration::from_secs(first)) + more;
+        parts.push(format!("the first run of {name} at {first}"));
         if !more.is_zero() {
             parts.push(format!("{name}.periodSeconds × (successThreshold − 1) {}", more.as_secs()));
         }
     }
-    Wait { least, most: least, why: format!("until ready: {}", parts.join(" + ")) }
+    Wait { least, most: least, why: format!("until ready: {}", parts.join(", ")) }
 }
 
 /// From the freeze until a probe gives the container up: the first look comes at once at best,
@@ -149,7 +152,7 @@ mod tests {
         let chain = chain(&steps, &container, &json!({}));
         assert_eq!(
             (chain.least().as_secs(), chain.most().as_secs()),
-            (5 + 33 + 30 + 5, 5 + 48 + 30 + 5)
+            (10 + 33 + 30 + 10, 10 + 48 + 30 + 10)
         );
     }
 

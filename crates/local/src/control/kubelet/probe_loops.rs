@@ -3,6 +3,10 @@
 //!
 //! The times are those of the kubelets' clock, which may jump to the next run of a probe that can
 //! make a container ready.
+//!
+//! A kubelet runs each probe on the ticks of its period, and drops the ticks within the initial
+//! delay. Only the readiness probe gets a run between them, when the container is reported as
+//! started. Its ticks count from that run.
 
 use super::{
     super::{super::runtime::Running, events::EventType, json::text, kubelet_clock::Wait},
@@ -16,7 +20,7 @@ use tokio::{sync::Notify, time::Instant};
 
 /// A kubelet reports a container as running within this time of its start.
 const FIRST_STATUS_DELAY: Duration = Duration::from_secs(1);
-/// The interval between the first two attempts of a probe without a delay. It doubles each time.
+/// The interval between the first two attempts of an early readiness probe. It doubles each time.
 const FIRST_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest time for which a success of the readiness probe may replace its next runs.
 const MAX_SUCCESS_REUSE: Duration = Duration::from_secs(3);
@@ -58,7 +62,7 @@ impl PodWorker {
         let Some(liveness) = configured_probe(container, "livenessProbe") else { pending().await };
         let timing = ProbeTiming::from_probe(liveness);
         let mut streak = ProbeStreak::default();
-        let mut next_run = started_at + age_at_first_run(timing);
+        let mut next_run = started_at + first_tick(timing.initial_delay, timing.period);
         loop {
             self.cluster.clock.wait_until(next_run).await;
             next_run = self.cluster.clock.now() + timing.period;
@@ -74,7 +78,7 @@ impl PodWorker {
         }
     }
 
-    /// Tries a probe without an initial delay several times in the container's first second.
+    /// Tries the readiness probe several times in the first second of a started container.
     /// Returns whether it succeeded. Failures in this time do not count towards the threshold.
     ///
     /// A real kubelet first runs the probe at some time within that second. A single attempt at the
@@ -86,10 +90,6 @@ impl PodWorker {
         probe: &Value,
         timing: ProbeTiming,
     ) -> bool {
-        if !timing.initial_delay.is_zero() {
-            return false;
-        }
-
         let began = Instant::now();
         let mut interval = FIRST_RETRY_INTERVAL;
         while began.elapsed() < FIRST_STATUS_DELAY.min(timing.period) {
@@ -105,12 +105,8 @@ impl PodWorker {
     /// Whether the startup probe succeeds before it reaches its failure threshold.
     async fn passes_startup_probe(&self, probed: &Probed<'_>, startup: &Value) -> bool {
         let timing = ProbeTiming::from_probe(startup);
-        if self.succeeds_early(probed, startup, timing).await {
-            return true;
-        }
-
         let mut streak = ProbeStreak::default();
-        let mut next_run = probed.started_at + age_at_first_run(timing);
+        let mut next_run = probed.started_at + first_tick(timing.initial_delay, timing.period);
         loop {
             self.cluster.clock.skip_until(next_run, Wait::Probe).await;
             next_run = self.cluster.clock.now() + timing.period;
@@ -142,16 +138,18 @@ impl PodWorker {
             }
         }
 
+        let reported_at = clock.now();
+        let delay_left = (started_at + timing.initial_delay).saturating_duration_since(reported_at);
+
         // One early success makes the container ready if the success threshold is 1.
         let mut streak = ProbeStreak::default();
-        let has_succeeded = self.succeeds_early(probed, readiness, timing).await;
+        let has_succeeded =
+            delay_left.is_zero() && self.succeeds_early(probed, readiness, timing).await;
         if has_succeeded && let Some(is_ready) = streak.record_and_judge(has_succeeded, timing) {
             self.report_readiness(probed, is_ready);
         }
 
-        let first_wait =
-            if timing.initial_delay.is_zero() { timing.period } else { timing.initial_delay };
-        let mut next_run = started_at + first_wait;
+        let mut next_run = reported_at + first_tick(delay_left, timing.period);
         // Until this time the last success may replace a run. `None` if there is none to reuse.
         let mut success_valid_until: Option<Instant> = None;
         loop {
@@ -264,34 +262,31 @@ pub(super) fn configured_probe<'a>(container: &'a Value, field: &str) -> Option<
     container.get(field).filter(|probe| !probe.is_null())
 }
 
-/// Returns the container's age at the first counted run of a probe. The kubelet probes at whole
-/// periods, and not before the initial delay. For example, a delay of 15 s with a period of 10 s
-/// gives 20 s.
-fn age_at_first_run(timing: ProbeTiming) -> Duration {
-    let period_seconds = timing.period.as_secs().max(1);
-    let periods = timing.initial_delay.as_secs().div_ceil(period_seconds).max(1);
-    timing.period * u32::try_from(periods).unwrap_or(1)
+/// Returns the time until the first tick that is not within `delay`. For example, a delay of 15 s
+/// with a period of 10 s gives 20 s. The tick at 0 s comes before the container runs.
+fn first_tick(delay: Duration, period: Duration) -> Duration {
+    let periods = delay.as_nanos().div_ceil(period.as_nanos()).max(1);
+    period * u32::try_from(periods).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use rstest::rstest;
-    use serde_json::json;
 
     #[rstest]
     #[case(0, 10, 10)]
-    #[case(10, 15, 15)]
-    #[case(15, 10, 20)]
-    #[case(20, 10, 20)]
+    #[case(4_990, 30, 30)]
+    #[case(10_000, 15, 15)]
+    #[case(10_500, 10, 20)]
+    #[case(15_000, 10, 20)]
+    #[case(20_000, 10, 20)]
     fn the_first_counted_look_is_at_a_whole_period(
-        #[case] delay: u64,
+        #[case] delay_ms: u64,
         #[case] period: u64,
         #[case] first: u64,
     ) {
-        let rhythm = ProbeTiming::from_probe(
-            &json!({ "initialDelaySeconds": delay, "periodSeconds": period }),
-        );
-        assert_eq!(age_at_first_run(rhythm), Duration::from_secs(first));
+        let tick = first_tick(Duration::from_millis(delay_ms), Duration::from_secs(period));
+        assert_eq!(tick, Duration::from_secs(first));
     }
 }
