@@ -25,6 +25,7 @@ mod network;
 #[path = "../support/official.rs"]
 mod official;
 mod operator;
+mod probes;
 mod refusals;
 mod repeated;
 #[path = "../support/report.rs"]
@@ -96,6 +97,10 @@ const ALL: &[Test] = &[
     ("on_kind::a_guest_waits_for_an_autoscaler", Small(guest::waits_for_an_autoscaler)),
     ("on_kind::a_scenario_has_its_own_host_folders", Small(guest::has_its_own_host_folders)),
     ("on_kind::a_stand_in_is_as_on_this_machine", Small(guest::has_the_stand_ins_of_this_machine)),
+    (
+        "on_kind::probes_give_the_outage_of_this_machine",
+        Small(probes::give_the_outage_of_this_machine),
+    ),
     ("on_kind::network::nothing_gets_out", Small(network::nothing_gets_out)),
     (
         "on_kind::network::sentinels_leave_staging_alone",
