@@ -22,7 +22,7 @@ const SYSTEM: &str = "systems:\n  shop:\n    features: shop.feature\n    manifes
 const READS: &str = "Scenario: the image\nGiven the manifests\n\
     Then the field \"/image\" of the Redis container matches \"redis:7*\"";
 const NEEDS_THE_SHOP: &str = "Scenario: the shop\nGiven Redis runs\n\
-    Then the workload \"shop\" is ready within 60 seconds";
+    Then the workload \"shop\" is ready";
 
 /// An application whose image no registry has. `variable` is its entry of `env`.
 fn shop(namespace: &str, variable: &str) -> String {
