@@ -165,7 +165,10 @@ pub(in crate::steps) async fn lost_writes_failure(
 pub(in crate::steps) async fn causes_of_lost_keys(world: &World) -> StepResult<Vec<Finding>> {
     let allows_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     let Some(run) = &world.engine.run else { return Ok(Vec::new()) };
-    if !run.has_faults() || allows_loss {
+    // The row of an event has these findings already. A copy would stay an error where `gate`
+    // excuses the one in the row.
+    let is_judged = world.engine.event_row.is_some();
+    if !run.has_faults() || allows_loss || is_judged {
         return Ok(Vec::new());
     }
 
