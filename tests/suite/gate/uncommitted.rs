@@ -11,10 +11,12 @@ const NOTHING: &str = "nothing that Redis needs has changed";
 #[case::of_redis("a/r.yaml", forgetful(), 4, UNTESTED)]
 #[case::that_breaks_its_file("a/r.yaml", "redis: [\n".to_owned(), 4, UNTESTED)]
 #[case::in_a_new_file("a/s.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
+#[case::in_a_new_folder("b/c/r.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
 #[case::in_a_new_project("b/c/compose.yaml", "services:\n  redis: {image: redis}\n".to_owned(), 4, UNTESTED)]
 #[case::of_a_comment("a/r.yaml", format!("# note\n{CLAIM}"), 0, NOTHING)]
 #[case::of_another_file("notes.txt", "more\n".to_owned(), 0, NOTHING)]
-#[case::in_the_folder_of_a_tool("cache/r.yaml", CLAIM.to_owned(), 0, NOTHING)]
+#[case::in_a_new_folder_without_redis("b/settings.yaml", "color: red\n".to_owned(), 0, NOTHING)]
+#[case::in_the_folder_of_a_tool(".cache/r.yaml", CLAIM.to_owned(), 0, NOTHING)]
 fn an_edit(#[case] file: &str, #[case] text: String, #[case] exit: i32, #[case] words: &str) {
     let shop = history(&[("a/r.yaml", CLAIM), ("notes.txt", "some\n")], &[]);
     let path = shop.path().join(file);
@@ -33,4 +35,13 @@ fn a_deleted_redis_is_named_unless_only_the_staged_files_are_meant() {
 
     gate(shop.path(), &["--base", "main"]).is(4, &["a/r.yaml"]);
     gate(shop.path(), &["--base", "main", "--staged"]).passes();
+}
+
+#[test]
+fn junit_has_it_as_an_error() {
+    let shop = history(&[("a/r.yaml", CLAIM)], &[]);
+    fs::write(shop.path().join("a/r.yaml"), forgetful()).expect("written");
+
+    gate(shop.path(), &["--base", "main", "--format", "junit"])
+        .is(4, &["<error ", "are not committed (a/r.yaml)"]);
 }

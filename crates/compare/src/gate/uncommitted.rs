@@ -10,7 +10,9 @@ use super::{
 };
 use crate::versions::{Repository, VersionError};
 use redis_conformance_base::root::BaseFolder;
-use redis_conformance_manifest::{compose::is_compose_file, is_kustomization_file, normalize_path};
+use redis_conformance_manifest::{
+    RedisContent, compose::is_compose_file, is_kustomization_file, normalize_path,
+};
 use redis_conformance_plan::spec::is_feature;
 use redis_conformance_verdicts::change::{AccountedEdit, Changes, EditState};
 use std::{
@@ -54,7 +56,7 @@ fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
             others.extract_if(.., |file| file.starts_with(&folder)).collect();
         let is_hidden =
             folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
-        if !is_hidden && inside.iter().any(|file| is_entry_point(&repository.top.join(file))) {
+        if !is_hidden && inside.iter().any(|file| is_entry_point(&repository.top, file)) {
             files.extend(inside);
         }
     }
@@ -63,10 +65,17 @@ fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
     Ok(files)
 }
 
-/// Whether the file is a feature, or makes its folder a kustomization, chart or Compose project.
-fn is_entry_point(file: &Path) -> bool {
-    let is_compose = is_yaml(file) && is_compose_file(file, BaseFolder::CURRENT);
-    is_compose || is_feature(file) || is_kustomization_file(file) || file.ends_with("Chart.yaml")
+/// Whether a file below `top` is a feature, holds a Redis, or makes its folder a kustomization,
+/// chart or Compose project.
+fn is_entry_point(top: &Path, file: &Path) -> bool {
+    if is_feature(file) || is_kustomization_file(file) || file.ends_with("Chart.yaml") {
+        return true;
+    }
+    if !is_yaml(file) {
+        return false;
+    }
+    is_compose_file(&top.join(file), BaseFolder::CURRENT)
+        || !RedisContent::read(top, file).parts.is_empty()
 }
 
 fn is_yaml(file: &Path) -> bool {
