@@ -126,8 +126,34 @@ fn a_new_rule_whose_image_is_missing_does_not_pass() {
     history(WITHOUT_PROGRAM, rule).run("gate --base HEAD~").is(4, &["SHOP-2"]);
 }
 
-#[test]
-fn the_program_of_a_kustomization_is_tested_without_a_system() {
+#[rstest]
+#[case::of_redis("s/redis:7/redis:7.0/", 4, "the change edits what it checks")]
+#[case::of_another_service("s/1s/2s/", 0, "not tested, as before: SHOP-2")]
+fn without_a_uid_range_only_an_edit_of_what_is_checked_is_stopped(
+    #[case] edit: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let rule = r"printf '%s\n' @SHOP-2 'Rule: It returns' 'Scenario: it is killed' \
+'Given runAsUser is enforced' 'And Redis runs' 'When Redis is killed' \
+'Then Redis is ready within 60 seconds' >>shop.feature";
+    let as_user = "unshare --map-user 54321 --map-group 54321";
+    history(rule, &format!("sed -i {edit} compose.yaml"))
+        .shell(&format!("{as_user} redis-conformance gate --base HEAD~ --guarantee SHOP-2"))
+        .on_one_line()
+        .is(exit, &[words]);
+}
+
+const FLUX_KUSTOMIZATION: &str = "apiVersion: kustomize.toolkit.fluxcd.io/v1
+kind: Kustomization
+metadata: {name: apps}
+spec: {sourceRef: {kind: GitRepository, name: shop}, path: ./k8s, targetNamespace: shop}
+";
+
+#[rstest]
+#[case::a_kustomization(&[])]
+#[case::a_release(&[("flux/apps.yaml", FLUX_KUSTOMIZATION)])]
+fn a_program_is_tested_without_a_system(#[case] declarations: &[(&str, &str)]) {
     let pod =
         "{apiVersion: v1, kind: Pod, metadata: {name: jobs}, spec: {containers: [{name: redis,
   image: 'bitnamilegacy/redis:7.2', args: [--appendonly, 'yes', --appendfsync, always],
@@ -139,6 +165,7 @@ fn the_program_of_a_kustomization_is_tested_without_a_system() {
         ("redis-conformance.yaml", "images: {'bitnamilegacy/redis:*': tools/start}\n"),
         ("tools/start", program),
     ]);
+    repository.write(declarations);
     for script in ["chmod +x tools/start", "sed -i '$s/$/ --appendonly no/' tools/start"] {
         repository.shell(script).passes();
         repository.commit();

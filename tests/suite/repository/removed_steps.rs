@@ -80,3 +80,15 @@ fn a_removal_can_be_accepted() {
 fn tidying_passes(#[case] before: &str, #[case] after: &str) {
     assert_gate(before, after, "", 0, "SHOP-1 is edited");
 }
+
+#[test]
+fn a_rule_that_the_base_exempts_may_lose_a_check() {
+    let config = CONFIG.replace("compose.yaml", "compose.yaml, exempt: {SHOP-1: only a cache}");
+    let repository =
+        Repository::of(&[("compose.yaml", COMPOSE), ("redis-conformance.yaml", &config)]);
+    for steps in ["Krw", "Kr"] {
+        repository.write(&[("shop.feature", &feature(steps))]);
+        repository.commit();
+    }
+    repository.run("gate --base HEAD~ --event pod-deleted").is(0, &["SHOP-1 is edited"]);
+}

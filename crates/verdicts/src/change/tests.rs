@@ -3,7 +3,7 @@
 use super::{
     super::{
         Exit, Outcome, ScenarioResult,
-        finding::{Basis, Finding, Severity},
+        finding::{Basis, Finding, GuaranteeGap, Severity},
         survival::{Event, Fate, Survival},
     },
     *,
@@ -454,4 +454,24 @@ fn a_new_error_of_check_blocks_unless_a_run_has_judged_it(
     let system = changes.findings[0].system.clone();
     changes.add_prediction(Reported::new(error, &system, None));
     assert_eq!((changes.exit(false).exit, changes.findings.len()), (exit, 2));
+}
+
+#[rstest]
+#[case::after_the_change(Some(false), true, Exit::Undecided)]
+#[case::in_a_new_rule(None, true, Exit::Undecided)]
+#[case::as_before(Some(true), true, Exit::Conformant)]
+#[case::only_before(Some(true), false, Exit::Conformant)]
+fn a_pass_in_part_blocks_only_if_it_is_new(
+    #[case] before: Option<bool>,
+    #[case] after: bool,
+    #[case] exit: Exit,
+) {
+    let before = before.map_or_default(passing);
+    assert_eq!(compared(&before, &passing(after)).exit(false).exit, exit);
+}
+
+fn passing(is_in_part: bool) -> Verdict {
+    let mut verdict = promise(Outcome::Passed);
+    verdict.scenarios[0].gap = is_in_part.then_some(GuaranteeGap::InPart);
+    verdict
 }
