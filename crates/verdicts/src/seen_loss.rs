@@ -1,15 +1,16 @@
 //! Makes the last line of a run name the lost writes that nothing forbids. It changes no exit code.
 
-use super::{Ending, Exit, Outcome, ScenarioResult, Verdict, id_order};
+use super::{Ending, Exit, Outcome, ScenarioResult, Standing, Verdict, id_order};
 
 impl Verdict {
-    /// Adds the losses that the run saw to the reason of an ending without a failure.
+    /// Adds the losses that the run saw to the reason, unless a failure stands for them.
     pub(super) fn with_seen_loss(&self, ending: Ending) -> Ending {
         let is_run_of_events = self.scenarios.iter().all(|scenario| scenario.survival.is_some());
         let at_events = match ending.exit {
             // The reason of such a run is about its writes already.
             Exit::Conformant if is_run_of_events => None,
             Exit::Conformant | Exit::Undecided => self.describe_accepted_loss(),
+            Exit::Violated => self.describe_loss_beside_errors(),
             _ => return ending,
         };
 
@@ -17,6 +18,14 @@ impl Verdict {
         parts.extend(self.describe_loss_in_guarantees());
         parts.extend(at_events);
         Ending { exit: ending.exit, reason: parts.join("; ") }
+    }
+
+    /// Names the events that lost writes and passed. The reason names those that failed.
+    fn describe_loss_beside_errors(&self) -> Option<String> {
+        self.list_events("writes are lost at", |standing, survival| {
+            let has_loss = survival.loses_earlier_writes() || survival.lost_in_flight().is_some();
+            has_loss && standing == Standing::Holds && !survival.details.only_workers
+        })
     }
 
     fn describe_loss_in_guarantees(&self) -> Option<String> {
@@ -42,6 +51,7 @@ fn passes_with_loss(scenario: &ScenarioResult) -> bool {
 mod tests {
     use super::*;
     use crate::{
+        finding::Severity,
         history::{History, Loss, Span},
         survival::{Event, Fate, Survival},
     };
@@ -60,6 +70,20 @@ mod tests {
         let ending = Verdict { scenarios, ..Verdict::default() }.exit_with_required(false, &[]);
         assert_eq!(ending.exit, Exit::Conformant);
         assert_eq!(ending.reason, "all 2 guarantees hold; writes are lost in A-2");
+    }
+
+    #[test]
+    fn the_last_line_names_a_loss_that_no_error_stands_for() {
+        let lost = |event| Survival::sample(event, Fate::Loses, None);
+        let failed = lost(Event::PodDeleted).with("no-volume", Severity::Error, "It is lost.");
+        let verdict = Verdict::of_events([lost(Event::ContainerKilled), failed]);
+
+        let ending = verdict.exit_with_required(false, &[]);
+        assert_eq!(ending.exit, Exit::Violated);
+        assert_eq!(
+            ending.reason,
+            "1 error (no-volume) at pod-deleted; writes are lost at container-killed"
+        );
     }
 
     #[rstest::rstest]
