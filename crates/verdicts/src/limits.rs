@@ -158,12 +158,13 @@ impl Verdict {
 }
 
 impl Verdict {
-    /// Fails each event that misses a limit which the `base` does not miss at that event.
-    /// `limits_for` returns the entries of the config file that cover a Redis.
+    /// Fails each event that misses a limit of either version, unless the `base` misses that limit
+    /// at that event too, and already misses one of its own there. `limits_for` returns the entries
+    /// that cover a Redis in the config file of the base, and in that of the change.
     pub fn enforce_newly_missed_limits(
         &mut self,
         base: &Self,
-        limits_for: impl Fn(&str) -> Vec<PathLimits>,
+        limits_for: impl Fn(&str) -> [Vec<PathLimits>; 2],
     ) {
         for scenario in &mut self.scenarios {
             let Some(new) = scenario.survival.as_deref() else { continue };
@@ -199,22 +200,33 @@ fn same_event_in<'v>(verdict: &'v Verdict, other: &Survival) -> Option<&'v Survi
     None
 }
 
-/// Returns the limits that `new` misses and `old` does not. Each entry is compared by itself, so
-/// that one which both miss hides no other.
-fn newly_missed(entries: &[PathLimits], old: Option<&Survival>, new: &Survival) -> SurvivalLimits {
-    let is_newly_exceeded = |compare: fn(&Survival, Duration) -> LimitCheck, limit: Duration| {
-        let was_exceeded = old.is_some_and(|old| compare(old, limit).is_exceeded());
-        compare(new, limit).is_exceeded() && !was_exceeded
-    };
-    let outages = entries.iter().filter_map(|entry| entry.max_outage);
-    let losses = entries.iter().filter_map(|entry| entry.max_loss);
+/// Returns the limits that `new` misses and that `old` does not excuse. Each entry is compared by
+/// itself, so that one which both miss hides no other.
+fn newly_missed(
+    [old_entries, new_entries]: &[Vec<PathLimits>; 2],
+    old: Option<&Survival>,
+    new: &Survival,
+) -> SurvivalLimits {
+    let strictest_missed =
+        |limit_of: fn(&PathLimits) -> Option<Duration>,
+         compare: fn(&Survival, Duration) -> LimitCheck| {
+            let base_misses =
+                |limit: Duration| old.is_some_and(|old| compare(old, limit).is_exceeded());
+            let was_red = old_entries.iter().filter_map(limit_of).any(base_misses);
+            let limits = old_entries.iter().chain(new_entries).filter_map(limit_of);
+            let missed = limits.filter(|limit| compare(new, *limit).is_exceeded());
+            missed.filter(|limit| !was_red || !base_misses(*limit)).min()
+        };
 
-    let is_required = entries.iter().any(|entry| entry.requires(new.event.name()));
-    let newly_fails = new.fails_requirement() && !old.is_some_and(Survival::fails_requirement);
+    let requires = |entry: &PathLimits| entry.requires(new.event.name());
+    let is_required = old_entries.iter().chain(new_entries).any(requires);
+    let is_excused =
+        old_entries.iter().any(requires) && old.is_some_and(Survival::fails_requirement);
+    let newly_fails = is_required && new.fails_requirement() && !is_excused;
     SurvivalLimits {
-        require: if is_required && newly_fails { vec![new.event] } else { Vec::new() },
-        max_outage: outages.filter(|limit| is_newly_exceeded(compare_outage, *limit)).min(),
-        max_loss: losses.filter(|limit| is_newly_exceeded(compare_loss, *limit)).min(),
+        require: if newly_fails { vec![new.event] } else { Vec::new() },
+        max_outage: strictest_missed(|entry: &PathLimits| entry.max_outage, compare_outage),
+        max_loss: strictest_missed(|entry: &PathLimits| entry.max_loss, compare_loss),
     }
 }
 
@@ -384,22 +396,25 @@ mod tests {
     }
 
     #[rstest]
-    #[case::both_meet_it(5, 10, &[15], false)]
-    #[case::only_the_base_meets_it(5, 30, &[15], true)]
-    #[case::both_miss_it(20, 30, &[15], false)]
-    #[case::both_miss_a_stricter_one(5, 30, &[1, 15], true)]
-    #[case::the_change_meets_a_looser_one(5, 30, &[15, 40], true)]
+    #[case::both_meet_it(5, 10, &[15], &[15], false)]
+    #[case::only_the_base_meets_it(5, 30, &[15], &[15], true)]
+    #[case::both_miss_it(20, 30, &[15], &[15], false)]
+    #[case::both_miss_a_stricter_one(5, 30, &[1, 15], &[1, 15], true)]
+    #[case::the_change_lifts_it(5, 30, &[15], &[40], true)]
+    #[case::the_change_adds_it(20, 20, &[], &[15], true)]
+    #[case::the_change_tightens_it(10, 10, &[15], &[5], true)]
+    #[case::the_change_loosens_a_missed_one(20, 20, &[10], &[15], false)]
     fn a_newly_missed_time_is_worse_and_is_repeated(
         #[case] before: u64,
         #[case] after: u64,
-        #[case] limits: &[u64],
+        #[case] old_limits: &[u64],
+        #[case] new_limits: &[u64],
         #[case] is_worse: bool,
     ) {
         let base = with_outage(before);
         let mut change = with_outage(after);
-        change.enforce_newly_missed_limits(&base, |_| {
-            limits.iter().copied().map(max_outage).collect()
-        });
+        let entries = |limits: &[u64]| Vec::from_iter(limits.iter().copied().map(max_outage));
+        change.enforce_newly_missed_limits(&base, |_| [entries(old_limits), entries(new_limits)]);
 
         let mut changes = Changes::default();
         changes.add_events("k8s", &base, &change);

@@ -98,6 +98,14 @@ fn gate_holds_a_change_to_the_limits(#[case] new_limit: &str) {
         .is(1, &["outage-too-long", "repeating"]);
 }
 
+#[test]
+fn gate_holds_the_manifests_to_a_limit_that_the_change_adds() {
+    let config = "limits: {k8s: {require: [container-killed]}}\n";
+    shop_with(CONFIG, config)
+        .run("gate --base HEAD~1 --event container-killed")
+        .is(1, &["required-event-failed"]);
+}
+
 #[rstest]
 #[case::a_use("uses: {jbos: store}", &["uses.jbos names no Redis", "the nearest is jobs"])]
 #[case::a_namespace("uses: {shop/jobs: store}", &["uses.shop/jobs names no Redis"])]

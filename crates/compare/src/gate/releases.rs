@@ -162,11 +162,12 @@ fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
     names.extend(old_nested.difference(&new_nested).map(|nested| nested.name.clone()));
 
     let edits_program = !before.programs.has_same_code(&after.programs);
+    let edits_limits = before.config.limits != after.config.limits;
     for (side, releases) in [(before, old), (after, new)] {
         for ListedRelease { release, .. } in releases {
             let inputs = side.inputs_of_release(&release);
             // If only rendering would show all inputs, assume that one of them has changed.
-            let may_differ = edits_program || inputs.may_be_incomplete;
+            let may_differ = edits_program || edits_limits || inputs.may_be_incomplete;
             if may_differ || inputs.files.iter().any(|file| diff.changes(file)) {
                 names.insert(release.name);
             }

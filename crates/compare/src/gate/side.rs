@@ -182,6 +182,7 @@ impl<'a> ComparedSide<'a> {
     /// differ in the `other` version.
     pub(super) fn touched_candidates(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
         let has_same_settings = self.settings_digest() == other.settings_digest()
+            && self.config.limits == other.config.limits
             && self.programs.has_same_code(&other.programs);
         let touch_check = TouchCheck::new(self, other, diff);
 

@@ -18,7 +18,10 @@ use redis_conformance_manifest::{
     operator, pointer,
 };
 use redis_conformance_observation::events::Event;
-use redis_conformance_plan::spec::{Document, Guarantee, Scenario};
+use redis_conformance_plan::{
+    config_file::{Config, PathLimits},
+    spec::{Document, Guarantee, Scenario},
+};
 use redis_conformance_scenario::{
     case::{Case, Subject},
     selection::Selection,
@@ -157,6 +160,16 @@ impl DeploymentState {
         let clients = digest((client_fingerprint, failing_connection_count(&applications)));
         let mut surroundings = step_files.inputs;
         surroundings.push((RunInput::Settings, side.settings_digest()));
+        let paths = verify_paths(subject, candidate);
+        let redis_workloads = redis_names(&roles, &custom_resources);
+        if !has_guarantees {
+            for redis in &redis_workloads {
+                let limits = limits_of_redis(&subject.config, &paths, &needed.set, redis);
+                surroundings.extend(
+                    limits.iter().map(|entry| (RunInput::Settings, digest((redis, entry)))),
+                );
+            }
+        }
         surroundings.push((RunInput::Clients, clients));
         surroundings.extend(variant_inputs(&variants));
         for (file, hash) in &program_files {
@@ -177,7 +190,6 @@ impl DeploymentState {
             side.version,
         );
 
-        let paths = verify_paths(subject, candidate);
         Some(Self {
             run_inputs,
             content_digest,
@@ -196,7 +208,7 @@ impl DeploymentState {
             program_files,
             required_files: step_files.required,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
-            redis_workloads: redis_names(&roles, &custom_resources),
+            redis_workloads,
             claims: claims_of_redis(&roles, all_objects),
             evident_caches: evident_caches(&roles, &applications),
             objects_before_upgrade: objects_before_upgrade(all_objects, &needed.set, &applications),
@@ -279,6 +291,11 @@ impl DeploymentState {
             Some(redis) => cannot_fail_over(redis),
             None => !roles.redis.is_empty() && roles.redis.iter().all(cannot_fail_over),
         }
+    }
+
+    /// Returns the `limits` of this version's config file that cover a Redis workload.
+    pub(super) fn limits_for(&self, redis: &str) -> Vec<&PathLimits> {
+        limits_of_redis(&self.rendered.subject.config, &self.paths, &self.needed_objects, redis)
     }
 
     /// Marks this as the manifests of a system or its variant, which `verify` reads with `flags`.
@@ -460,6 +477,22 @@ fn operator_resources<'r>(
 /// Whether a variant has a Redis. One that cannot be read may have one.
 fn may_have_redis(variants: &RenderedVariants) -> bool {
     variants.values().any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()))
+}
+
+/// As in `verify`, an entry covers a tested path, or the file that defines the workload.
+fn limits_of_redis<'c>(
+    config: &'c Config,
+    tested_paths: &[String],
+    objects: &ManifestSet,
+    redis: &str,
+) -> Vec<&'c PathLimits> {
+    let mut paths: Vec<&Path> = tested_paths.iter().map(Path::new).collect();
+    for object in &objects.objects {
+        if object.key().to_string() == redis {
+            paths.push(object.place.file.as_path());
+        }
+    }
+    config.limits_at(&paths)
 }
 
 /// Adds the custom resources, and the objects that they name, to the `needed` objects.
