@@ -191,7 +191,7 @@ fn a_part_that_does_not_build_hides_no_other() {
     );
     repository
         .run("check")
-        .is(4, &["k/jobs (kustomization): Deployment default/redis", "absent.yaml"]);
+        .is(1, &["k/jobs (kustomization): Deployment default/redis", "absent.yaml"]);
 }
 
 #[test]

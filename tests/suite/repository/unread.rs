@@ -72,9 +72,16 @@ const WITH_A_TAB: &str = "namespace: shop\nresources:\n\t- ../../base\n";
 fn an_overlay_that_does_not_build_decides_if_its_base_has_a_redis(#[case] text: &str) {
     let repository = Repository::of(&BASE);
     repository.write(&[(OVERLAY, text)]);
-    repository.run("check").is(4, &["k/overlays/prod"]);
+    repository.run("check").is(1, &["k/overlays/prod"]);
     repository.write(&[("k/base/pod.yaml", &REDIS.replace("redis", "nginx"))]);
     repository.run("check").passes();
+}
+
+#[test]
+fn verify_fails_for_an_overlay_that_kustomize_refuses_and_tests_the_rest() {
+    let repository = Repository::of(&BASE);
+    repository.write(&[(OVERLAY, WITH_A_TAB)]);
+    repository.run("verify --event container-killed").is(1, &["k/overlays/prod", "pages"]);
 }
 
 #[test]

@@ -303,13 +303,14 @@ fn charts_without_values(
 /// Replaces each load error with an empty set and an "untested" entry, so that the other
 /// deployments can still be checked.
 ///
-/// The only deployment keeps its error, unless the cause may be this machine, such as a missing
-/// `kustomize`.
+/// A deployment that kustomize refuses keeps its error, which is a finding. So does the only
+/// deployment, unless the cause may be this machine, such as a missing `kustomize`.
 fn mark_failures_untested(deployments: &mut [DiscoveredDeployment]) {
     let is_sole = deployments.len() == 1;
     for deployment in deployments {
         let Err(error) = &deployment.loaded else { continue };
-        if is_sole && !may_be_caused_by_this_machine(error) {
+        let is_refused = matches!(error, ManifestError::Kustomize { .. });
+        if is_refused || (is_sole && !may_be_caused_by_this_machine(error)) {
             continue;
         }
 
