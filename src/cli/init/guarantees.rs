@@ -91,16 +91,6 @@ impl FirstGuarantees {
     }
 
     fn add_recovery(&mut self, members: &Members<'_>, deletion: Restart, survived: &[Restart]) {
-        // After a failover the set counts as recovered, although the killed server stays down.
-        let topology = members.topology();
-        let can_fail_over = topology.has_sentinels || topology.is_cluster;
-        if can_fail_over && members.stays_down_after_crash() {
-            self.omissions.push(
-                "No Rule says that Redis comes back by itself: it lacks `restart: unless-stopped`.",
-            );
-            return;
-        }
-
         let mut restarts = vec![Restart::Kill];
         // A set must find its master again, even without data. The Rule on data tries that too.
         if deletion == Restart::DeletionOfAllPods && !survived.contains(&deletion) {

@@ -176,11 +176,15 @@ fn the_first_feature_has_no_mistakes(
 }
 
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn a_failover_does_not_pass_for_a_restart_policy() {
     let compose = COMPOSE_SENTINELS.replace(", restart: always", "");
     let repository = Repository::of(&[("compose.yaml", &compose)]);
-    repository.run("init").on_one_line().is(0, &["it lacks `restart: unless-stopped`"]);
-    repository.shell("! grep -q 'Rule: Redis comes back' redis.feature").passes();
+    repository.run("init").passes();
+    repository
+        .run("verify --guarantee REDIS-1")
+        .on_one_line()
+        .is(1, &["Redis does not come back by itself", "Docker leaves it stopped"]);
 }
 
 #[rstest]

@@ -144,7 +144,13 @@ impl SurvivalRun {
         if !self.can_fail_over() || !victims.iter().all(|victim| self.stays_stopped(victim, mode)) {
             return Ok(false);
         }
-        self.stop_if_compose(victims, fault_description, mode).await
+
+        let is_stopped = self.stop_if_compose(victims, fault_description, mode).await?;
+        if is_stopped {
+            let pods = victims.iter().map(|victim| victim.pod.clone());
+            self.tracker.borrow_mut().pods_left_stopped.extend(pods);
+        }
+        Ok(is_stopped)
     }
 
     /// Whether the member is a Compose container that its restart policy would not start again.
@@ -171,7 +177,18 @@ impl SurvivalRun {
     /// Records that the scenario has asked for a start of this pod, which needs no restart policy.
     pub(super) fn record_requested_start(&self, pod: &str) {
         let fault_count = self.observation.borrow().faults.len();
-        self.tracker.borrow_mut().faults_before_start.insert(pod.to_owned(), fault_count);
+        let mut tracker = self.tracker.borrow_mut();
+        tracker.faults_before_start.insert(pod.to_owned(), fault_count);
+        tracker.pods_left_stopped.remove(pod);
+    }
+
+    /// Returns the Compose service of a server that has ended, and that no restart policy starts.
+    pub fn service_left_stopped(&self) -> Option<&Object> {
+        let view = self.view();
+        let tracker = self.tracker.borrow();
+        let member =
+            view.members.iter().find(|member| tracker.pods_left_stopped.contains(&member.pod))?;
+        self.compose_service_of(member)
     }
 
     /// Returns the Compose service of a Redis or Sentinel that is back only because the run started
@@ -233,6 +250,7 @@ impl SurvivalRun {
             let pod = self.deployment.pod(member);
             if ContainerStatus::for_container(&pod.json, &member.container).is_left_stopped() {
                 self.mark_container_stopped(&self.deployment.container(member));
+                self.tracker.borrow_mut().pods_left_stopped.insert(member.pod.clone());
             }
         }
     }

@@ -13,7 +13,7 @@ use redis_conformance_observation::{
     view::{HealthView, Member},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -84,6 +84,9 @@ pub struct RunTracker {
     pub pods_on_stopped_nodes: Vec<String>,
     /// For each pod that a procedure or a healing has started, the number of faults until then.
     pub(super) faults_before_start: BTreeMap<String, usize>,
+    /// The pods of a set whose Compose container has ended and stays down for lack of a restart
+    /// policy.
+    pub(super) pods_left_stopped: BTreeSet<String>,
     /// Whether the run has deleted a pod gracefully, which `failover` does only in some cases.
     pub has_deleted_gracefully: bool,
     /// Whether a Redis container of a Compose project was stopped, so that its name did not

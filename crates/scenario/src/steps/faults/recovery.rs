@@ -19,7 +19,7 @@ use crate::steps::{
     survival::unless_stalled, words,
 };
 use cucumber::then;
-use redis_conformance_manifest::ObjectKey;
+use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_observation::{effect::Recovery, observation::SettledState};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes};
@@ -135,22 +135,32 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
 /// Fails if Redis is back only because the test has started a Compose service again.
 pub(in crate::steps) fn require_unaided_recovery(world: &World, run: &SurvivalRun) -> StepResult {
     let Some(service) = run.service_restarted_by_run() else { return Ok(()) };
+    let problem = "is back only because the test started it; Docker would leave it stopped";
+    Err(missing_policy_failure(world, service, problem))
+}
 
-    let message = format!(
-        "{} is back only because the test started it; Docker would leave it stopped",
-        service.report_name()
-    );
+/// Fails if a server of a Compose set has ended and stays down. A failover does not bring it back.
+fn require_no_server_left_stopped(world: &World, run: &SurvivalRun) -> StepResult {
+    let Some(service) = run.service_left_stopped() else { return Ok(()) };
+    let problem = "has ended, and Docker leaves it stopped; to test only the failover, write \
+                   `stopped` as the fault";
+    Err(missing_policy_failure(world, service, problem))
+}
+
+/// Returns the violation by a service whose restart policy does not start it. `problem` follows
+/// the name of the service.
+fn missing_policy_failure(world: &World, service: &Object, problem: &str) -> Failure {
     let place = service.compose().and_then(|it| it.missing_restart_policy.clone());
     // The run does not see which containers such a command starts.
     let doubt = world
         .premises
         .has_run_local_command
         .then(|| "a command on this machine may have started it".to_owned());
-    Err(Failure::violated(message)
+    Failure::violated(format!("{} {problem}", service.report_name()))
         .titled("Redis does not come back by itself")
         .pointing_to(place)
         .fixed_by("Set `restart: unless-stopped`.")
-        .unless(doubt))
+        .unless(doubt)
 }
 
 /// Fails unless Redis is ready this long after its fault, not counting the time that an earlier
@@ -315,6 +325,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     }
 
     require_unaided_recovery(world, &run)?;
+    require_no_server_left_stopped(world, &run)?;
     let recovery_time = check_recovery_time(recovery_of(&run), began, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
