@@ -250,3 +250,36 @@ fn a_variant_is_applied_as_an_upgrade(#[case] hook: &str, #[case] expected: u32)
         .write(&[("chart/templates/limit.yaml", &limit), ("chart/templates/redis.yaml", &redis)]);
     repository.run("verify shop --guarantee SHOP-1").is(0, &["SHOP-1"]);
 }
+
+const SERVICE: &str = "apiVersion: v1
+kind: Service
+metadata: {name: redis}
+spec: {selector: {app: redis}, ports: [{port: 6379}]}
+";
+const HOOK_JOB: &str = "---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: warm
+  annotations: {helm.sh/hook: 'post-install,post-upgrade'}
+spec:
+  template:
+    spec:
+      restartPolicy: OnFailure
+      containers: [{name: warm, image: 'redis:7.0', command: [redis-cli, -h, redis, set, a, b]}]
+";
+
+#[rstest]
+#[case::a_dropped_object(
+    &["{{- if eq (int .Values.clients) 200 }}\n", SERVICE, "{{- end }}\n"],
+    "Helm would delete Service"
+)]
+#[case::a_job_of_each_upgrade(&[SERVICE, HOOK_JOB], "a hook that Helm runs at each upgrade")]
+fn a_variant_does_not_pass_if_helm_would_do_more(#[case] template: &[&str], #[case] words: &str) {
+    let repository = shop(
+        &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),
+        &clients("Redis runs\nWhen the variant \"few\" is applied", 100),
+    );
+    repository.write(&[("chart/templates/more.yaml", &template.concat())]);
+    repository.run("verify shop --guarantee SHOP-1 --format json").is(4, &[words]);
+}

@@ -24,6 +24,7 @@ mod apply;
 mod changes;
 mod exporters;
 mod places;
+mod release;
 mod scratch;
 mod sets;
 mod stand_ins;

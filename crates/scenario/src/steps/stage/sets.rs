@@ -9,7 +9,7 @@ use crate::{
     case::{Rendered, Subject, Variant},
     steps::{
         Failure, StepResult,
-        stage::{ScenarioStage, changes, stand_ins::SetStandIns, variants},
+        stage::{ScenarioStage, changes, release, stand_ins::SetStandIns, variants},
     },
 };
 use redis_conformance_base::{capability::Capability, root::BaseFolder, text, trust::Trust};
@@ -68,6 +68,9 @@ impl ScenarioStage {
                 upgraded.register_secrets(self.evidence().redactor());
                 rendered = Arc::new(upgraded);
             }
+
+            Box::pin(release::require_nothing_to_delete(self, &running, &rendered)).await?;
+            release::record_upgrade_hooks(self, &rendered);
         }
         self.load_rendered(name, rendered).await
     }
