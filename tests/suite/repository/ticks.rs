@@ -67,7 +67,7 @@ const EVICTING: &str =
 #[rstest]
 #[case::nothing_is_promised("", "", "container-killed", 4, "so the step cannot fail")]
 #[case::the_settings_promise_it(SYNCED, "", "container-killed", 0, "OWN-1")]
-#[case::a_cache(SYNCED, "redis: cache", "container-killed", 4, "so the step cannot fail")]
+#[case::a_cache(SYNCED, "redis: cache", "container-killed", 4, "for a cache, write: Then Redis")]
 #[case::a_store_that_loses("", "redis: store", "container-killed", 1, "✗ OWN-1")]
 #[case::a_store_that_evicts(EVICTING, "redis: store", "memory-full", 1, "✗ OWN-1")]
 #[case::a_need_at_another_event(EVICTING, "redis: store", "container-killed", 0, "OWN-1")]
@@ -96,6 +96,14 @@ fn data_is_promised_by_the_settings_or_the_use(
 #[case::a_default("Then the setting \"repl-diskless-sync\" of each master is \"yes\"", 4)]
 #[case::a_file(
     "When the document's commands are run\n\"\"\"\ndocker compose exec -T redis ls /data/appendonlydir\n\"\"\"\nThen Redis is ready within 60 seconds",
+    4
+)]
+#[case::a_block_that_never_meets_redis(
+    "When the document's commands are run\n\"\"\"\necho done\n\"\"\"\nThen Redis is ready within 60 seconds",
+    0
+)]
+#[case::a_check_of_own_code_that_fails(
+    "When the command \"redis-cli -u $REDIS_URL EXPIRE a 100 GT\" is run on this machine\nThen the answer contains \"wrong number of arguments\"",
     4
 )]
 fn a_later_major_version_tests_none_of_the_teams_commands(#[case] steps: &str, #[case] exit: i32) {

@@ -18,7 +18,7 @@ use redis_conformance_observation::{
     check::check,
     events::Event,
     observation::{CrashRecord, EventObservation},
-    result::{EventVerdict, Fate, Severity},
+    result::{EventVerdict, Fate, Severity, Symptom},
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis};
@@ -322,17 +322,22 @@ async fn diagnose_for_guarantee(
 ) -> StepResult<ObservationDiagnosis> {
     let plan = deploy::plan_with_usage(world, run)?;
     let mut diagnosis = world.diagnose(&plan, observation, &event_verdict.symptoms).await;
-    for finding in &mut diagnosis.findings {
+    lower_unseen_errors(&mut diagnosis.findings, &event_verdict.symptoms);
+    Ok(diagnosis)
+}
+
+/// Turns each error into a warning that follows from the manifests alone.
+fn lower_unseen_errors(findings: &mut [Finding], symptoms: &[Symptom]) {
+    for finding in findings {
         // A rule may predict from a measurement, such as the time of a save.
         let explains_symptom =
-            event_verdict.symptoms.iter().any(|symptom| finding.evidence.contains(&symptom.text));
+            symptoms.iter().any(|symptom| finding.evidence.contains(&symptom.text));
         let is_prediction = finding.basis == Basis::Predicted && !explains_symptom;
         let is_only_risk = is_prediction && !rules::is_about_connection(finding);
         if is_only_risk && finding.severity == Severity::Error {
             finding.severity = Severity::Warning;
         }
     }
-    Ok(diagnosis)
 }
 
 /// Skips the scenario if a loss of writes at its event would not have been an error.
@@ -603,4 +608,33 @@ pub(super) fn skip_if_tool_is_missing(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_observation::result::{CapacityLimit, SymptomKind};
+
+    #[rstest::rstest]
+    #[case::from_a_measurement("the save takes 90 s", Severity::Error)]
+    #[case::from_the_manifests("Redis is used as a store", Severity::Warning)]
+    fn a_prediction_violates_a_guarantee_only_with_a_symptom(
+        #[case] evidence: &str,
+        #[case] expected: Severity,
+    ) {
+        let symptom = Symptom {
+            kind: SymptomKind::Limit(CapacityLimit::GracePeriod),
+            severity: Severity::Error,
+            text: "the save takes 90 s".to_owned(),
+        };
+        let mut findings = [Finding {
+            severity: Severity::Error,
+            basis: Basis::Predicted,
+            evidence: vec![evidence.to_owned()],
+            ..Finding::warning("grace-period-too-short", String::new(), String::new(), None)
+        }];
+
+        lower_unseen_errors(&mut findings, &[symptom]);
+        assert_eq!(findings[0].severity, expected);
+    }
 }
