@@ -11,6 +11,8 @@ use redis_conformance_verdicts::{Verdict, survival::Event};
 pub struct RunRequirements<'a> {
     /// A flag that was given and sets a limit for events, such as `--max-outage`.
     pub limit_flag: Option<&'static str>,
+    /// The events that the user has asked for by name.
+    pub named_events: Vec<Event>,
     /// Whether the run must try the upgrade from the older manifests that `--from` names.
     pub needs_upgrade: bool,
     pub applications: RequestedApplications<'a>,
@@ -42,6 +44,9 @@ impl RunRequirements<'_> {
         cases: &[Case],
         verdict: &Verdict,
     ) -> Option<String> {
+        if let Some(reason) = verdict.first_event_beyond_the_target(&self.named_events) {
+            return Some(reason);
+        }
         // The filter may have left out every event that a limit applies to.
         if self.has_skipped_events {
             return None;

@@ -7,7 +7,7 @@ use super::{
     Guarantee, Outcome, ScenarioResult, Standing, Verdict,
     finding::{GuaranteeGap, Severity},
     id_order,
-    survival::Fate,
+    survival::{Event, Fate},
 };
 use redis_conformance_base::capability::Capability;
 use redis_conformance_observation::observation::{ConnectionAttempt, ConnectionOutcome};
@@ -99,6 +99,20 @@ impl Verdict {
     #[must_use]
     pub fn untested_scenarios(&self) -> Vec<&ScenarioResult> {
         self.guarantees().iter().flat_map(Guarantee::untested_scenarios).collect()
+    }
+
+    /// Describes the first of the `named` events that the target cannot make. The user has asked
+    /// for such an event, so the run does not pass without it.
+    #[must_use]
+    pub fn first_event_beyond_the_target(&self, named: &[Event]) -> Option<String> {
+        let (scenario, survival) = self.event_results().find(|(scenario, survival)| {
+            named.contains(&survival.event) && scenario.shortfall() == Some(Shortfall::TargetLimit)
+        })?;
+        Some(format!(
+            "not tested: --event {}: {}; use another target, or leave the event out",
+            survival.event.name(),
+            scenario.first_line_of_reason()
+        ))
     }
 
     /// Says what keeps a run without a failure from passing. `None` if all that the team promised
@@ -198,10 +212,7 @@ fn was_tried(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        Cause, Exit,
-        survival::{Event, Survival},
-    };
+    use crate::{Cause, Exit, survival::Survival};
     use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
     /// How a scenario ends, in the terms of the team.
@@ -286,6 +297,19 @@ mod tests {
 
     fn holds_or_is_beyond_the_target(end: End) -> bool {
         matches!(end, End::Holds | End::NoPowerCut)
+    }
+
+    #[test]
+    fn an_event_beyond_the_target_counts_only_if_it_was_named() {
+        let scenarios = vec![
+            event_row(Event::PodDeleted, End::Holds, ConnectionOutcome::Works),
+            event_row(Event::NodeLost, End::NoPowerCut, ConnectionOutcome::Works),
+        ];
+        let verdict = Verdict { scenarios, ..Verdict::default() };
+        assert_eq!(verdict.exit(false).exit, Exit::Conformant);
+        assert_eq!(verdict.first_event_beyond_the_target(&[Event::PodDeleted]), None);
+        let reason = verdict.first_event_beyond_the_target(&[Event::PodDeleted, Event::NodeLost]);
+        assert!(reason.is_some_and(|reason| reason.starts_with("not tested: --event node-lost")));
     }
 
     proptest! {

@@ -51,8 +51,8 @@ With exit code 4, the report says what to supply, such as an image, a tool or a 
 A target may have a real limit, as kind cannot cut the power. A scenario that needs more is named \
          and left out, if another scenario of its guarantee holds and [tests as \
          much](../guarantees/features.md#side-checks). An event that the target cannot make is \
-         named too, and counts only if you require it or no event ran. `verify --strict` leaves \
-         nothing out, and gives 4 instead.
+         named too. It gives 4 only if you ask for it by name, or if no event ran. `verify \
+         --strict` leaves nothing out, and gives 4 instead.
 
 ## By command
 

@@ -414,6 +414,11 @@ impl<'a> Verification<'a> {
         let VerifySettings { flags, selection_args, split, .. } = &self.settings;
         let requirements = RunRequirements {
             limit_flag: flags.limits.given().next().map(|(flag, _)| flag),
+            named_events: Event::ALL
+                .iter()
+                .copied()
+                .filter(|event| flags.asks_for(*event))
+                .collect(),
             needs_upgrade: flags.from.is_some() && flags.runs_default_events(),
             applications: match &selection_args.applications {
                 Some(names) if flags.applications.workloads.is_some() => {
