@@ -216,13 +216,16 @@ impl SurvivalRun {
             redis_endpoint.tls = None;
         } else if redis_endpoint.tls.is_none() {
             return Ok(DialPlan::Impossible(
-                "it uses TLS, and the test client has no certificate for this Redis",
+                "it uses TLS, and the test client reaches this Redis without it; give Redis a \
+                 `tls-port` and `port 0`",
             ));
         }
 
         if let Via::Sentinels { master, login: sentinel_login } = &dial.via {
             let Some((sentinel, monitor)) = view.monitors().next() else {
-                return Ok(DialPlan::Impossible("no Sentinel answers"));
+                return Ok(DialPlan::Impossible(
+                    "no Sentinel answers; see their logs in the evidence",
+                ));
             };
             let sentinel = with_login(self.deployment.endpoint(sentinel)?, sentinel_login);
             let master_name = master.as_ref().unwrap_or(&monitor.name);
@@ -249,7 +252,7 @@ impl SurvivalRun {
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
         if self.has_recorded_problems() {
-            return Ok(Some("the deployment is not healthy"));
+            return Ok(Some("the deployment is not healthy; fix that first"));
         }
         if has_blocked_sidecar {
             return Ok(Some("a sidecar of Redis does not run; fix it, or supply its image"));
