@@ -118,10 +118,9 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Then Redis requests "100m" of cpu and "128Mi" of memory
       And Redis is limited to "500m" of cpu and "384Mi" of memory
 
-    @long @side-check
+    @long
     Scenario: a full, fragmented Redis with 64 MB of output buffers is not OOM-killed
       Given Redis runs
-      And memory limits are enforced
       When the store is filled, fragmented, and clients hold 64 MB of unread replies
       Then Redis was not OOM-killed
       And the report shows how many MB of unread replies get Redis OOM-killed

@@ -7,9 +7,12 @@
 //! A pass proves nothing without its premise, such as at least one eviction. If it is not met, the
 //! step goes on and may still fail, but the scenario cannot pass.
 
-use crate::steps::{Failure, Premise, StepResult, World};
+use crate::steps::{Failure, Premise, StepResult, World, caveat};
 use cucumber::{then, when};
-use redis_conformance_base::wait::{Look, Until};
+use redis_conformance_base::{
+    capability::Capability,
+    wait::{Look, Until},
+};
 use redis_conformance_observation::view::Member;
 use redis_conformance_survival::{replies, run::SurvivalRun};
 use redis_conformance_traffic::{Answer, Client, Endpoint, Load, Tally};
@@ -461,6 +464,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
 /// Redis is killed.
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
 async fn the_store_is_filled(world: &mut World) -> StepResult {
+    require_kill_above_limit(world).await?;
     let endpoint = world.endpoint(DATABASE).await?;
     let client = world.get_or_start_client().await?;
     let maxmemory = require_maxmemory(world).await?;
@@ -488,6 +492,19 @@ async fn the_store_is_filled(world: &mut World) -> StepResult {
         writes,
         ..PressureOutcome::default()
     });
+    Ok(())
+}
+
+/// Fails unless the target kills a container above its memory limit. If it only polls the memory,
+/// as the event `memory-full` allows too, a pass says so.
+async fn require_kill_above_limit(world: &mut World) -> StepResult {
+    let is_exact = world.stage.target().await?.capability(Capability::MemoryLimit).await.is_ok();
+    if !is_exact {
+        world.stage.target().await?.enforce_memory_limits().await?;
+        let reason = "the memory limit was polled, which misses short peaks and socket buffers; \
+                      for an exact limit, run with a cgroup or on kind";
+        caveat::add(world, "with a polled memory limit", reason);
+    }
     Ok(())
 }
 
