@@ -203,9 +203,8 @@ impl FirstGuarantees {
             usage.connections.iter().all(|connection| connection.unknown.is_none());
         let can_hold = has_testable_connection && are_all_connections_understood;
         // Without the Rule, `verify` would pass although such a connection was never tried.
-        let has_untestable_connection = usage.connections.iter().any(|connection| {
-            connection.must_be_tried() && connection.dial.is_none() && connection.fault.is_none()
-        });
+        let has_untestable_connection =
+            usage.connections.iter().any(|connection| connection.why_untestable().is_some());
         if !can_hold && !has_untestable_connection {
             return;
         }

@@ -40,7 +40,8 @@ The same rule decides in `verify` and `gate`, in JUnit and in `cargo test`.
 | `limits` or `uses` in the config file | they are met, and each name fits something | 1, or 4 if \
          not measured; 2 for a name |
 | a file that may hold or change a Redis | it was read | 1 if its own tool refuses it, else 4 |
-| an application with an address of that Redis | the events tried its connection | 4 |
+| an application with an address of that Redis | its connection can be tried, and the events did | \
+         4 |
 | a change | each edit is tested, without effect or accepted | 4 |
 
 With exit code 4, the report says what to supply, such as an image, a tool or a Secret. For a \

@@ -96,3 +96,33 @@ fn the_first_guarantees_do_not_pass_over_a_connection_that_cannot_be_tried() {
         .on_one_line()
         .is(4, &["state the namespace of both"]);
 }
+
+#[test]
+fn a_system_does_not_pass_over_a_connection_that_cannot_be_tried() {
+    let repository = Repository::of(&[
+        ("k8s/redis.yaml", REDIS),
+        ("k8s/shop.yaml", &shop("shop", "value: 'redis://redis'")),
+        ("shop.feature", &format!("Feature: Shop\n@SHOP-1\nRule: A\n{READS}\n")),
+        ("redis-conformance.yaml", SYSTEM),
+    ]);
+    repository.run("verify").on_one_line().is(4, &["state the namespace of both"]);
+    repository.run("verify --guarantee SHOP-1").passes();
+
+    let accepted = format!("{SYSTEM}accept: [{{finding: not-tested, reason: one namespace}}]\n");
+    repository.write(&[("redis-conformance.yaml", &accepted)]);
+    repository.run("verify").passes();
+}
+
+#[test]
+fn the_gate_stops_only_the_change_that_brings_a_connection_which_cannot_be_tried() {
+    let gate = "gate --base HEAD~ --event container-killed";
+    let repository = Repository::of(&[("k8s/redis.yaml", REDIS)]);
+    repository.commit();
+    repository.write(&[("k8s/shop.yaml", &shop("shop", "value: 'redis://redis'"))]);
+    repository.commit();
+    repository.run(gate).on_one_line().is(4, &["state the namespace of both"]);
+
+    repository.write(&[("k8s/redis.yaml", &REDIS.replace("'yes'", "'yes', --timeout, '300'"))]);
+    repository.commit();
+    repository.run(gate).passes();
+}

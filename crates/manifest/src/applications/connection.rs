@@ -255,6 +255,16 @@ impl AppConnection {
         self.names_redis && is_of_application && self.outdated.is_none()
     }
 
+    /// Says why no run can try the connection, although one must. `None` if a run can, or if the
+    /// manifests show a fault.
+    pub fn why_untestable(&self) -> Option<String> {
+        if !self.must_be_tried() || self.dial.is_some() || self.fault.is_some() {
+            return None;
+        }
+        let reason = self.unknown.as_ref()?;
+        Some(format!("{} of {} was not tested: {reason}", self.setting, self.describe_clients()))
+    }
+
     /// Describes the clients for a report: `Deployment shop/web and 2 more`.
     pub fn describe_clients(&self) -> String {
         match &self.clients[..] {

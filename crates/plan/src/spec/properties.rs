@@ -96,6 +96,8 @@ pub enum Property {
     RunsPromtool,
     /// It sets the value of a metric, for the steps that check alerts.
     StatesMetric,
+    /// It tries the connection of each application.
+    TriesConnections,
     /// It reads back the acknowledged writes from a backup.
     ChecksBackup,
     /// It checks a restore, so clients must write after the backup.

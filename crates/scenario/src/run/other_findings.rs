@@ -6,6 +6,7 @@
 use crate::case::Subject;
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, compose::Wording};
+use redis_conformance_plan::spec::Property;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::Category;
 use redis_conformance_verdicts::{
@@ -110,6 +111,9 @@ pub async fn add_other_findings(
         predictions.retain(|finding| reach.cannot_decide(finding, &roles));
     }
     fit_to_subject(&mut predictions, subject, &manifests, &roles, redactor).await;
+    if scope == RunScope::AllScenarios {
+        predictions.extend(untestable_connections(subject).await);
+    }
     for finding in &mut predictions {
         finding.accepted = reason_for_acceptance(subject, finding);
         if finding.accepted.is_some() || scope == RunScope::SomeScenarios {
@@ -126,6 +130,33 @@ pub async fn add_other_findings(
             .other_findings
             .push(Reported { wording: wording.clone(), ..Reported::new(finding, system, excerpt) });
     }
+}
+
+/// Returns a finding for each connection of an application that no run can try. There is none if a
+/// guarantee tries the connections: that one is not tested then, unless it is exempt.
+async fn untestable_connections(subject: &Subject) -> Vec<Finding> {
+    let has_guarantee = subject
+        .system
+        .documents
+        .iter()
+        .flat_map(|feature| &feature.guarantees)
+        .flat_map(|guarantee| &guarantee.scenarios)
+        .any(|scenario| scenario.steps.any_has(Property::TriesConnections));
+    if has_guarantee {
+        return Vec::new();
+    }
+
+    let applications = subject.applications().await;
+    let mut findings = Vec::new();
+    for connection in &applications.connections {
+        let Some(text) = connection.why_untestable() else { continue };
+        let place = Some(connection.place.clone());
+        findings.push(Finding {
+            title: Some("A connection of an application was not tested".into()),
+            ..Finding::not_tested(connection.workload.to_string(), text, place)
+        });
+    }
+    findings
 }
 
 /// Returns the errors from starting the manifests that are neither the cause of a scenario's result

@@ -14,6 +14,7 @@ mod policies;
 mod protection;
 mod references;
 mod routes;
+mod untried;
 mod view;
 
 use super::{
@@ -67,6 +68,7 @@ fn distinct_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = data::losses(pair);
     losses.extend(references::losses(pair));
     losses.extend(access_losses(pair));
+    losses.extend(untried::losses(pair));
     losses.extend(effect::losses(pair));
     for (old, new) in pair.redis_in_both() {
         losses.extend(kept_config::loss(pair, old, new));

@@ -13,6 +13,7 @@ use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
     result::Severity,
 };
+use redis_conformance_plan::spec::declare;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
 use redis_conformance_verdicts::finding::Finding;
@@ -28,6 +29,7 @@ async fn redis_is_used_as(world: &mut World, kind: words::Use) -> StepResult {
     Ok(())
 }
 
+declare!(every_application_reaches_redis: TriesConnections);
 /// Connects as each application of the manifests is configured to: with its address, its login and
 /// its labels.
 #[then("every application reaches Redis")]
