@@ -102,6 +102,7 @@ Feature: The cache in k8s/aikernel
     @shared
     Scenario: there is room for more than the data
       Given Redis runs
+      And memory limits are enforced
       Then its container may have 300 percent of maxmemory
 
     Scenario: a larger data set alone outgrows its container
