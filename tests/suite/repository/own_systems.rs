@@ -283,3 +283,19 @@ fn a_variant_does_not_pass_if_helm_would_do_more(#[case] template: &[&str], #[ca
     repository.write(&[("chart/templates/more.yaml", &template.concat())]);
     repository.run("verify shop --guarantee SHOP-1 --format json").is(4, &[words]);
 }
+
+#[test]
+fn the_upgrade_hook_of_an_application_takes_no_verdict_away() {
+    let repository = shop(
+        &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),
+        &clients("Redis runs\nWhen the variant \"few\" is applied", 100),
+    );
+    let migration = HOOK_JOB.replace(
+        "'redis:7.0', command: [redis-cli, -h, redis, set, a, b]",
+        "'registry.example/shop:1', env: [{name: REDIS_URL, value: 'redis://redis'}]",
+    );
+    repository.write(&[("chart/templates/more.yaml", &format!("{SERVICE}{migration}"))]);
+
+    let answer = repository.run("verify shop --guarantee SHOP-1 --format json");
+    assert_eq!(answer.json()["guarantees"][0]["standing"], "holds", "{}", answer.output);
+}

@@ -35,7 +35,11 @@ pub(super) async fn require_nothing_to_delete(
 
 /// Records each Job of an upgrade hook with a Redis image as not checked, unless a step runs it.
 pub(super) fn record_upgrade_hooks(stage: &mut ScenarioStage, variant: &ManifestSet) {
-    for job in needed_objects_of_charts(variant) {
+    let excluded = stage.case.excluded_workloads(variant);
+    let mut objects = needed_objects_of_charts(variant);
+    objects.retain(|object| !excluded.contains(&object.key()));
+
+    for job in objects {
         let is_upgrade_hook = annotation(&job, HOOK).is_some_and(|hook| hook.contains("-upgrade"));
         let mut steps = stage.case.scenario.steps.iter();
         let is_run_by_step =
@@ -53,9 +57,13 @@ pub(super) fn record_upgrade_hooks(stage: &mut ScenarioStage, variant: &Manifest
     }
 }
 
-/// Returns the objects of charts that Redis needs, or that act on it.
+/// Returns the objects of charts that Redis needs, and the workloads with a Redis image that act on
+/// it. Applications are left out.
 fn needed_objects_of_charts(set: &ManifestSet) -> Vec<Object> {
-    let mut needed = set.relevant(&Roles::of(set)).set;
+    let mut roles = Roles::of(set);
+    roles.clients.retain(|client| client.id.image.family().is_some());
+
+    let mut needed = set.relevant(&roles).set;
     needed.objects.retain(Object::is_of_chart);
     needed.objects
 }
