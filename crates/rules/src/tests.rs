@@ -38,7 +38,8 @@ fn the_page_of_rules_is_current() {
                     from a StatefulSet of one Redis with `appendonly yes`, a claim of 1Gi at \
                     `/data` and a Service. With `sentinel.conf` there are three pods, each with a \
                     Sentinel that runs from a copy of that file. `null` removes a field.\n\nThese \
-                    ids have no rule: `not-tested` (a Redis could not be tested), `survival` (a \
+                    ids have no rule: `not-tested` (a Redis could not be tested), \
+                    `connection-not-tested` (no run can try it), `survival` (a \
                     cause from an older report), and for `--max-outage`, `--max-loss` and \
                     `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
                     `required-event-failed` and `required-event-not-tried`.\n"

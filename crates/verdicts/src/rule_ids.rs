@@ -8,6 +8,7 @@ pub const CAUSE_UNKNOWN: &str = "cause-unknown";
 pub const CLIENT_CANNOT_LOG_IN: &str = "client-cannot-log-in";
 pub const CLIENT_LEAVES_DATA: &str = "client-leaves-data";
 pub const COMPOSE_NO_RESTART_POLICY: &str = "compose-no-restart-policy";
+pub const CONNECTION_NOT_TESTED: &str = "connection-not-tested";
 pub const DATA_ON_NO_VOLUME: &str = "data-on-no-volume";
 pub const DATA_ON_TEMPORARY_VOLUME: &str = "data-on-temporary-volume";
 pub const EMPTY_MASTER_WIPES_REPLICAS: &str = "empty-master-wipes-replicas";

@@ -108,7 +108,8 @@ fn a_system_does_not_pass_over_a_connection_that_cannot_be_tried() {
     repository.run("verify").on_one_line().is(4, &["state the namespace of both"]);
     repository.run("verify --guarantee SHOP-1").passes();
 
-    let accepted = format!("{SYSTEM}accept: [{{finding: not-tested, reason: one namespace}}]\n");
+    let accepted =
+        format!("{SYSTEM}accept: [{{finding: connection-not-tested, reason: one namespace}}]\n");
     repository.write(&[("redis-conformance.yaml", &accepted)]);
     repository.run("verify").passes();
 }

@@ -14,6 +14,7 @@ use redis_conformance_verdicts::{
     excerpt::Excerpts,
     finding::{Finding, Severity},
     redaction::redact_finding,
+    rule_ids::CONNECTION_NOT_TESTED,
     survival::Fate,
 };
 use std::collections::BTreeMap;
@@ -152,7 +153,7 @@ async fn untestable_connections(subject: &Subject) -> Vec<Finding> {
         let Some(text) = connection.why_untestable() else { continue };
         let place = Some(connection.place.clone());
         findings.push(Finding {
-            title: Some("A connection of an application was not tested".into()),
+            id: CONNECTION_NOT_TESTED.into(),
             ..Finding::not_tested(connection.workload.to_string(), text, place)
         });
     }

@@ -5,7 +5,7 @@
 use super::view::DeploymentPair;
 use crate::gate::loss::PredictedLoss;
 use redis_conformance_manifest::applications::AppConnection;
-use redis_conformance_verdicts::finding::Severity;
+use redis_conformance_verdicts::{finding::Severity, rule_ids::CONNECTION_NOT_TESTED};
 
 pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let old_connections = &pair.old.state.applications.connections;
@@ -18,7 +18,7 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         }
 
         losses.push(PredictedLoss::new(
-            "not-tested",
+            CONNECTION_NOT_TESTED,
             Severity::Untested,
             &connection.workload,
             connection.place.clone(),
