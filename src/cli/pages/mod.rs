@@ -40,8 +40,7 @@ The same rule decides in `verify` and `gate`, in JUnit and in `cargo test`.
 | `limits` or `uses` in the config file | they are met, and each name fits something | 1, or 4 if \
          not measured; 2 for a name |
 | a file that may hold or change a Redis | it was read | 1 if its own tool refuses it, else 4 |
-| an application with an address of that Redis | its connection can be tried, and the events did | \
-         4 |
+| an application with an address of that Redis | the connection was tried | 4 |
 | a change | each edit is tested, without effect or accepted | 4 |
 
 With exit code 4, the report says what to supply, such as an image, a tool or a Secret. For a \
@@ -57,7 +56,10 @@ A target may have a real limit, as kind cannot cut the power. A scenario that ne
 
 ## By command
 
-* `verify`: as above. `--dry-run` tests nothing, and exits with 2 if a feature has a mistake.
+* `verify`: as above, with one limit. A system tries connections only in a scenario with `every \
+         application reaches Redis`; without one, it gives 4 only for a connection that no run \
+         could try. So add that step, or run `verify PATH` too. `--dry-run` tests nothing, and \
+         exits with 2 if a feature has a mistake.
 * `check`: 1 for an error, and with `--strict` for a warning. 4 if there is no Redis, or one that \
          cannot be checked.
 * `fix`: the code of `verify` on the fixed manifests.
