@@ -38,7 +38,11 @@ fn the_example_manifests_do_more_than_the_documents_ask() {
         "tests/exclusive/reference/redis-conformance.yaml",
     ]);
     let outcomes = report::outcomes(&report);
-    assert!(outcomes.values().flatten().all(|(outcome, _)| outcome == "passed"), "{outcomes:#?}");
+    for (outcome, words) in outcomes.values().flatten() {
+        // One scenario needs a cgroup, which not every host has.
+        let lacks_cgroup = outcome == "unsupported" && words.contains("memory-limit");
+        assert!(outcome == "passed" || lacks_cgroup, "{outcomes:#?}");
+    }
     assert_eq!((code, outcomes.len()), (Some(0), 2));
 }
 

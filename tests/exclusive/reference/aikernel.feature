@@ -102,8 +102,13 @@ Feature: The cache in k8s/aikernel
     @shared
     Scenario: there is room for more than the data
       Given Redis runs
-      And memory limits are enforced
       Then its container may have 300 percent of maxmemory
+
+    @shared
+    Scenario: Redis answers under an exact memory limit
+      Given Redis runs
+      And memory limits are enforced
+      Then Redis answers "PING" with "PONG"
 
     Scenario: a larger data set alone outgrows its container
       Given Redis runs with these settings
