@@ -196,3 +196,11 @@ printf 'FROM scratch\n{copy}\n' >Dockerfile; echo Jenkinsfile >.dockerignore"#
     );
     gate(&base, &format!("echo edited >{file}")).is(exit, &[]);
 }
+
+#[test]
+fn code_that_is_mounted_into_a_built_service_counts_although_it_is_not_copied() {
+    let base = r#"sed -i /^images/d redis-*
+sed -i "s|image: 'registry.example/web:1'|build: ., volumes: ['.:/srv']|" compose.yaml
+touch requirements.txt; printf 'FROM scratch\nCOPY requirements.txt .\n' >Dockerfile"#;
+    gate(base, "echo bye >app/word").is(4, &["the change to app/word was not tested"]);
+}

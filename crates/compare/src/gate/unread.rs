@@ -266,14 +266,25 @@ fn edited_code_in(
     side: &ComparedSide<'_>,
     diff: &Diff,
 ) -> Option<PathBuf> {
-    let build = service.compose()?.build.as_ref()?;
+    let compose = service.compose()?;
+    let build = compose.build.as_ref()?;
     let context = BuildContext::read(&build.context, &build.dockerfile.file, side.version)?;
+    // A run leaves out a mount of the source tree, so that code is not tested either.
+    let mounts = &compose.mounts;
+    let mounted_code: Vec<PathBuf> = mounts
+        .over_code
+        .keys()
+        .filter_map(|target| side.version.path_in_repository(mounts.binds.get(target)?))
+        .collect();
     let places = state.needed_objects.objects.iter().flat_map(Object::all_places);
     let files_of_redis: BTreeSet<PathBuf> =
         places.filter_map(|place| side.version.path_in_repository(&place.file)).collect();
 
     let mut edited = diff.edited.difference(&files_of_redis);
-    edited.find(|file| context.uses(file) && is_code(file, side, diff)).cloned()
+    let is_used = |file: &Path| {
+        context.uses(file) || mounted_code.iter().any(|folder| file.starts_with(folder))
+    };
+    edited.find(|file| is_used(file) && is_code(file, side, diff)).cloned()
 }
 
 /// Whether a run of the deployment starts applications, and not only Redis. A guarantee does not
