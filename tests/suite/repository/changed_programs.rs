@@ -103,6 +103,12 @@ echo '  worker: {image: registry.example/worker:1, environment: [REDIS_HOST=redi
 #[case::its_tag(WITHOUT_PROGRAM, "s/web:1/web:2/", 4, "the change edits what it checks")]
 #[case::its_name(WITHOUT_PROGRAM, "s/web:1/site:1/", 4, "the change edits what it checks")]
 #[case::of_a_worker(WITH_WORKER, "s/worker:1/worker:2/", 4, "the change edits what it checks")]
+#[case::of_a_workload_under_start(
+    &format!("{WITH_MANUAL}; sed -i 's/compose.yaml/&, start: [web, manual]/' redis-*"),
+    "s/manual:1/manual:2/",
+    4,
+    "the change edits what it checks"
+)]
 #[case::but_not_of_an_unrelated_service(
     WITH_MANUAL,
     "s/manual:1/manual:2/",

@@ -245,20 +245,22 @@ fn runs_server(workload: &Workload<'_>, roles: &Roles) -> bool {
     roles.servers().any(|server| server.id.workload == workload.object.key())
 }
 
-/// Returns the images of the applications that a step names, and of the clients of Redis that
-/// start beside it.
+/// Returns the images of the applications that a step or the key `start` names. Without that key,
+/// the clients of Redis count too.
 fn application_images(set: &ManifestSet, case: &Case) -> Vec<String> {
     let roles = Roles::of(set);
     let clients = ApplicationAnalysis::from_set(set).client_objects(set);
     let named: Vec<(&str, String)> = case.scenario.steps.iter().flat_map(named_by).collect();
-    let allowed = case.subject.config.systems.start.get(&case.subject.system.name);
 
     let mut images = Vec::new();
     for workload in set.workloads().filter(|workload| !runs_server(workload, &roles)) {
         let object = workload.object;
-        let may_start = allowed.is_none_or(|names| names.iter().any(|name| object.is_called(name)));
+        let is_needed = match case.allowed_to_start() {
+            Some(names) => names.iter().any(|name| object.is_called(name)),
+            None => clients.contains(&object.key()),
+        };
         let is_named = named.iter().any(|(_, name)| answers_to(&workload, name, set));
-        if is_named || (may_start && clients.contains(&object.key())) {
+        if is_named || is_needed {
             images
                 .extend(workload.containers().map(|container| container.json["image"].to_string()));
         }

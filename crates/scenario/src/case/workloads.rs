@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 impl Case {
     /// Returns the workload names under the system's `start` key in the config file. `None` without
     /// that key, and for the generic features, which apply to any manifests.
-    pub(crate) fn allowed_to_start(&self) -> Option<&[String]> {
+    pub fn allowed_to_start(&self) -> Option<&[String]> {
         if self.is_generic() {
             return None;
         }
