@@ -210,3 +210,13 @@ sed -i "s|image: 'registry.example/web:1'|build: ., volumes: ['.:/srv']|" compos
 touch requirements.txt; printf 'FROM scratch\nCOPY requirements.txt .\n' >Dockerfile"#;
     gate(base, "echo bye >app/word").is(4, &["the change to app/word was not tested"]);
 }
+
+#[test]
+fn a_scenario_that_needs_old_manifests_stops_no_edit_of_redis() {
+    let rule = r#"printf '%s\n' @SHOP-2 'Rule: It is upgraded' 'Scenario: its data stays' \
+'Given Redis runs with only what it needs' 'When "upgrade" happens to it' \
+'Then no acknowledged writes are lost' >>shop.feature"#;
+    history(rule, "sed -i s/redis:7/redis:7.0/ compose.yaml")
+        .run("gate --base HEAD~ --guarantee SHOP-2")
+        .is(0, &["not tested, as before: SHOP-2"]);
+}

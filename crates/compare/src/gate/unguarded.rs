@@ -24,7 +24,7 @@ use redis_conformance_scenario::{
     case::Case,
     steps::phrase::{files_read_by, named_by},
 };
-use redis_conformance_verdicts::{Outcome, ScenarioResult, Shortfall};
+use redis_conformance_verdicts::{Outcome, ScenarioResult, Shortfall, survival::Event};
 use std::{collections::BTreeMap, path::Path};
 
 /// A part of the manifests that a scenario checks.
@@ -96,6 +96,8 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         Outcome::Unsupported { capability: Capability::NetworkPolicies, .. } => {
             vec![CheckedPart::NetworkPolicies]
         }
+        // Only `verify --from` gives a scenario old manifests. The gate tests the upgrade itself.
+        Outcome::Unsupported { .. } if tests_upgrade(case) => return Vec::new(),
         Outcome::Unsupported { .. } if result.shortfall() == Some(Shortfall::Suppliable) => {
             checked_by_steps(case, result)
         }
@@ -112,6 +114,10 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         parts.push(CheckedPart::Monitoring);
     }
     parts
+}
+
+fn tests_upgrade(case: &Case) -> bool {
+    case.scenario.steps.arguments(Property::InjectsEvent).any(|name| name == Event::Upgrade.name())
 }
 
 /// Infers from the steps of a scenario which parts it checks.
