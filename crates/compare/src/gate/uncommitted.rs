@@ -9,9 +9,10 @@ use super::{
     version::{VersionCheckout, copy_files},
 };
 use crate::versions::{Repository, VersionError};
-use redis_conformance_base::root::BaseFolder;
+use redis_conformance_base::{root::BaseFolder, text};
 use redis_conformance_manifest::{
-    RedisContent, compose::is_compose_file, is_kustomization_file, normalize_path,
+    ManifestSet, RedisContent, Roles, compose::is_compose_file, is_kustomization_file,
+    normalize_path,
 };
 use redis_conformance_plan::spec::is_feature;
 use redis_conformance_verdicts::change::{AccountedEdit, Changes, EditState};
@@ -22,6 +23,8 @@ use std::{
 
 /// How many files the reason names.
 const MAX_NAMED_FILES: usize = 3;
+/// The comment with which `helm template` begins each object.
+const HELM_MARK: &str = "# Source: ";
 
 /// Returns the edited files, relative to the top of the repository. `subfolder` is the folder from
 /// which the paths of the request begin.
@@ -50,8 +53,11 @@ pub(super) fn files(
 /// checkout, such as reports and caches.
 fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
     let mut others = repository.untracked()?;
+    let folders = repository.untracked_folders()?;
+    others.retain(|file| !is_rendered_output(&repository.top, file, &folders));
+
     let mut files = Vec::new();
-    for folder in repository.untracked_folders()? {
+    for folder in folders {
         let inside: Vec<PathBuf> =
             others.extract_if(.., |file| file.starts_with(&folder)).collect();
         let is_hidden =
@@ -63,6 +69,26 @@ fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
 
     files.extend(others.into_iter().filter(|file| is_yaml(file) || is_feature(file)));
     Ok(files)
+}
+
+/// Whether an untracked file looks like manifests that a job has rendered: Helm has marked it, or
+/// it holds a Redis and lies at the top of the repository or in one of the `new_folders` there.
+fn is_rendered_output(top: &Path, file: &Path, new_folders: &[PathBuf]) -> bool {
+    if !is_yaml(file) {
+        return false;
+    }
+    let content = text::read_searchable(&top.join(file));
+    if content.lines().any(|line| line.starts_with(HELM_MARK)) {
+        return true;
+    }
+
+    let new_folder = new_folders.iter().find(|folder| file.starts_with(folder));
+    let is_at_top = new_folder.map_or(file, PathBuf::as_path).iter().count() == 1;
+    let is_in_kustomization = top.join(file).with_file_name("kustomization.yaml").is_file();
+    if !is_at_top || is_in_kustomization {
+        return false;
+    }
+    ManifestSet::parse(&content, file).is_ok_and(|set| !Roles::of(&set).redis.is_empty())
 }
 
 /// Whether a file below `top` is a feature, holds a Redis, or makes its folder a kustomization,
@@ -112,8 +138,8 @@ pub(super) fn untested_edit(files: &[PathBuf], listed: &Changes) -> AccountedEdi
     }
 
     let reason = format!(
-        "the working tree has edits that need a test and are not committed ({}); commit them, or \
-         stage them and add --staged",
+        "the working tree has edits that need a test and are not committed ({}); commit them, \
+         stage them and add --staged, or let git ignore them if they are generated",
         names.join(", ")
     );
     AccountedEdit { system: None, subject: None, state: EditState::NotTested { reason } }
