@@ -26,10 +26,15 @@ impl BuildContext {
         let top = &version.repository_top;
         let folder = version.path_in_repository(context)?;
         let dockerfile = version.path_in_repository(dockerfile).unwrap_or_default();
-        let read_paths = paths_read_by_dockerfile(&text::read_searchable(&top.join(&dockerfile)));
+        let mut read_paths =
+            paths_read_by_dockerfile(&text::read_searchable(&top.join(&dockerfile)));
+        // If the Dockerfile copies nothing, its base image may copy any file.
+        if read_paths.is_empty() {
+            read_paths.push(PathBuf::new());
+        }
 
         let mut sources = Vec::new();
-        for path in read_paths.unwrap_or_else(|| vec![PathBuf::new()]) {
+        for path in read_paths {
             sources.extend(version.path_in_repository(&context.join(path)));
         }
 

@@ -69,16 +69,12 @@ impl Project {
             return None;
         }
 
-        let mut copied_paths = Vec::new();
+        let copied_paths =
+            paths_read_by_dockerfile(&content).iter().map(|path| context.join(path)).collect();
         let mut command_words: Vec<&String> = Vec::new();
         for DockerInstruction { name, words } in &instructions {
-            match (name.as_str(), words.as_slice()) {
-                ("COPY" | "ADD", [sources @ .., _destination]) => {
-                    copied_paths
-                        .extend(sources.iter().map(|source| context.join(fixed_part(source))));
-                }
-                ("CMD" | "ENTRYPOINT", _) => command_words.extend(words),
-                _ => {}
+            if matches!(name.as_str(), "CMD" | "ENTRYPOINT") {
+                command_words.extend(words);
             }
         }
 
@@ -124,21 +120,26 @@ pub(super) fn digest_of_options(build: &Value) -> String {
     hex::encode(hash.finalize())
 }
 
-/// Returns the paths of its context that a Dockerfile reads. `None` if it may read any: it mounts
-/// the context, or it copies nothing itself, as when its base image does that.
-pub fn paths_read_by_dockerfile(dockerfile: &str) -> Option<Vec<PathBuf>> {
-    let mut mounts = dockerfile.split_whitespace().filter(|word| word.starts_with("--mount"));
-    if mounts.any(|mount| mount.contains("type=bind") || !mount.contains("type=")) {
-        return None;
+/// Returns the paths of its context that a Dockerfile copies or mounts. An empty path stands for
+/// the whole context.
+pub fn paths_read_by_dockerfile(dockerfile: &str) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for word in code_lines(dockerfile).flat_map(str::split_whitespace) {
+        let Some(mount) = word.strip_prefix("--mount=") else { continue };
+        let option = |name: &str| mount.split(',').find_map(|part| part.strip_prefix(name));
+        let is_of_context =
+            option("type=").is_none_or(|kind| kind == "bind") && option("from=").is_none();
+        if is_of_context {
+            paths.push(fixed_part(option("source=").or(option("src=")).unwrap_or_default()));
+        }
     }
 
-    let mut paths = Vec::new();
     for DockerInstruction { name, words } in parse_instructions(dockerfile) {
         if let ("COPY" | "ADD", [sources @ .., _destination]) = (name.as_str(), words.as_slice()) {
             paths.extend(sources.iter().map(|source| fixed_part(source)));
         }
     }
-    if paths.is_empty() { None } else { Some(paths) }
+    paths
 }
 
 /// Cuts the source of a `COPY` before its first wildcard or variable, so that a pattern stands for
@@ -268,6 +269,16 @@ mod tests {
     fn only_options_that_change_the_image_count(#[case] build: Value, #[case] is_same: bool) {
         let before = digest_of_options(&json!({"args": {"A": 1, "B": "b"}}));
         assert_eq!(digest_of_options(&build) == before, is_same);
+    }
+
+    #[rstest::rstest]
+    #[case("COPY a.conf conf/*.acl /etc/", &["a.conf", "conf"])]
+    #[case("RUN --mount=type=bind,source=conf,target=/c cp /c/a /etc", &["conf"])]
+    #[case("RUN --mount=target=/c cp /c/a /etc", &[""])]
+    #[case("RUN --mount=type=cache,target=/c --mount=from=tools,target=/t true", &[])]
+    fn copies_and_mounts_read_the_context(#[case] text: &str, #[case] paths: &[&str]) {
+        let expected: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
+        assert_eq!(paths_read_by_dockerfile(text), expected);
     }
 
     proptest! {
