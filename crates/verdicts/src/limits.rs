@@ -178,6 +178,15 @@ impl Verdict {
             }
         }
     }
+
+    /// Whether the event was tried on this Redis, or is listed under another member of its set.
+    pub fn has_tried(&self, redis: &str, event: Event) -> bool {
+        let mut results = self.event_results().filter(|(_, survival)| survival.redis == redis);
+        results.any(|(scenario, survival)| {
+            let is_own = survival.event == event && was_tried(scenario);
+            is_own || survival.is_listed_under_other_redis(event)
+        })
+    }
 }
 
 impl Survival {

@@ -106,6 +106,16 @@ fn gate_holds_the_manifests_to_a_limit_that_the_change_adds() {
         .is(1, &["required-event-failed"]);
 }
 
+#[test]
+fn gate_does_not_pass_a_new_requirement_that_cannot_be_tested() {
+    let repository = shop_with(CONFIG, "limits: {k8s: {require: [failover]}}\n");
+    repository
+        .run("gate --base HEAD~1 --event container-killed,failover")
+        .on_one_line()
+        .is(4, &["the change requires failover"]);
+    repository.run("gate --base HEAD~1 --event container-killed").passes();
+}
+
 #[rstest]
 #[case::a_use("uses: {jbos: store}", &["uses.jbos names no Redis", "the nearest is jobs"])]
 #[case::a_namespace("uses: {shop/jobs: store}", &["uses.shop/jobs names no Redis"])]

@@ -38,6 +38,32 @@ impl ComparedSet {
         false
     }
 
+    /// Describes the first of the `selected` events that only the change's config file requires of
+    /// a Redis, and that the `results` of the change have not tried on it.
+    pub(super) fn describe_untried_requirement(
+        &self,
+        results: &RunResults,
+        selected: &[Event],
+    ) -> Option<String> {
+        let verdict = results.clone().into_verdict();
+        for (_, survival) in verdict.event_results() {
+            let redis = &survival.redis;
+            let [old, new] = self.limits_for(redis);
+            for &event in selected {
+                let requires = |entry: &PathLimits| entry.requires(event.name());
+                let is_new = new.iter().any(requires) && !old.iter().any(requires);
+                if is_new && !verdict.has_tried(redis, event) {
+                    return Some(format!(
+                        "the change requires {event} of {redis} in {}, which could not be tested; \
+                         remove it from `require`, or make that event possible",
+                        self.name
+                    ));
+                }
+            }
+        }
+        None
+    }
+
     /// Returns the events that run only on request, and that a limit requires.
     pub(super) fn required_optional_events(&self) -> Vec<Event> {
         let workloads = self.states.iter().flatten().flat_map(|state| &state.redis_workloads);

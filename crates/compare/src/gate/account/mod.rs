@@ -16,6 +16,7 @@ use super::{
 use redis_conformance_verdicts::{
     Outcome,
     change::{AccountedEdit, Change, Changes, EditState},
+    survival::Event,
 };
 
 /// The results of a set whose jobs have all ended.
@@ -100,6 +101,11 @@ fn why_untested(
         ));
     }
 
+    let selected = selected_events(planned, request);
+    if let Some(reason) = planned.set.describe_untried_requirement(&results.change, &selected) {
+        return Some(reason);
+    }
+
     let is_from_its_runs = |change: &Change| change.system == *name && !change.is_predicted_loss;
     if planned.set.rules.is_some() || changes.changes.iter().any(is_from_its_runs) {
         None
@@ -110,6 +116,18 @@ fn why_untested(
     } else {
         Some(format!("{name} changed, and none of the selected events could be tested on it"))
     }
+}
+
+/// Returns the events that the jobs of a set ask for on each version. With `--guarantee`, the run
+/// chooses them itself, so none is certain.
+fn selected_events(planned: &PlannedSet<'_>, request: &GateRequest<'_>) -> Vec<Event> {
+    if !request.selection.guarantees.is_empty() {
+        return Vec::new();
+    }
+    let mut events = Event::ALL.to_vec();
+    events.retain(|event| !event.changes_manifests());
+    events.retain(|event| planned.jobs.iter().any(|job| job.runs_event(*event)));
+    events
 }
 
 fn record_edits(set: &ComparedSet, state: &EditState, changes: &mut Changes) {
