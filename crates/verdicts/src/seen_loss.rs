@@ -20,12 +20,14 @@ impl Verdict {
         Ending { exit: ending.exit, reason: parts.join("; ") }
     }
 
-    /// Names the events that lost writes and passed. The reason names those that failed.
+    /// Says that events lost writes and passed. The table names them, and the reason names those
+    /// that failed.
     fn describe_loss_beside_errors(&self) -> Option<String> {
-        self.list_events("writes are lost at", |standing, survival| {
+        let has_passed_with_loss = self.event_results().any(|(scenario, survival)| {
             let has_loss = survival.loses_earlier_writes() || survival.lost_in_flight().is_some();
-            has_loss && standing == Standing::Holds && !survival.details.only_workers
-        })
+            has_loss && scenario.outcome.standing() == Standing::Holds
+        });
+        has_passed_with_loss.then(|| "other writes are lost".to_owned())
     }
 
     fn describe_loss_in_guarantees(&self) -> Option<String> {
@@ -80,10 +82,7 @@ mod tests {
 
         let ending = verdict.exit_with_required(false, &[]);
         assert_eq!(ending.exit, Exit::Violated);
-        assert_eq!(
-            ending.reason,
-            "1 error (no-volume) at pod-deleted; writes are lost at container-killed"
-        );
+        assert_eq!(ending.reason, "1 error (no-volume) at pod-deleted; other writes are lost");
     }
 
     #[rstest::rstest]
