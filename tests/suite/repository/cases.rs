@@ -131,6 +131,10 @@ fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
     let (mut compared, mut wrong) = (0, Vec::new());
     for case in cases.filter(|case| case.is_dir()) {
         let repository = repository(&case.to_string_lossy());
+        // Input that is refused has no report. The table checks its message.
+        if repository.run("check .").code == Some(3) {
+            continue;
+        }
         let predicted = errors(&repository, "check .");
         if !predicted.is_empty() {
             let observed = errors(

@@ -661,7 +661,10 @@ fn a_set_up_that_fails_is_the_finding(
     let answer = cluster(setup).run("verify . --event container-terminated --format json");
     answer.is(exit, &["\"acknowledged\": 900"]);
     assert_eq!(column(&answer.json()["findings"], "id"), id, "{}", answer.output);
-    assert_eq!(column(&answer.json()["survival"], "redis"), "Deployment default/a");
+    let members = &answer.json()["survival"];
+    let names = "Deployment default/a Deployment default/b Deployment default/c";
+    assert_eq!(column(members, "redis"), names);
+    assert_eq!(column(members, "represented_by"), "Deployment default/a Deployment default/a");
 }
 
 #[rstest]
