@@ -197,7 +197,12 @@ impl ComparedEvent {
         // Suppose that the base is OOM-killed when its memory fills, and the change makes Redis
         // evict keys instead. One harm then replaces another, and only the user can rank them.
         let errors_are_fixed = self.error_ids.is_empty() && !old.error_ids.is_empty();
-        if turn == Turn::Worse && self.fills_memory() && errors_are_fixed {
+        // Whether the kill costs the base its last writes is luck, and excuses no new cause.
+        let has_other_cause =
+            self.observed_warning_ids.iter().any(|id| !old.has_observed_warning(id));
+        let loses_otherwise = turn == Turn::AsBad && has_other_cause && !old.lost_everything;
+        let is_new_harm = turn == Turn::Worse || loses_otherwise;
+        if is_new_harm && self.fills_memory() && errors_are_fixed {
             turn = Turn::Unknown;
         }
 

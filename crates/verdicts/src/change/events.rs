@@ -61,7 +61,7 @@ impl Change {
     /// The two harms are not ranked, so the result is undecided.
     pub fn replaces_a_harm(&self) -> bool {
         let is_new_loss = self.after == Some(Found::Fate(Fate::Loses))
-            && matches!(self.before, None | Some(Found::Fate(Fate::Keeps)));
+            && matches!(self.before, None | Some(Found::Fate(Fate::Keeps | Fate::Loses)));
         let is_of_full_memory = self.event == Some(Event::MemoryFull);
         self.turn == Turn::Unknown && is_new_loss && is_of_full_memory
     }

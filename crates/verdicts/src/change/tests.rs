@@ -398,6 +398,34 @@ fn eviction_is_not_ranked_against_another_harm(
     assert_eq!(entries.contains(&("eviction-drops-data", Some("k8s"))), exit == Exit::Undecided);
 }
 
+#[rstest]
+#[case::the_last_writes(1, None, Exit::Undecided)]
+#[case::everything(300, None, Exit::Conformant)]
+#[case::by_eviction_too(1, Some("eviction-drops-data"), Exit::Conformant)]
+fn an_unlucky_kill_of_the_base_excuses_no_new_eviction(
+    #[case] lost: usize,
+    #[case] warning: Option<&str>,
+    #[case] exit: Exit,
+) {
+    let losing = |lost| Survival {
+        acknowledged: 300,
+        lost,
+        ..Survival::sample(Event::MemoryFull, Fate::Loses, None)
+    };
+    let observed = |mut result: Survival| {
+        result.details.findings.iter_mut().for_each(|finding| finding.basis = Basis::Observed);
+        Verdict::of_events([result])
+    };
+    let mut old = losing(lost).with("out-of-memory", Severity::Error, "It is killed.");
+    if let Some(id) = warning {
+        old = old.with(id, Severity::Warning, "It evicts.");
+    }
+    let new = losing(5).with("eviction-drops-data", Severity::Warning, "It evicts.");
+
+    let changes = compared(&observed(old), &observed(new));
+    assert_eq!(changes.exit(false).exit, exit, "{:?}", changes.changes);
+}
+
 #[test]
 fn a_first_claim_does_not_excuse_eviction() {
     let temporary = Survival::sample(Event::PodDeleted, Fate::Loses, None);
