@@ -36,7 +36,7 @@
 //! |---|---|
 //! | `docker` | the target `docker`, which is the default on macOS |
 //! | `kind`, `k3d` | the target of that name; `kind` also gives `cluster` |
-//! | `k8s-1-34` (default) | `v1_34` of k8s-openapi; leave it out if your crate chooses another version |
+//! | `k8s-1-37` (default), `k8s-1-34` | that version of k8s-openapi; enable neither if your crate chooses one |
 //! | `ring` (default), `aws-lc-rs` | the provider of rustls; enable only the one that your crate uses |
 //!
 //! # What the library offers

@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - run: |
           rustup toolchain install 1.100 --profile minimal
-          cargo +1.100 check --locked --workspace --all-features --all-targets
+          cargo +1.100 check --locked --workspace --features aws-lc-rs,docker,k3d,kind --all-targets
   # Three machines share the guarantees, each with a cluster of its own.
   kind:
     strategy:
