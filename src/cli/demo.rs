@@ -262,7 +262,7 @@ impl Demo {
         };
         let run = Self::summarize(&session, &selection_args, arguments, scenarios);
 
-        let extras = Extras { origins: &origins, ..Extras::default() };
+        let extras = Extras { origins: &origins, charts: &session.charts(), ..Extras::default() };
         let html_report = self.write_reports(&run, extras, session.folder());
         let closing =
             self.closing_remarks(&session, &run, selection_remarks, html_report.as_deref().ok());

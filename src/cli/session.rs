@@ -13,7 +13,7 @@ use super::{
 use anyhow::Context as _;
 use redis_conformance_base::{root::BaseFolder, time::rfc3339};
 use redis_conformance_evidence::{Clock, EvidenceContents};
-use redis_conformance_manifest::{LoadOptions, Remark, RemarkKind};
+use redis_conformance_manifest::{LoadOptions, Releases, Remark, RemarkKind, RenderedChart};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_report::{RunReport, SystemOrigin, skipped_overlays_remark};
 use redis_conformance_scenario::{
@@ -403,6 +403,12 @@ impl RunSession {
             origins.push(SystemOrigin::new(&subject.system, &subject.options, files));
         }
         origins
+    }
+
+    /// The charts that were rendered for the run.
+    pub(super) fn charts(&self) -> Vec<RenderedChart> {
+        let releases = self.subjects.all.iter().filter_map(|subject| subject.releases());
+        releases.flat_map(Releases::charts).collect()
     }
 
     /// Blocks on a future, using the session's runtime.

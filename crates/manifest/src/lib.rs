@@ -76,8 +76,8 @@ pub use render::{
     private::scripts::{paths_of_command, register_script_inputs},
     release::{
         ChartOptions, EffectiveValues, GivenSecrets, ObjectRemoval, OwnedObjects, OwningRelease,
-        ProvenValues, ReleaseSummary, Releases, ValueChange, ValueSearches, is_chart_reference,
-        is_policy,
+        ProvenValues, ReleaseSummary, Releases, RenderedChart, ValueChange, ValueSearches,
+        is_chart_reference, is_policy,
     },
     sources::sources,
 };

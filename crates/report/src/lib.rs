@@ -226,6 +226,8 @@ pub struct Extras<'a> {
     /// The cited documents and the git revision of each set of manifests, for the header of the
     /// HTML page.
     pub origins: &'a [SystemOrigin],
+    /// The Helm charts that were rendered, for the same header.
+    pub charts: &'a [redis_conformance_manifest::RenderedChart],
 }
 
 impl Format {

@@ -443,8 +443,12 @@ impl<'a> Verification<'a> {
     fn report(&mut self, run_report: &RunReport) -> Result<(), CommandError> {
         let flags = self.settings.flags;
         documents::redact(&self.session, &mut self.coverage);
-        let extras =
-            Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
+        let extras = Extras {
+            verbose: flags.verbose,
+            coverage: &self.coverage,
+            origins: &self.origins,
+            charts: &self.session.charts(),
+        };
         let style = Style::of(&io::stdout(), self.settings.arguments.color);
         let format = Format::named(&flags.format);
         let text =

@@ -244,3 +244,20 @@ spec:
     let report = scene.shell(&format!("'{}' check charts/store || true", crate::executable::PATH));
     assert!(report.contains("--> charts/store/templates/other.yaml:19:15"), "{report}");
 }
+
+#[test]
+fn the_page_names_what_was_tested_and_the_evidence_has_the_log_of_the_deleted_pod() {
+    let scene = Scene::with(&[("quick.yaml", "appendonly: 'yes'\n")]);
+    let page = scene.folder.path().join("page.html");
+    let arguments = "verify charts/store --values quick.yaml --set auth.password=not-to-be-shown";
+    let line = format!("{arguments} --event pod-deleted --report html={}", page.display());
+    scene.run(&line).is(0, &[]);
+
+    let page = std::fs::read_to_string(page).expect("a page");
+    let (head, _) = page.split_once("</header>").expect("a header");
+    let chart = "store 1.0.0 with <code>quick.yaml</code>, <code>--set auth.password</code>";
+    assert!(head.contains(chart) && head.contains("<dt>Stand-ins</dt>"), "{head}");
+    assert!(!page.contains("not-to-be-shown"));
+    let log = scene.shell("cat ../evidence/latest/*pod-deleted*/logs/*.ended-1.log");
+    assert!(log.contains("Received SIGTERM"), "{log}");
+}

@@ -7,17 +7,21 @@ use super::{
 use crate::{
     Extras, capitalize,
     mark::OutcomeMark,
+    nearby,
     style::{plural, seconds},
     survival,
 };
 use maud::{Html, html};
-use redis_conformance_manifest::{GitRevision, LoadOptions, sources};
+use redis_conformance_base::assumption::AssumptionKind;
+use redis_conformance_manifest::{GitRevision, LoadOptions, RenderedChart, sources};
 use redis_conformance_plan::spec::System;
-use redis_conformance_verdicts::{Ending, Exit};
-use std::path::PathBuf;
+use redis_conformance_verdicts::{Ending, Exit, Verdict};
+use std::{collections::BTreeSet, path::PathBuf};
 
 /// The most names that are listed. If there are more, only their number is shown.
 const MAX_LISTED_NAMES: usize = 3;
+/// The most lines of one fact that are shown without a click.
+const MAX_OPEN_LINES: usize = 4;
 const COMMIT_DIGITS: usize = 10;
 
 /// The sources of a system that the header names: its design documents and its git revision.
@@ -103,6 +107,7 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Html {
             @if redis_names.len() <= MAX_LISTED_NAMES {
                 (fact("Redis", &html! { (redis_names.join(", ")) }))
             }
+            (fact("Chart", &few_or_folded(&chart_lines(extras.charts), "chart")))
             (fact("Revision", &revisions(extras.origins)))
             (fact("Target", &html! { (run.target) ": " (run.platform()) }))
             (fact("Started", &html! {
@@ -111,6 +116,7 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Html {
             @if !run.limited_by.is_empty() {
                 (fact("Scope", &html! { a href="#command" { "selected tests only" } }))
             }
+            (fact("Stand-ins", &few_or_folded(&stand_in_lines(&run.verdict), "stand-in")))
         }
         (bar(page))
     };
@@ -154,6 +160,50 @@ fn documents(extras: Extras<'_>) -> Html {
             @if index > 0 { " · " } (title)
         }
     }
+}
+
+/// Renders a line for each text. Many texts are folded below their number.
+fn few_or_folded(texts: &[String], noun: &str) -> Html {
+    let lines = html! { @for text in texts { div { (prose(text)) } } };
+    if texts.len() <= MAX_OPEN_LINES {
+        return lines;
+    }
+    html! { details { summary { (plural(texts.len(), noun)) } (lines) } }
+}
+
+/// Returns lines such as `valkey 1.1.1 with prod.yaml, quick.yaml, --set image.tag`.
+fn chart_lines(charts: &[RenderedChart]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for chart in charts {
+        let files = chart.values_files.iter().map(|file| format!("`{}`", nearby(file)));
+        let keys = chart.set_keys.iter().map(|key| format!("`--set {key}`"));
+        let values = Vec::from_iter(files.chain(keys)).join(", ");
+        let values = if values.is_empty() { "its default values" } else { &values };
+        let version = chart.version.as_ref().map_or_default(|version| format!(" {version}"));
+        let line = format!("{}{version} with {values}", chart.name);
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+/// Says what ran in place of each image, and what the run made because no file has it.
+fn stand_in_lines(verdict: &Verdict) -> Vec<String> {
+    use AssumptionKind::{Invented, OtherVersion, OwnProgram, StandIn};
+
+    let assumed = Vec::from_iter(verdict.scenarios.iter().flat_map(|scenario| &scenario.assumed));
+    let mut subjects = BTreeSet::new();
+    let mut lines = Vec::new();
+    // An image may have records of several kinds. The one that names the version says most.
+    for kind in [OtherVersion, OwnProgram, StandIn, Invented] {
+        for assumption in assumed.iter().filter(|assumption| assumption.kind == kind) {
+            if subjects.insert(&assumption.subject) {
+                lines.push(assumption.text.clone());
+            }
+        }
+    }
+    lines
 }
 
 /// Renders one commit if all systems share it, or else the commit of each system.

@@ -1,7 +1,8 @@
 //! Follows the logs of containers while a scenario runs.
 //!
 //! A deleted pod takes its log with it. A negative check, such as that a log does not contain some
-//! text, must cover that log too, so it is copied while the pod still exists.
+//! text, must cover that log too, and the evidence keeps it. So it is copied while the pod still
+//! exists.
 
 use crate::steps::{
     StepResult, World,
@@ -16,6 +17,7 @@ use redis_conformance_target::{
 };
 use serde_json::Value;
 use std::{
+    collections::BTreeMap,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -70,17 +72,18 @@ fn lock(runs: &Mutex<FollowedRuns>) -> MutexGuard<'_, FollowedRuns> {
     runs.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Follows the log of each container that runs now or starts later, if a step may need it. It can
-/// be called again: no log is followed twice.
+/// Follows the log of each container that runs now, if the step may end it. If a step may check
+/// the logs, those that start later are followed too. No log is followed twice.
 pub(super) async fn follow(world: &mut World) -> StepResult {
     let Some(target) = world.stage.existing_target().cloned() else { return Ok(()) };
-    if !may_need_logs(world) {
+    let may_check_logs = may_need_logs(world);
+    if !may_check_logs && !is_at_fault(world) {
         return Ok(());
     }
 
     let logs = world.state.get_mut::<EarlierLogs>();
     follow_new_runs(target.as_ref(), &logs.runs).await?;
-    if logs.watcher.is_empty() {
+    if may_check_logs && logs.watcher.is_empty() {
         logs.watcher.spawn(watch_for_new_runs(target, Arc::clone(&logs.runs)));
     }
     Ok(())
@@ -149,9 +152,13 @@ fn may_need_logs(world: &World) -> bool {
 
     // A step that the user wrote in Rust can insert other steps one at a time, for example a
     // restart and then a check of the log. During the restart, that check is not in `steps` yet.
-    let is_fault_from_user_code = world.has_inserted_steps()
-        && steps.get(world.step_index).is_some_and(|step| Property::InjectsFault.applies_to(step));
+    let is_fault_from_user_code = world.has_inserted_steps() && is_at_fault(world);
     is_fault_from_user_code || steps.iter().skip(world.step_index).any(is_negative_log_check)
+}
+
+fn is_at_fault(world: &World) -> bool {
+    let step = world.stage.case.scenario.steps.get(world.step_index);
+    step.is_some_and(|step| Property::InjectsFault.applies_to(step))
 }
 
 /// Whether the step checks that something is absent from a log.
@@ -176,6 +183,25 @@ async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sen
         }
     };
     sender.send_modify(|log| log.truncation_reason = Some(reason_to_stop));
+}
+
+/// Saves the log of each followed container that has ended, which the target may have no more.
+pub(super) fn save_ended(world: &World) {
+    let runs = lock(&world.state.get::<EarlierLogs>().runs);
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for FollowedRun { run, log, .. } in &runs.followed {
+        // The reader drops the sender at the end of the stream.
+        let has_ended = log.has_changed().is_err();
+        let bytes = &log.borrow().bytes;
+        if !has_ended || bytes.is_empty() {
+            continue;
+        }
+        let ContainerRef { namespace, pod, container } = &run.container;
+        let stem = format!("logs/{namespace}.{pod}.{container}");
+        let count = counts.entry(stem.clone()).or_default();
+        *count += 1;
+        world.stage.evidence().file(&format!("{stem}.ended-{count}.log"), bytes.clone());
+    }
 }
 
 /// Returns the log of each followed run, past or current, of the workload's containers that

@@ -296,6 +296,15 @@ impl Chart {
         self.metadata["name"].as_str().unwrap_or("release-name")
     }
 
+    /// Returns the version in `Chart.yaml`, which YAML may have read as a number.
+    pub(super) fn version(&self) -> Option<String> {
+        match &self.metadata["version"] {
+            Value::String(text) => Some(text.clone()),
+            Value::Number(number) => Some(number.to_string()),
+            _ => None,
+        }
+    }
+
     /// Whether this is an empty chart that stands for a dependency which has not been pulled.
     fn is_placeholder(&self) -> bool {
         self.unpulled_dependencies.is_some()

@@ -95,6 +95,17 @@ pub struct Releases {
     secrets: Vec<serde_json::Value>,
 }
 
+/// What a release was rendered from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RenderedChart {
+    pub name: String,
+    pub version: Option<String>,
+    /// The files with the user's values. Later ones override earlier ones.
+    pub values_files: Vec<PathBuf>,
+    /// The keys of `--set`. Their values may be secrets.
+    pub set_keys: Vec<String>,
+}
+
 /// A release that Helm has rendered.
 #[derive(Debug)]
 pub(super) struct InstalledRelease {
@@ -386,6 +397,21 @@ impl Releases {
                 set_value.register_secrets(redactor);
             }
         }
+    }
+
+    pub fn charts(&self) -> impl Iterator<Item = RenderedChart> {
+        self.installed.iter().map(|InstalledRelease { prepared, .. }| {
+            let files = prepared.values.iter().map(|document| document.place.file.to_path_buf());
+            let mut values_files: Vec<PathBuf> = files.collect();
+            values_files.dedup();
+            let keys = prepared.set_values.iter().map(|value| value.key_and_value().0.to_owned());
+            RenderedChart {
+                name: prepared.chart.name().to_owned(),
+                version: prepared.chart.version(),
+                values_files,
+                set_keys: keys.collect(),
+            }
+        })
     }
 
     /// Returns the user's values of each chart as texts. The flag is true for a `--set-string`.

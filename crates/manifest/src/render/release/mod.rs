@@ -47,7 +47,7 @@ pub(crate) use folder::{AppliedFolder, GitOpsTool};
 pub use given_secrets::GivenSecrets;
 pub(crate) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use install::ReleaseFailure;
-pub use install::Releases;
+pub use install::{Releases, RenderedChart};
 pub(crate) use kustomize::read as of_kustomization;
 pub use ownership::{ObjectRemoval, OwnedObjects, OwningRelease};
 use redis_conformance_base::{

@@ -12,6 +12,7 @@ use crate::{
     steps::{
         application::ApplicationState,
         data::ScenarioData,
+        earlier_logs,
         failure::{Failure, StepResult},
         faults::FaultTimeline,
         own,
@@ -156,6 +157,7 @@ impl World {
         if let Some(run) = self.engine.stop(self.stage.evidence()).await {
             history::record_outages(self, &run);
         }
+        earlier_logs::save_ended(self);
         self.stage.gather_diagnostics().await;
     }
 
