@@ -24,6 +24,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/ephemeralcontainers]
     verbs: [patch]
+  # Optional: without it, our pods do not fit the range of users on OpenShift.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]
   - apiGroups: [""]
     resources: [configmaps, persistentvolumeclaims, secrets, serviceaccounts, services]
     verbs: [get, list, watch, create, patch, delete]

@@ -242,8 +242,9 @@ pub(crate) fn takes_no_volume_of_others(cluster: &Cluster) {
     output.on_one_line().is(0, &["the cluster's class standard stands in", "csi: an empty folder"]);
 }
 
-/// The images of Redis and of the client are both in a registry that wants a login.
-pub(crate) fn pulls_with_a_login(cluster: &Cluster) {
+/// Starts a registry that wants a login, with the images of Redis and of the client. Also returns
+/// the Secret `login` for this namespace.
+fn private_registry(cluster: &Cluster, namespace: &str) -> (Registry, Value) {
     images_are_there(cluster);
     let is_private = true;
     let registry = Registry::start_at(&gateway(cluster), is_private);
@@ -263,10 +264,17 @@ pub(crate) fn pulls_with_a_login(cluster: &Cluster) {
     let login = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": { "name": "login", "namespace": "shop" },
+        "metadata": { "name": "login", "namespace": namespace },
         "type": "kubernetes.io/dockerconfigjson",
         "stringData": { ".dockerconfigjson": json!({ "auths": { host: { "auth": LOGIN } } }).to_string() },
     });
+    (registry, login)
+}
+
+/// The images of Redis and of the client are both in a registry that wants a login.
+pub(crate) fn pulls_with_a_login(cluster: &Cluster) {
+    let (registry, login) = private_registry(cluster, "shop");
+    let host = &registry.host;
     let private = set(cluster, "private", |redis| {
         let redis = redis.replace("redis:7-alpine", &format!("{host}/library/redis:7-alpine"));
         format!("{}---\n{login}", with_pod_fields(&redis, "imagePullSecrets: [{ name: login }]"))
@@ -456,6 +464,24 @@ pub(crate) fn stops_and_cuts_off(cluster: &Cluster) {
 
     let mut command = as_tester(cluster, &["shop", "--strict"]);
     command.current_dir(folder).finish().on_one_line().is(0, &["2 guarantees hold"]);
+}
+
+/// Redis is public and names no Secret, but its pods must pull the packet filter.
+pub(crate) fn cuts_off_with_a_private_client_image(cluster: &Cluster) {
+    refuse_outside_names(cluster);
+    let (registry, login) = private_registry(cluster, "default");
+    let account = "{ apiVersion: v1, kind: ServiceAccount, metadata: { name: kv },
+  imagePullSecrets: [{ name: login }] }";
+    let sentinels = include_str!("../../fixtures/survival/control-handover/redis.yaml");
+    let folder = system(cluster, "private-filter", FAILOVER_AND_QUORUM, |_| {
+        let redis = with_pod_fields(sentinels, "serviceAccountName: kv");
+        format!("{}---\n{account}\n---\n{login}", redis.replace("redis:7.0.15", "redis:7-alpine"))
+    });
+
+    // Without `--allow-network`, each pod has the client image from its start.
+    let client = format!("{}/library/{CLIENT_IMAGE}", registry.host);
+    let arguments = ["shop", "--guarantee", "SHOP-2", "--allow-network", "--client-image", &client];
+    as_tester(cluster, &arguments).current_dir(folder).finish().passes();
 }
 
 pub(crate) fn gives_no_verdict_on_a_changed_stop(cluster: &Cluster) {

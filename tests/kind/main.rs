@@ -31,6 +31,7 @@ mod repeated;
 #[path = "../support/report.rs"]
 mod report;
 mod sized;
+mod user_range;
 #[path = "../support/workers.rs"]
 mod workers;
 
@@ -88,6 +89,11 @@ const ALL: &[Test] = &[
     ),
     ("on_kind::a_guest_kills_and_terminates", Small(guest::kills_and_terminates)),
     ("on_kind::a_guest_stops_and_cuts_off", Small(guest::stops_and_cuts_off)),
+    (
+        "on_kind::a_guest_cuts_off_with_a_private_client_image",
+        Small(guest::cuts_off_with_a_private_client_image),
+    ),
+    ("on_kind::a_guest_fits_a_range_of_users", Small(user_range::fits_each_namespace)),
     (
         "on_kind::a_guest_gives_no_verdict_on_a_stop_that_it_has_changed",
         Small(guest::gives_no_verdict_on_a_changed_stop),

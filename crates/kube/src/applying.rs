@@ -10,6 +10,7 @@
 use super::{
     cluster::{DELETION_TIMEOUT, ImageAvailability},
     error::{classify_request_error, cluster_failure, is_denied_by_rbac},
+    fence::hold,
     guest::without_permission,
     helper_pod::wait_for_namespace_setup,
     images::built_image,
@@ -50,6 +51,7 @@ impl ClusterScenario {
         if self.cluster.is_existing() {
             self.cluster.pull_secrets().add(&objects);
             self.cluster.require_client_image().await?;
+            self.choose_pull_secrets(&objects, &mut applied);
         }
         let objects = &self.admit_to_network(objects, &mut applied)?;
 
@@ -78,6 +80,29 @@ impl ClusterScenario {
         let mut seen_remarks = BTreeSet::new();
         applied.remarks.retain(|remark| seen_remarks.insert(remark.clone()));
         Ok(applied)
+    }
+
+    /// Fixes the Secrets with which the pods of this scenario pull the client image.
+    fn choose_pull_secrets(&self, objects: &[Object], applied: &mut Applied) {
+        let secrets = self.cluster.pull_secrets().clone();
+        if !secrets.names().is_empty() {
+            let workloads = objects.iter().filter_map(Workload::of);
+            applied.assumed.extend(workloads.filter_map(hold::borrowed_pull_secrets));
+        }
+        self.state().network.pull_secrets.get_or_insert(secrets);
+    }
+
+    /// Lets a workload pull the client image, which the hold and the packet filter run. A pod that
+    /// exists can get a filter, but no further Secret.
+    async fn lend_pull_secrets(
+        &self,
+        workload: Workload<'_>,
+        manifest: &mut Value,
+    ) -> Result<(), TargetError> {
+        let namespace = json::text(manifest, "/metadata/namespace").to_owned();
+        let Some(spec) = manifest.pointer_mut(&workload.pod_spec()) else { return Ok(()) };
+        let secrets = self.state().network.pull_secrets.clone().unwrap_or_default();
+        self.cluster.add_pull_secrets(&secrets, &namespace, spec).await
     }
 
     /// With `--namespace`, fails if the objects do not all fit into that one namespace.
@@ -327,7 +352,11 @@ impl ClusterScenario {
             let tried = kind.api(namespace).patch(name, &dry_run, &Patch::Apply(&manifest)).await;
             tried.map_err(classify_request_error(&key, &object.place, &self.names))?;
         }
-        let closed = self.close_manifest(object, manifest.clone()).await?;
+        let mut closed = self.close_manifest(object, manifest.clone()).await?;
+        if let Some(workload) = Workload::of(object) {
+            self.lend_pull_secrets(workload, &mut closed).await?;
+            self.cluster.fit_added_containers(workload, &mut closed).await?;
+        }
         let response = kind.api(namespace).patch(name, &parameters, &Patch::Apply(&closed)).await;
         if let Err(error) = &response
             && self.cluster.is_existing()

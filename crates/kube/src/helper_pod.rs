@@ -1,11 +1,11 @@
 //! Creates, watches and deletes the helper pods that this tool runs on a cluster.
 //!
 //! Helper pods are not part of the user's manifests: they run clients, check images and probe the
-//! cluster. They are restricted enough to pass any pod security policy.
+//! cluster. They pass the strictest Pod Security level, and OpenShift's default constraint.
 
 use super::{
     cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL,
-    pull_secrets::PullSecrets, watches::Watches,
+    pull_secrets::PullSecrets, user_range::RUN_AS_USER, watches::Watches,
 };
 use anyhow::anyhow;
 use k8s_openapi::api::core::v1::Pod;
@@ -30,7 +30,7 @@ pub(super) const PROGRAM: &str = "/usr/local/bin/redis-conformance";
 pub(super) const NOBODY_UID: i64 = 65534;
 /// How long a new namespace may take to get its service account and CA certificate. That usually
 /// takes a second, but a controller manager that has just exited must restart and be elected first.
-const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a helper pod may take to be scheduled, started and seen by a controller.
 pub(super) const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The waiting reasons with which a kubelet reports that it cannot get an image.
@@ -78,9 +78,12 @@ pub(super) fn restricted_pod(name: &str, user_id: i64, mut container: Value) -> 
 /// Returns why the kubelet cannot get the image of the pod's first container, or `None` if it
 /// reports no such error.
 pub(super) fn image_pull_error(pod: &Value) -> Option<&str> {
-    let ContainerState::Waiting { reason, message } = ContainerStatus::first_main(pod).state else {
-        return None;
-    };
+    pull_error_in(ContainerStatus::first_main(pod).state)
+}
+
+/// Returns why the kubelet cannot get the image of a container in this state.
+pub(super) fn pull_error_in(state: ContainerState<'_>) -> Option<&str> {
+    let ContainerState::Waiting { reason, message } = state else { return None };
     if !IMAGE_ERROR_REASONS.contains(&reason) {
         return None;
     }
@@ -96,6 +99,19 @@ pub(super) fn scheduler_message(pod: &Value) -> &str {
 }
 
 impl Cluster {
+    /// Gives a helper pod the user that the namespace requires, and the Secrets for its image.
+    pub(super) async fn fit_helper_pod(
+        &self,
+        namespace: &str,
+        pod_spec: &mut Value,
+    ) -> Result<(), TargetError> {
+        if let Some(user) = self.required_user(namespace).await? {
+            pointer::set(pod_spec, RUN_AS_USER, user.into());
+        }
+        let secrets = self.pull_secrets().clone();
+        self.add_pull_secrets(&secrets, namespace, pod_spec).await
+    }
+
     /// Lets a pod pull the client image with these Secrets of the manifests, besides its own.
     pub(super) async fn add_pull_secrets(
         &self,
@@ -167,8 +183,7 @@ impl<'a> HelperPod<'a> {
             namespace: namespace.to_owned(),
             name: json::text(&manifest, "/metadata/name").into(),
         };
-        let secrets = cluster.pull_secrets().clone();
-        cluster.add_pull_secrets(&secrets, namespace, &mut manifest["spec"]).await?;
+        cluster.fit_helper_pod(namespace, &mut manifest["spec"]).await?;
         cluster.create_helper_object(pod.pod_kind, namespace, manifest).await?;
 
         if cluster.is_existing() {

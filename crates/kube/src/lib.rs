@@ -40,6 +40,7 @@ mod room;
 mod scenario;
 mod signals;
 pub mod source;
+mod user_range;
 mod watches;
 mod workers;
 

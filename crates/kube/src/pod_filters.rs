@@ -5,7 +5,7 @@
 
 use super::{
     error::cluster_failure,
-    helper_pod::{POD_START_TIMEOUT, PROGRAM},
+    helper_pod::{POD_START_TIMEOUT, PROGRAM, pull_error_in},
     scenario::ClusterScenario,
     source::may_add_ephemeral_containers,
 };
@@ -20,6 +20,7 @@ use redis_conformance_manifest::{ObjectKey, json};
 use redis_conformance_target::{
     ContainerRef, Loss, Target as _, TargetError, Unsupported,
     links::{CutLinks, LossByAddressPair},
+    status::ContainerState,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -105,10 +106,20 @@ impl ClusterScenario {
     async fn poll_filter(&self, key: &ObjectKey) -> Result<Look<()>, TargetError> {
         let pod = self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
         let statuses = json::list(&pod, "/status/ephemeralContainerStatuses");
-        Ok(match statuses.iter().find(|status| status["name"] == FILTER) {
-            Some(status) if json::has(status, "/state/running") => Look::Ready(()),
-            Some(status) => Look::NotYet(status["state"].to_string()),
-            None => Look::NotYet("the kubelet has not seen it".into()),
+        let Some(status) = statuses.iter().find(|status| status["name"] == FILTER) else {
+            return Ok(Look::NotYet("the kubelet has not seen it".into()));
+        };
+
+        let state = ContainerState::parse(&status["state"]);
+        if let Some(reason) = pull_error_in(state) {
+            return Err(unsupported(&format!(
+                "{key} cannot pull the client image ({reason}); add its Secret to the \
+                 imagePullSecrets of that pod"
+            )));
+        }
+        Ok(match state {
+            ContainerState::Running { .. } => Look::Ready(()),
+            _ => Look::NotYet(state.to_string()),
         })
     }
 

@@ -194,7 +194,8 @@ impl<'p> ContainerStatus<'p> {
 }
 
 impl<'p> ContainerState<'p> {
-    fn parse(state: &'p Value) -> Self {
+    /// Parses the field `state` of a container's status.
+    pub fn parse(state: &'p Value) -> Self {
         if let Some(exit) = ContainerExit::parse(state) {
             Self::Terminated(exit)
         } else if state["running"].is_object() {

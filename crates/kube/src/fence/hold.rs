@@ -118,7 +118,7 @@ pub(crate) fn raised_grace_period(workload: Workload<'_>) -> Option<Assumption> 
     Some(record.about(VerdictTopic::Stop))
 }
 
-/// Returns a record if the pull Secrets that the hold brings along may be what lets the workload
+/// Returns a record if the pull Secrets for the client image may be what lets the workload
 /// pull its own images.
 pub(crate) fn borrowed_pull_secrets(workload: Workload<'_>) -> Option<Assumption> {
     let object = workload.object;

@@ -58,7 +58,8 @@ pub(super) struct Witness {
 pub(super) struct NetworkState {
     /// Whether the manifests give pods a reason to call the API server.
     pub(super) uses_api_server: bool,
-    /// The Secrets with which the hold pulls. They are fixed, because a change would restart pods.
+    /// The Secrets with which the hold and the packet filter pull. They are fixed, because a change
+    /// would restart pods.
     pub(super) pull_secrets: Option<PullSecrets>,
     /// The workloads that run a Redis or a Sentinel.
     pub(super) servers: BTreeSet<ObjectKey>,

@@ -144,12 +144,13 @@ pub(super) const KINDS: &[(&str, &str, Treatment)] = &[
 ];
 
 /// The domains of the annotations that stay, besides those without a domain. Others may make a
-/// controller publish a DNS name, or copy a Secret to other namespaces.
+/// controller publish a DNS name, or copy a Secret to other namespaces. Those of Linkerd give the
+/// pods of a namespace their proxies.
 pub(super) const ANNOTATION_DOMAINS: &str = "\
-    app.kubernetes.io checksum config.kubernetes.io deployment.kubernetes.io helm.sh \
-    ignored.redis-conformance.io kubectl.kubernetes.io kubernetes.io meta.helm.sh \
-    redis-conformance redis-conformance.io reloader.stakater.com service.alpha.kubernetes.io \
-    service.kubernetes.io";
+    app.kubernetes.io checksum config.alpha.linkerd.io config.kubernetes.io config.linkerd.io \
+    deployment.kubernetes.io helm.sh ignored.redis-conformance.io kubectl.kubernetes.io \
+    kubernetes.io linkerd.io meta.helm.sh redis-conformance redis-conformance.io \
+    reloader.stakater.com service.alpha.kubernetes.io service.kubernetes.io";
 
 /// The fields that an operator's resource must not set, at any depth. The run cannot change the
 /// objects that the operator creates from them.
@@ -162,9 +163,8 @@ pub(super) const VALUES_REFUSED_FOR_OPERATORS: &str =
 /// The API groups of the operators that run a Redis inside the namespace of its resource. Another
 /// resource may stand for a Redis in a cloud account, which the run would create, adopt or delete.
 pub(super) const OPERATOR_GROUPS: &str = "\
-    cache.cs.sap.com databases.spotahome.com dragonflydb.io hyperspike.io kubedb.com \
-    rds.valkey.buf.red redis.kun redis.opstreelabs.in redis.redis.opstreelabs.in valkey.buf.red \
-    valkey.io";
+    databases.spotahome.com dragonflydb.io hyperspike.io rds.valkey.buf.red redis.kun \
+    redis.opstreelabs.in redis.redis.opstreelabs.in valkey.buf.red valkey.io";
 
 const HEAD: Field = ("apiVersion kind status", Allowed);
 const OTHERS: Field = ("*", Allowed);

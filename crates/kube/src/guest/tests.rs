@@ -358,8 +358,12 @@ fn what_reaches_outside_is_replaced_with_a_record(
 #[rstest]
 #[case::ordinary(include_str!("../../../../ci/bench/redis.yaml").into())]
 #[case::headless(service("clusterIP: None, type: ClusterIP, ports: [{port: 1, nodePort: null}]"))]
+#[case::meshed_namespace(
+    "{apiVersion: v1, kind: Namespace, metadata: {name: a, annotations: \
+     {linkerd.io/inject: enabled, config.linkerd.io/opaque-ports: '6379'}}}".into()
+)]
 #[case::class_of_the_cluster(claim(&format!("{ONCE} storageClassName: slow,")))]
-#[case::operator("{apiVersion: kubedb.com/v1, kind: RedisFailover, metadata: {name: a}, spec: {hostNetwork: false}}".into())]
+#[case::operator("{apiVersion: databases.spotahome.com/v1, kind: RedisFailover, metadata: {name: a}, spec: {hostNetwork: false}}".into())]
 fn what_stays_inside_is_sent_as_written(#[case] written: String) {
     let (sent, records) = admit(&written).unwrap();
     assert_eq!(sent, parse(&written).into_iter().map(|object| object.json).collect::<Vec<_>>());
@@ -391,11 +395,11 @@ fn a_kind_that_is_not_listed_is_left_out(#[case] version: &str, #[case] kind: &s
 )]
 #[case::field_of_a_later_version(pod("hostEverything: true,", ""), "hostEverything of")]
 #[case::operator(
-    "{apiVersion: kubedb.com/v1, kind: Redis, metadata: {name: a}, spec: {service: {as: LoadBalancer}}}".into(),
+    "{apiVersion: databases.spotahome.com/v1, kind: Redis, metadata: {name: a}, spec: {service: {as: LoadBalancer}}}".into(),
     "as of Redis"
 )]
 #[case::share_of_an_operator(
-    "{apiVersion: kubedb.com/v1, kind: Redis, metadata: {name: a}, spec: {volume: {nfs: {server: a}}}}".into(),
+    "{apiVersion: databases.spotahome.com/v1, kind: Redis, metadata: {name: a}, spec: {volume: {nfs: {server: a}}}}".into(),
     "nfs of Redis"
 )]
 #[case::driver_of_an_operator(operator("", "volume: {csi: {driver: a}}"), "csi of Redis")]

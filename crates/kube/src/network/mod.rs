@@ -106,20 +106,13 @@ impl ClusterScenario {
             return Ok(objects);
         }
 
-        let pull_secrets = self.cluster.pull_secrets().clone();
-        let has_pull_secrets = !pull_secrets.names().is_empty();
         for workload in objects.iter().filter_map(Workload::of) {
             hold::require_pod_network(workload).map_err(|reason| cannot_close(&reason))?;
             self.record_raised_grace_period(workload, applied);
-            if has_pull_secrets {
-                applied.assumed.extend(hold::borrowed_pull_secrets(workload));
-            }
         }
         self.leave_out_plugin_policies(&mut objects, applied);
 
-        let network = &mut self.state().network;
-        network.uses_api_server |= objects.iter().any(implies_api_calls);
-        network.pull_secrets.get_or_insert(pull_secrets);
+        self.state().network.uses_api_server |= objects.iter().any(implies_api_calls);
         Ok(objects)
     }
 
@@ -209,13 +202,10 @@ impl ClusterScenario {
             self.egress(witness).confine(&mut manifest);
         }
 
-        let namespace = json::text(&manifest, "/metadata/namespace").to_owned();
         if let Some(workload) = Workload::of(object)
             && let Some(spec) = manifest.pointer_mut(&workload.pod_spec())
         {
             self.cluster.hold_back(spec, witness);
-            let secrets = self.state().network.pull_secrets.clone().unwrap_or_default();
-            self.cluster.add_pull_secrets(&secrets, &namespace, spec).await?;
         }
         Ok(manifest)
     }

@@ -87,8 +87,7 @@ impl Cluster {
         } else {
             place_beside_control_plane(&mut manifest["spec"]);
         }
-        let secrets = self.pull_secrets().clone();
-        self.add_pull_secrets(&secrets, namespace, &mut manifest["spec"]).await?;
+        self.fit_helper_pod(namespace, &mut manifest["spec"]).await?;
         let pod = HelperPod::create(self, namespace, manifest.clone()).await?;
 
         // The namespace may have policies that deny all ingress.

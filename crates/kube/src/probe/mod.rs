@@ -28,7 +28,7 @@ use redis_conformance_target::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The `runAsUser` of the probe pod. None of our images has this user.
+/// The `runAsUser` of the probe pod, unless its namespace requires another. No image has it.
 const PROBE_USER: i64 = 54321;
 /// How long the probe pod may take to start and exit.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -146,8 +146,9 @@ impl Cluster {
             "args": [GLUTTON],
             "resources": { "limits": { "memory": "64Mi", "cpu": "500m" } },
         });
-        let manifest = restricted_pod("redis-conformance-probe", PROBE_USER, container);
         let namespace = self.ensure_run_namespace().await?;
+        let user = self.required_user(&namespace).await?.unwrap_or(PROBE_USER);
+        let manifest = restricted_pod("redis-conformance-probe", user, container);
         let pod = HelperPod::create(self, &namespace, manifest).await?;
 
         let (exit_reason, exit_code) = pod
@@ -156,18 +157,18 @@ impl Cluster {
         let log = pod.log().await?;
         pod.delete().await;
 
-        Ok(judge(&exit_reason, exit_code, &log))
+        Ok(judge(user, &exit_reason, exit_code, &log))
     }
 }
 
 /// Derives both verdicts from the probe pod's exit and log.
-fn judge(exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
-    let expected_line = format!("uid {PROBE_USER}");
+fn judge(user: i64, exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
+    let expected_line = format!("uid {user}");
     let user_verdict = if log.lines().any(|line| line == expected_line) {
         Ok(())
     } else {
         let first_line = log.lines().next().unwrap_or_default();
-        Err(format!("a pod with runAsUser {PROBE_USER} says {first_line:?}"))
+        Err(format!("a pod with runAsUser {user} says {first_line:?}"))
     };
 
     // The kubelet may miss that the kernel killed the process for its memory. The reason is then
@@ -240,9 +241,9 @@ mod tests {
 
     #[test]
     fn a_probe_that_is_not_killed_or_is_somebody_else_shows_what_is_lacking() {
-        let probed = judge("OOMKilled", 137, "uid 54321\n");
+        let probed = judge(PROBE_USER, "OOMKilled", 137, "uid 54321\n");
         assert!(probed.memory.is_ok() && probed.user.is_ok());
-        let probed = judge("Completed", 0, "uid 0\n");
+        let probed = judge(PROBE_USER, "Completed", 0, "uid 0\n");
         assert!(probed.memory.unwrap_err().contains("Completed"));
         assert!(probed.user.unwrap_err().contains("uid 0"));
     }

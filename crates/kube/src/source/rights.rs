@@ -234,6 +234,9 @@ mod tests {
     /// The rule for keeping claims away from unclaimed volumes. A run also begins without it.
     const VOLUME_RULES: &[RequiredRule] = &[needs("", &["persistentvolumes"], &["list"])];
 
+    /// The rule for reading a namespace's range of users. A run also begins without it.
+    const USER_RANGE_RULES: &[RequiredRule] = &[needs("", &["namespaces"], &["get"])];
+
     /// The rule for finding the API server, which a role gives for the one object `kubernetes`.
     const API_SERVER_RULES: &[RequiredRule] =
         &[needs("discovery.k8s.io", &["endpointslices"], &["get"])];
@@ -264,7 +267,7 @@ mod tests {
 
     #[rstest]
     #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES, PARTITION_RULES, VOLUME_RULES])]
-    #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES, PARTITION_RULES])]
+    #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES, PARTITION_RULES, USER_RANGE_RULES])]
     #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES, VOLUME_RULES, API_SERVER_RULES])]
     fn the_roles_that_we_hand_out_give_what_is_needed_and_no_more(
         #[case] text: &str,

@@ -4,7 +4,7 @@
 //! turns the live objects that the operator has created back into manifests.
 
 use crate::{
-    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
     object::{json, json::text, pointer},
 };
 use serde_json::{Value, json};
@@ -123,26 +123,41 @@ fn bound_roles<'o>(workload: &Workload<'_>, objects: &'o [Object]) -> Vec<&'o Ob
     roles
 }
 
-/// Turns the live objects that a resource owns into manifests. Each gets the file and line of the
-/// resource as its location.
+/// Turns the live objects that a resource owns into manifests, also if it owns them through other
+/// custom resources among `live_objects`. Each gets the file and line of the resource as its
+/// location.
 pub fn export(resource: &Object, live_objects: &[Value]) -> Vec<Object> {
-    let objects = live_objects
+    let (built_in, mut custom): (Vec<&Value>, Vec<&Value>) = live_objects
         .iter()
-        .filter(|live| is_owned_by(live, resource))
-        .map(|live| to_manifest(live, resource))
-        .collect();
+        .filter(|live| live["metadata"]["namespace"] == resource.namespace())
+        .partition(|live| is_built_in(text(live, "/apiVersion")));
 
-    let mut set = ManifestSet::of(objects);
+    let mut owners = vec![&resource.json];
+    while let Some(position) = custom.iter().position(|live| is_owned_by_any(live, &owners)) {
+        owners.push(custom.swap_remove(position));
+    }
+    let owned = built_in.into_iter().filter(|live| is_owned_by_any(live, &owners));
+
+    let mut set = ManifestSet::of(owned.map(|live| to_manifest(live, resource)).collect());
     remove_moving_labels_from_selectors(&mut set);
     mark_unknown_servers_as_redis(&mut set);
     set.objects
 }
 
-fn is_owned_by(live: &Value, resource: &Object) -> bool {
-    let names_owner = json::list(live, "/metadata/ownerReferences")
+fn is_owned_by_any(live: &Value, owners: &[&Value]) -> bool {
+    json::list(live, "/metadata/ownerReferences").iter().any(|reference| {
+        owners.iter().any(|owner| {
+            reference["kind"] == owner["kind"] && reference["name"] == owner["metadata"]["name"]
+        })
+    })
+}
+
+/// Returns the kinds of the custom resources that own a live object.
+pub fn custom_owner_kinds(live: &Value) -> impl Iterator<Item = &str> {
+    json::list(live, "/metadata/ownerReferences")
         .iter()
-        .any(|owner| owner["kind"] == resource.kind() && owner["name"] == resource.name());
-    names_owner && live["metadata"]["namespace"] == resource.namespace()
+        .filter(|reference| !is_built_in(text(reference, "/apiVersion")))
+        .map(|reference| text(reference, "/kind"))
 }
 
 /// Copies a live object without the fields that the cluster has filled in.
@@ -237,6 +252,25 @@ mod tests {
         let all = objects(&format!("{own}---\n{}", own.replace("redis", "other")));
         let keys = |objects: &[Object]| objects.iter().map(Object::key).collect::<BTreeSet<_>>();
         assert_eq!(keys(&installation(&resource(), &all)), keys(&objects(own)));
+    }
+
+    #[test]
+    fn a_workload_is_found_through_a_chain_of_custom_resources() {
+        let live = |version: &str, kind: &str, name: &str, owner: [&str; 2]| {
+            let owners = json!([{ "kind": owner[0], "name": owner[1] }]);
+            let metadata = json!({ "name": name, "namespace": "shop", "ownerReferences": owners });
+            json!({ "apiVersion": version, "kind": kind, "metadata": metadata })
+        };
+        let all = [
+            live("apps/v1", "StatefulSet", "ours", ["Member", "a"]),
+            live("v1", "PersistentVolumeClaim", "data-ours-0", ["StatefulSet", "ours"]),
+            live("redis.example.org/v1", "Member", "a", ["Shard", "a"]),
+            live("redis.example.org/v1", "Shard", "a", ["RedisPair", "baskets"]),
+            live("apps/v1", "StatefulSet", "theirs", ["Member", "b"]),
+            live("redis.example.org/v1", "Member", "b", ["Member", "b"]),
+        ];
+        let exported = export(&resource(), &all);
+        assert_eq!(exported.iter().map(Object::name).collect::<Vec<_>>(), ["ours"]);
     }
 
     #[test]

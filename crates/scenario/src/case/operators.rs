@@ -12,7 +12,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
     inventory::operators::load_for_api_group,
     json,
-    operator::{export, installation, referenced_objects},
+    operator::{custom_owner_kinds, export, installation, referenced_objects},
 };
 use redis_conformance_target::{Target, TargetError};
 use serde_json::{Value, json};
@@ -396,7 +396,7 @@ async fn await_objects(
     let mut last_change = Instant::now();
 
     wait::poll(POLL_INTERVAL, async || {
-        let live = list_exported_kinds(target, resource.namespace()).await?;
+        let live = list_objects_and_owners(target, resource.namespace()).await?;
         let created = ManifestSet::of(export(resource, &live));
         if created.objects.len() != last_progress.object_count {
             // The objects exist already. They are applied again only because `apply` also brings
@@ -430,7 +430,9 @@ async fn await_objects(
     .await
 }
 
-async fn list_exported_kinds(
+/// Lists the objects of [`EXPORTED_KINDS`], and the custom resources of each kind that is in the
+/// chain of a workload's owners.
+async fn list_objects_and_owners(
     target: &dyn Target,
     namespace: &str,
 ) -> Result<Vec<Value>, TargetError> {
@@ -438,13 +440,29 @@ async fn list_exported_kinds(
     for kind in EXPORTED_KINDS {
         live.extend(target.list(kind, Some(namespace)).await?);
     }
+
+    // A Secret of a lent namespace may have an owner that this user may not list.
+    let workloads = live.iter().filter(|object| is_live_workload(object));
+    let mut kinds: Vec<String> = workloads.flat_map(custom_owner_kinds).map(Into::into).collect();
+    let mut listed = BTreeSet::new();
+    while let Some(kind) = kinds.pop() {
+        if listed.insert(kind.clone()) {
+            let owners = target.list(&kind, Some(namespace)).await?;
+            kinds.extend(owners.iter().flat_map(custom_owner_kinds).map(str::to_owned));
+            live.extend(owners);
+        }
+    }
     Ok(live)
+}
+
+fn is_live_workload(object: &Value) -> bool {
+    matches!(json::text(object, "/kind"), "StatefulSet" | "Deployment")
 }
 
 /// Whether every StatefulSet and Deployment among the objects has all its replicas ready.
 fn are_workloads_ready(live: &[Value]) -> bool {
     live.iter()
-        .filter(|object| matches!(json::text(object, "/kind"), "StatefulSet" | "Deployment"))
+        .filter(|object| is_live_workload(object))
         // A workload without replicas has no `readyReplicas` to compare.
         .filter(|workload| workload["spec"]["replicas"] != 0)
         .all(|workload| workload["status"]["readyReplicas"] == workload["spec"]["replicas"])
