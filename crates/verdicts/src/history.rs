@@ -30,6 +30,22 @@ pub struct History {
     pub limit: Option<Limit>,
     /// The data that applications had before and after the faults.
     pub contents: Vec<Contents>,
+    /// The applications to which clients kept sending requests. The fields above are about Redis.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub applications: Vec<Application>,
+}
+
+/// The requests that clients kept sending to one application.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Application {
+    /// The name of its Service: `orders`.
+    pub name: String,
+    /// The results of the requests, in the bins of [`History::writes`].
+    pub writes: Writes,
+    /// The longest time in which a fault kept requests from succeeding.
+    pub outage: Option<Outage>,
+    /// The longest outage that the scenario allows.
+    pub limit: Option<Duration>,
 }
 
 /// The items of one application, such as the tenants of a server, that steps have checked after a

@@ -292,6 +292,7 @@ impl HistorySources<'_> {
             limit: self.limit.cloned(),
             // `World::history` fills these in.
             contents: Vec::new(),
+            applications: Vec::new(),
         })
     }
 
