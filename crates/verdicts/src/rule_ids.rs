@@ -12,6 +12,7 @@ pub const CONNECTION_NOT_TESTED: &str = "connection-not-tested";
 pub const DATA_ON_NO_VOLUME: &str = "data-on-no-volume";
 pub const DATA_ON_TEMPORARY_VOLUME: &str = "data-on-temporary-volume";
 pub const EMPTY_MASTER_WIPES_REPLICAS: &str = "empty-master-wipes-replicas";
+pub const EVICTION_DROPS_DATA: &str = "eviction-drops-data";
 pub const FLUX_VARIABLE_UNSET: &str = "flux-variable-unset";
 pub(crate) const LOSS_TOO_LARGE: &str = "loss-too-large";
 pub const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";

@@ -8,10 +8,10 @@ use redis_conformance_observation::{
     capacity::{WhenFull, format_size},
     events::Event,
 };
-use redis_conformance_verdicts::finding::Finding;
+use redis_conformance_verdicts::{finding::Finding, rule_ids::EVICTION_DROPS_DATA};
 
 pub(super) const RULE: CauseRule = CauseRule {
-    id: "eviction-drops-data",
+    id: EVICTION_DROPS_DATA,
     title: "A full Redis evicts keys that are meant to be kept",
     category: Category::Eviction,
     explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. \

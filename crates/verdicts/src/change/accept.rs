@@ -132,6 +132,7 @@ impl Changes {
             place: None,
             findings: Vec::new(),
             is_predicted_loss: false,
+replaces_a_harm: false,
         });
     }
 }

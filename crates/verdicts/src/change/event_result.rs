@@ -82,6 +82,8 @@ pub(super) struct ComparedEvent {
     /// Whether the event is optional and does not fit this Redis, as a failover does not fit a
     /// single pod. It could not be tried, although other events of this Redis were.
     pub(super) is_inapplicable: bool,
+    /// Becomes [`Change::replaces_a_harm`]. The comparison with the base sets it.
+    replaces_a_harm: bool,
 }
 
 impl ComparedEvent {
@@ -92,6 +94,10 @@ impl ComparedEvent {
 
     fn fills_memory(&self) -> bool {
         self.event.traits().fills == Some(FilledResource::Memory)
+    }
+
+    fn evicts(&self) -> bool {
+        self.has_observed_warning(rule_ids::EVICTION_DROPS_DATA)
     }
 
     /// Returns the name of the Redis if this event has shown that no volume keeps its data.
@@ -105,7 +111,7 @@ impl ComparedEvent {
     /// A base without a memory bound is never full, and evicts nothing. If a volume keeps the data
     /// in either version, eviction is a new harm in place of unbounded growth.
     pub(super) fn adjust_for_new_event(
-        &self,
+        &mut self,
         turn: Turn,
         old_results: &[Self],
         without_volume: &[String],
@@ -113,10 +119,11 @@ impl ComparedEvent {
         let of_same_redis = || old_results.iter().filter(|old| old.key.redis == self.key.redis);
         let stays_temporary = without_volume.contains(&self.key.redis)
             && of_same_redis().any(|old| old.redis_without_volume().is_some());
-        let starts_to_evict = turn == Turn::NewAndBad
+        let starts_to_lose = turn == Turn::NewAndBad
             && self.fills_memory()
             && self.result == Found::Fate(survival::Fate::Loses);
-        if starts_to_evict && of_same_redis().next().is_some() && !stays_temporary {
+        if starts_to_lose && of_same_redis().next().is_some() && !stays_temporary {
+            self.replaces_a_harm = self.evicts();
             Turn::Unknown
         } else {
             turn
@@ -165,7 +172,7 @@ impl ComparedEvent {
 
     /// Compares this result with that of the base. `old` is `None` if the base has none.
     /// `has_new_error` says whether this result has an error that the base does not have.
-    pub(super) fn compare_with(&self, old: Option<&Self>, has_new_error: bool) -> Turn {
+    pub(super) fn compare_with(&mut self, old: Option<&Self>, has_new_error: bool) -> Turn {
         let mut turn = self.turn_by_fate_and_errors(old.map(|old| old.result), has_new_error);
         if let Some(old) = old {
             turn = self.adjust_for_causes(turn, old);
@@ -180,7 +187,7 @@ impl ComparedEvent {
     }
 
     /// Corrects `turn` for differences that the fates do not show.
-    fn adjust_for_causes(&self, mut turn: Turn, old: &Self) -> Turn {
+    fn adjust_for_causes(&mut self, mut turn: Turn, old: &Self) -> Turn {
         let traits = self.event.traits();
 
         // A master that is cut off from the others goes on taking writes for seconds. So if the run
@@ -197,12 +204,11 @@ impl ComparedEvent {
         // Suppose that the base is OOM-killed when its memory fills, and the change makes Redis
         // evict keys instead. One harm then replaces another, and only the user can rank them.
         let errors_are_fixed = self.error_ids.is_empty() && !old.error_ids.is_empty();
-        // Whether the kill costs the base its last writes is luck, and excuses no new cause.
-        let has_other_cause =
-            self.observed_warning_ids.iter().any(|id| !old.has_observed_warning(id));
-        let loses_otherwise = turn == Turn::AsBad && has_other_cause && !old.lost_everything;
-        let is_new_harm = turn == Turn::Worse || loses_otherwise;
-        if is_new_harm && self.fills_memory() && errors_are_fixed {
+        let starts_to_evict = self.evicts() && !old.evicts();
+        // Whether the kill costs the base its last writes is luck, and excuses no eviction.
+        let is_new_harm = turn == Turn::Worse || (turn == Turn::AsBad && !old.lost_everything);
+        if errors_are_fixed && starts_to_evict && is_new_harm {
+            self.replaces_a_harm = true;
             turn = Turn::Unknown;
         }
 
@@ -294,6 +300,7 @@ impl ComparedEvent {
             place: self.place,
             findings,
             is_predicted_loss: false,
+            replaces_a_harm: self.replaces_a_harm,
         }
     }
 
@@ -448,6 +455,7 @@ fn summarize(
         }),
         is_optional,
         is_inapplicable: is_optional && any_tried && cannot_run,
+        replaces_a_harm: false,
     }
 }
 

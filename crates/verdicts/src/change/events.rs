@@ -7,10 +7,7 @@ use super::{
     event_result::{ComparedEvent, EventKey, event_results},
 };
 use crate::{Reported, Verdict, finding::Finding, rule_ids};
-use redis_conformance_observation::{
-    events::Event,
-    result::{Fate, OLD_MANIFESTS_DO_NOT_RUN},
-};
+use redis_conformance_observation::result::{Fate, OLD_MANIFESTS_DO_NOT_RUN};
 use std::collections::BTreeMap;
 
 /// The Redis workloads that each version has results for.
@@ -56,15 +53,6 @@ impl Change {
     fn key(&self) -> [String; 3] {
         [self.system.clone(), self.subject.clone(), self.what.clone()]
     }
-
-    /// Whether a full Redis starts to lose keys, where the base was killed or grew without a bound.
-    /// The two harms are not ranked, so the result is undecided.
-    pub fn replaces_a_harm(&self) -> bool {
-        let is_new_loss = self.after == Some(Found::Fate(Fate::Loses))
-            && matches!(self.before, None | Some(Found::Fate(Fate::Keeps | Fate::Loses)));
-        let is_of_full_memory = self.event == Some(Event::MemoryFull);
-        self.turn == Turn::Unknown && is_new_loss && is_of_full_memory
-    }
 }
 
 impl Changes {
@@ -90,10 +78,11 @@ impl Changes {
             .collect();
         let without_volume: Vec<_> =
             new_results.iter().filter_map(ComparedEvent::redis_without_volume).collect();
-        for new in new_results {
+        for mut new in new_results {
             if !new.is_inapplicable {
                 let old = unmatched_old.remove(&new.key);
-                let turn = new.compare_with(old, names.has_new_error(&new, &old_results));
+                let has_new_error = names.has_new_error(&new, &old_results);
+                let turn = new.compare_with(old, has_new_error);
                 let turn = new.adjust_for_new_event(turn, &old_results, &without_volume);
                 self.add_compared_event(system, old, new, turn, &finding_indices);
                 continue;
@@ -191,6 +180,7 @@ impl Changes {
             place: None,
             findings: Vec::new(),
             is_predicted_loss: false,
+replaces_a_harm: false,
         });
     }
 

@@ -52,7 +52,7 @@ impl Changes {
             .find(|finding| finding.severity == Severity::Untested)
             .map(|finding| finding.reason.as_ref().unwrap_or(&finding.text).as_str());
         let reason = match (change.turn, change.before, change.after) {
-            _ if change.replaces_a_harm() => {
+            (Turn::Unknown, ..) if change.replaces_a_harm => {
                 "it starts to lose keys when it is full; accept that, or state that it is a cache"
             }
             (Turn::Gone, Some(Found::Fate(_)), _) => {

@@ -166,13 +166,16 @@ pub struct Change {
     pub findings: Vec<usize>,
     /// Whether the result is for a loss that the files predict, and does not come from a run.
     pub is_predicted_loss: bool,
+    /// Whether a full Redis starts to evict keys, where the base was killed or grew without a
+    /// bound. The two harms are not ranked, so the result is undecided.
+    pub replaces_a_harm: bool,
 }
 
 impl Change {
     /// Whether its findings say why an undecided result is undecided. For any other one, a test is
     /// missing.
     pub fn is_explained_by_findings(&self) -> bool {
-        self.is_predicted_loss || self.replaces_a_harm()
+        self.is_predicted_loss || self.replaces_a_harm
     }
 
     /// Whether the two results alone show a regression, without regard to the findings.

@@ -426,6 +426,29 @@ fn an_unlucky_kill_of_the_base_excuses_no_new_eviction(
     assert_eq!(changes.exit(false).exit, exit, "{:?}", changes.changes);
 }
 
+#[rstest]
+#[case::a_base_that_was_not_tried(Fate::NotTried, "eviction-drops-data", Exit::Undecided)]
+#[case::another_warning(Fate::Loses, "appendfsync-everysec", Exit::Conformant)]
+#[case::another_loss(Fate::Keeps, "snapshot-only", Exit::Violated)]
+fn only_a_new_eviction_replaces_the_kill_of_a_full_redis(
+    #[case] old_fate: Fate,
+    #[case] warning: &str,
+    #[case] exit: Exit,
+) {
+    let full = |fate| Survival {
+        acknowledged: 300,
+        lost: usize::from(fate == Fate::Loses),
+        ..Survival::sample(Event::MemoryFull, fate, None)
+    };
+    let old = full(old_fate).with("out-of-memory", Severity::Error, "It is killed.");
+    let new = full(Fate::Loses).with(warning, Severity::Warning, "It loses keys.");
+
+    let changes = compared(&Verdict::of_events([old]), &Verdict::of_events([new]));
+    let ending = changes.exit(false);
+    assert_eq!(ending.exit, exit, "{:?}", changes.changes);
+    assert!(!ending.reason.contains("starts to lose keys"), "{}", ending.reason);
+}
+
 #[test]
 fn a_first_claim_does_not_excuse_eviction() {
     let temporary = Survival::sample(Event::PodDeleted, Fate::Loses, None);
