@@ -12,12 +12,13 @@ const NOTHING: &str = "nothing that Redis needs has changed";
 #[case::that_breaks_its_file("a/r.yaml", "redis: [\n".to_owned(), 4, UNTESTED)]
 #[case::in_a_new_file("a/s.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
 #[case::in_a_new_folder("deploy/mail/r.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
+#[case::at_the_top("mail.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
+#[case::in_a_new_folder_at_the_top("mail/r.yaml", CLAIM.replace("jobs", "mail"), 4, UNTESTED)]
 #[case::in_a_new_project("b/c/compose.yaml", "services:\n  redis: {image: redis}\n".to_owned(), 4, UNTESTED)]
 #[case::of_a_comment("a/r.yaml", format!("# note\n{CLAIM}"), 0, NOTHING)]
 #[case::of_another_file("notes.txt", "more\n".to_owned(), 0, NOTHING)]
 #[case::in_a_new_folder_without_redis("b/settings.yaml", "color: red\n".to_owned(), 0, NOTHING)]
-#[case::in_the_folder_of_a_tool("cache/r.yaml", CLAIM.to_owned(), 0, NOTHING)]
-#[case::rendered_at_the_top("all.yaml", CLAIM.to_owned(), 0, NOTHING)]
+#[case::in_the_folder_of_a_tool(".cache/r.yaml", CLAIM.to_owned(), 0, NOTHING)]
 #[case::rendered_by_helm("a/all.yaml", format!("---\n# Source: jobs/r.yaml\n{CLAIM}"), 0, NOTHING)]
 fn an_edit(#[case] file: &str, #[case] text: String, #[case] exit: i32, #[case] words: &str) {
     let shop = history(&[("a/r.yaml", CLAIM), ("notes.txt", "some\n")], &[]);

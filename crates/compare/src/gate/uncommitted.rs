@@ -11,7 +11,7 @@ use super::{
 use crate::versions::{Repository, VersionError};
 use redis_conformance_base::{root::BaseFolder, text};
 use redis_conformance_manifest::{
-    ManifestSet, RedisContent, Roles, compose::is_compose_file, is_kustomization_file,
+    RedisContent, compose::is_compose_file, is_kustomization_file,
     normalize_path,
 };
 use redis_conformance_plan::spec::is_feature;
@@ -54,7 +54,7 @@ pub(super) fn files(
 fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
     let mut others = repository.untracked()?;
     let folders = repository.untracked_folders()?;
-    others.retain(|file| !is_rendered_output(&repository.top, file, &folders));
+    others.retain(|file| !is_output_of_helm(&repository.top.join(file)));
 
     let mut files = Vec::new();
     for folder in folders {
@@ -71,24 +71,9 @@ fn new_files(repository: &Repository) -> Result<Vec<PathBuf>, VersionError> {
     Ok(files)
 }
 
-/// Whether an untracked file looks like manifests that a job has rendered: Helm has marked it, or
-/// it holds a Redis and lies at the top of the repository or in one of the `new_folders` there.
-fn is_rendered_output(top: &Path, file: &Path, new_folders: &[PathBuf]) -> bool {
-    if !is_yaml(file) {
-        return false;
-    }
-    let content = text::read_searchable(&top.join(file));
-    if content.lines().any(|line| line.starts_with(HELM_MARK)) {
-        return true;
-    }
-
-    let new_folder = new_folders.iter().find(|folder| file.starts_with(folder));
-    let is_at_top = new_folder.map_or(file, PathBuf::as_path).iter().count() == 1;
-    let is_in_kustomization = top.join(file).with_file_name("kustomization.yaml").is_file();
-    if !is_at_top || is_in_kustomization {
-        return false;
-    }
-    ManifestSet::parse(&content, file).is_ok_and(|set| !Roles::of(&set).redis.is_empty())
+/// Whether `helm template` has written the file.
+fn is_output_of_helm(file: &Path) -> bool {
+    is_yaml(file) && text::read_searchable(file).lines().any(|line| line.starts_with(HELM_MARK))
 }
 
 /// Whether a file below `top` is a feature, holds a Redis, or makes its folder a kustomization,
