@@ -68,6 +68,7 @@ fn distinct_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = data::losses(pair);
     losses.extend(references::losses(pair));
     losses.extend(access_losses(pair));
+    losses.extend(protection::losses(pair));
     losses.extend(untried::losses(pair));
     losses.extend(effect::losses(pair));
     for (old, new) in pair.redis_in_both() {
@@ -89,7 +90,6 @@ fn access_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         let redis = ComparedRedis { pair, old, new, usage: pair.old.usage(old) };
         losses.extend(clients::losses(&redis));
         losses.extend(passwords::losses(&redis));
-        losses.extend(protection::losses(&redis));
         losses.extend(redis.unpublished_ports());
 
         if pair.old.platform(old).has_shared_network {

@@ -147,6 +147,8 @@ pub struct Sentinel {
     pub server: Server,
     /// The masters that it watches.
     pub monitors: Vec<Monitor>,
+    /// As [`Redis::hidden_start`].
+    pub hidden_start: Option<Unknown>,
 }
 
 /// A master that a Sentinel watches.
