@@ -45,7 +45,7 @@ impl RunRequirements<'_> {
         verdict: &Verdict,
     ) -> Option<String> {
         if let Some(reason) = verdict.first_event_beyond_the_target(&self.named_events) {
-            return Some(reason);
+            return Some(format!("not tested: {reason}"));
         }
         // The filter may have left out every event that a limit applies to.
         if self.has_skipped_events {

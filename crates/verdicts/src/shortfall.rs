@@ -109,7 +109,7 @@ impl Verdict {
             named.contains(&survival.event) && scenario.shortfall() == Some(Shortfall::TargetLimit)
         })?;
         Some(format!(
-            "not tested: --event {}: {}; use another target, or leave the event out",
+            "--event {}: {}; use another target, or leave the event out",
             survival.event.name(),
             scenario.first_line_of_reason()
         ))
@@ -309,7 +309,7 @@ mod tests {
         assert_eq!(verdict.exit(false).exit, Exit::Conformant);
         assert_eq!(verdict.first_event_beyond_the_target(&[Event::PodDeleted]), None);
         let reason = verdict.first_event_beyond_the_target(&[Event::PodDeleted, Event::NodeLost]);
-        assert!(reason.is_some_and(|reason| reason.starts_with("not tested: --event node-lost")));
+        assert!(reason.is_some_and(|reason| reason.starts_with("--event node-lost")));
     }
 
     proptest! {

@@ -9,7 +9,7 @@ use redis_conformance_scenario::{
     problem::CommandError,
     selection::{EventChoice, Selection, home::is_checkout},
 };
-use redis_conformance_verdicts::Exit;
+use redis_conformance_verdicts::{Exit, survival::Event};
 use std::path::{Path, PathBuf};
 
 /// The command line of `gate`, and the callbacks that the command provides.
@@ -53,6 +53,13 @@ impl GateRequest<'_> {
     pub(super) fn names_single_events(&self) -> bool {
         !self.events.is_empty()
             && self.events.iter().all(|choice| matches!(choice, EventChoice::One(_)))
+    }
+
+    /// Returns the events that `--event` names one by one.
+    pub(super) fn named_events(&self) -> Vec<Event> {
+        let mut events = Event::ALL.to_vec();
+        events.retain(|event| self.events.contains(&EventChoice::One(*event)));
+        events
     }
 
     /// Returns the path of the config file, which may not exist.

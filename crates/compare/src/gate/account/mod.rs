@@ -101,6 +101,11 @@ fn why_untested(
         ));
     }
 
+    let verdict = results.change.clone().into_verdict();
+    if let Some(reason) = verdict.first_event_beyond_the_target(&request.named_events()) {
+        return Some(format!("{name}: {reason}"));
+    }
+
     let selected = selected_events(planned, request);
     if let Some(reason) = planned.set.describe_untried_requirement(&results.change, &selected) {
         return Some(reason);

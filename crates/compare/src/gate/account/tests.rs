@@ -13,11 +13,11 @@ use crate::{
     versions::Repository,
 };
 use proptest::{collection::btree_map, prelude::*, sample::Index};
-use redis_conformance_base::trust::Trust;
+use redis_conformance_base::{capability::Capability, trust::Trust};
 use redis_conformance_manifest::Roles;
 use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::built_in::BuiltIns;
-use redis_conformance_scenario::{protocol::RunResults, selection::Selection};
+use redis_conformance_scenario::{protocol::RunResults, selection::{EventChoice, Selection}};
 use redis_conformance_verdicts::{
     Exit, ScenarioResult,
     survival::{Event, Fate, Survival},
@@ -263,4 +263,31 @@ proptest! {
 async fn a_compose_file_in_a_folder_nearby_does_not_run_in_place_of_the_manifests() {
     let layouts = BTreeMap::from([(0, Layout::Compose), (1, Layout::Plain)]);
     Box::pin(check_edit(&layouts, 1)).await;
+}
+
+#[rstest::rstest]
+#[case::by_name(&[EventChoice::One(Event::PodDeleted), EventChoice::One(Event::PowerCut)], true)]
+#[case::in_a_group(&[EventChoice::Default], false)]
+fn an_event_beyond_the_target_is_untested_if_the_user_names_it(
+    #[case] events: &[EventChoice],
+    #[case] is_untested: bool,
+) {
+    let request = GateRequest { events, ..request(Path::new("")) };
+    let set = ComparedSet::default();
+    let judge = ChangeJudge { configs: &Default::default(), request: &request, sets: &[] };
+    let planned = PlannedSet { set: &set, jobs: Vec::new(), leader: None };
+
+    let outcome =
+        Outcome::Unsupported { capability: Capability::PowerLoss, reason: "no power cut".into() };
+    let mut run = passing(&["StatefulSet shop/redis".to_owned()], EventNeeds::Any);
+    run.scenarios.push(ScenarioResult {
+        survival: Some(Box::new(Survival::sample(Event::PowerCut, Fate::NotTried, None))),
+        ..ScenarioResult::sample("GEN-2", outcome)
+    });
+    let results = SetResults { base: run.clone(), change: run, ..SetResults::default() };
+
+    let plan = GatePlan { to_run: vec![planned], ..GatePlan::default() };
+    let ending = account(&judge, &plan, vec![results], Changes::default()).exit(false);
+    assert_eq!(ending.exit == Exit::Undecided, is_untested, "{ending:?}");
+    assert_eq!(ending.reason.contains("--event power-cut: no power cut"), is_untested);
 }
