@@ -133,3 +133,20 @@ fn a_clone_without_the_merge_base_never_passes() {
     );
     gate(clone.path(), &["--base", "origin/main"]).is(4, &["git fetch --unshallow"]);
 }
+
+const REFUSED: &str = "resources: [../base, absent.yaml]\n";
+
+#[rstest]
+#[case::added("k/dev/kustomization.yaml", "resources: [../base]\n", 1)]
+#[case::broken("k/prod/kustomization.yaml", "resources: [../base]\n", 1)]
+#[case::edited("k/prod/kustomization.yaml", &format!("namespace: a\n{REFUSED}"), 4)]
+fn an_overlay_that_kustomize_refuses(#[case] file: &str, #[case] old: &str, #[case] exit: i32) {
+    let before = [
+        ("k/base/r.yaml", CLAIM),
+        ("k/base/kustomization.yaml", "resources: [r.yaml]\n"),
+        (file, old),
+    ];
+    let answer = between(&before, &[("k/prod/kustomization.yaml", REFUSED)], &[]).on_one_line();
+    answer.is(exit, &["does not build"]);
+    assert_eq!(answer.output.contains("finding: not-tested"), exit == 4, "{}", answer.output);
+}

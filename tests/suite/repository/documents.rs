@@ -205,7 +205,7 @@ fn the_gate_fails_a_change_that_only_builds_after_a_repair() {
     let repository = with_secret_twice("sed -i 's/login/other/' base/login.yaml");
     repository.shell("sed -i 's/other/login/' base/login.yaml").passes();
     repository.commit();
-    repository.run("gate till --base HEAD~1 --guarantee TILL-1").is(3, &["does not build"]);
+    repository.run("gate till --base HEAD~1 --guarantee TILL-1").is(1, &["does not build"]);
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(super) struct CoverageGap {
     /// Why it cannot be tested, and what to do.
     reason: String,
     /// Whether its files show signs of a Redis.
-    shows_redis: bool,
+    pub(super) shows_redis: bool,
     /// Whether any edit may affect it, because the features that say what it reads cannot be read.
     has_unknown_inputs: bool,
 }

@@ -28,7 +28,7 @@ use redis_conformance_manifest::{
     normalize_path,
 };
 use redis_conformance_scenario::{problem::CommandError, selection::ConfigNames};
-use redis_conformance_verdicts::change::Changes;
+use redis_conformance_verdicts::{Exit, change::Changes};
 use std::{collections::BTreeSet, path::Path};
 
 /// Returns the sets with a Redis that the change may touch. Edits that no run can test are reported
@@ -187,7 +187,7 @@ async fn set_of_deployment(
     }
     set.is_named_in_one_version = sides.iter().any(|side| !side.rendered.contains_key(name));
 
-    for side in sides {
+    for side in sides.iter_mut() {
         // One version has a Redis here, but the search for deployments has found none in this one.
         // A syntax error may hide it, which would look like a removed Redis. Load the path directly
         // to get that error.
@@ -199,7 +199,24 @@ async fn set_of_deployment(
         }
         add_unreadable_version(&mut set, side, name)?;
     }
+    check_newly_refused(&set, sides, name)?;
     Ok(set)
+}
+
+/// Fails if the change brings a kustomization of a Redis that kustomize refuses. If it refuses one
+/// of the base too, the fault may only have moved, and stays a gap.
+fn check_newly_refused(
+    set: &ComparedSet,
+    [base, change]: &[ComparedSide<'_>; 2],
+    name: &str,
+) -> Result<(), CommandError> {
+    let Some(Err(problem)) = change.rendered.get(name) else { return Ok(()) };
+    let shows_redis = set.gaps[Side::Change].iter().any(|gap| gap.shows_redis);
+    let is_new = set.gaps[Side::Base].is_empty() && !base.has_refused_deployment();
+    if problem.exit == Exit::Violated && shows_redis && is_new {
+        return Err(change.version.portable_error(problem));
+    }
+    Ok(())
 }
 
 /// Adds the files of one version to the set and, if they could be rendered, the deployment and its

@@ -31,6 +31,7 @@ use redis_conformance_scenario::{
     problem::CommandError,
     selection::Selection,
 };
+use redis_conformance_verdicts::Exit;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
@@ -324,8 +325,18 @@ impl<'a> ComparedSide<'a> {
             Err(error) if matches!(*error, ManifestError::Empty { .. }) => {
                 Ok(RenderedDeployment { subject, manifests: Arc::default() })
             }
+            // As in `check`, what kustomize refuses is a fault of the manifests.
+            Err(error) if matches!(*error, ManifestError::Kustomize { .. }) => {
+                Err(CommandError { exit: Exit::Violated, error: anyhow::Error::new(error) })
+            }
             Err(error) => Err(anyhow::Error::new(error).into()),
         }
+    }
+
+    /// Whether kustomize refuses one of the rendered deployments.
+    pub(super) fn has_refused_deployment(&self) -> bool {
+        let mut problems = self.rendered.values().filter_map(|rendered| rendered.as_ref().err());
+        problems.any(|problem| problem.exit == Exit::Violated)
     }
 
     /// Returns the name and the releases of each rendered deployment.
