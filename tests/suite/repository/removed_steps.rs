@@ -92,3 +92,35 @@ fn a_rule_that_the_base_exempts_may_lose_a_check() {
     }
     repository.run("gate --base HEAD~ --event pod-deleted").is(0, &["SHOP-1 is edited"]);
 }
+
+#[rstest]
+#[case::a_loosened_bound_that_is_not_needed("is at most 3", 1, 0, "review")]
+#[case::a_loosened_bound_that_is_needed("is at most 3", 3, 1, "with the scenario of the base")]
+#[case::another_check_beside_one_that_holds("is at least 1", 1, 0, "review")]
+#[case::another_check_for_one_that_fails("is at least 1", 3, 1, "with the scenario of the base")]
+fn the_scenario_of_the_base_judges_its_replacement(
+    #[case] new_check: &str,
+    #[case] new_replicas: u8,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let config = CONFIG.replace("compose.yaml", "r.yaml");
+    let repository = Repository::of(&[("redis-conformance.yaml", &config)]);
+    for (check, replicas) in [("is at most 2", 1), (new_check, new_replicas)] {
+        let feature = format!(
+            "Feature: Shop\n@SHOP-1\nRule: It is small\nScenario: its pods\nGiven the manifests\n\
+             Then the field \"/spec/replicas\" of the object \"default/StatefulSet/jobs\" {check}\n"
+        );
+        let manifest = format!(
+            "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {{name: jobs}}\nspec:
+  replicas: {replicas}
+  selector: {{matchLabels: {{app: jobs}}}}
+  template:
+    metadata: {{labels: {{app: jobs}}}}
+    spec: {{containers: [{{name: redis, image: 'redis:7'}}]}}\n"
+        );
+        repository.write(&[("shop.feature", &feature), ("r.yaml", &manifest)]);
+        repository.commit();
+    }
+    repository.run("gate shop --base HEAD~ --guarantee SHOP-1").on_one_line().is(exit, &[words]);
+}

@@ -11,8 +11,7 @@ use super::{
 use crate::versions::{Repository, VersionError};
 use redis_conformance_base::{root::BaseFolder, text};
 use redis_conformance_manifest::{
-    RedisContent, compose::is_compose_file, is_kustomization_file,
-    normalize_path,
+    RedisContent, compose::is_compose_file, is_kustomization_file, normalize_path,
 };
 use redis_conformance_plan::spec::is_feature;
 use redis_conformance_verdicts::change::{AccountedEdit, Changes, EditState};

@@ -16,8 +16,11 @@ use proptest::{collection::btree_map, prelude::*, sample::Index};
 use redis_conformance_base::{capability::Capability, trust::Trust};
 use redis_conformance_manifest::Roles;
 use redis_conformance_observation::events::EventNeeds;
-use redis_conformance_plan::built_in::BuiltIns;
-use redis_conformance_scenario::{protocol::RunResults, selection::{EventChoice, Selection}};
+use redis_conformance_plan::{built_in::BuiltIns, config_file::Config};
+use redis_conformance_scenario::{
+    protocol::RunResults,
+    selection::{EventChoice, Selection},
+};
 use redis_conformance_verdicts::{
     Exit, ScenarioResult,
     survival::{Event, Fate, Survival},
@@ -273,8 +276,8 @@ fn an_event_beyond_the_target_is_untested_if_the_user_names_it(
     #[case] is_untested: bool,
 ) {
     let request = GateRequest { events, ..request(Path::new("")) };
-    let set = ComparedSet::default();
-    let judge = ChangeJudge { configs: &Default::default(), request: &request, sets: &[] };
+    let (set, configs) = (ComparedSet::default(), [Config::default(), Config::default()]);
+    let judge = ChangeJudge { configs: &configs, request: &request, sets: &[] };
     let planned = PlannedSet { set: &set, jobs: Vec::new(), leader: None };
 
     let outcome =

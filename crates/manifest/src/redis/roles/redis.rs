@@ -96,7 +96,11 @@ pub(super) fn describe_sentinel(
     let config = read_config(index, inspected, disk);
     let port = configured_port(&config).unwrap_or(SENTINEL_PORT);
     let monitors = read_monitors(&config);
-    Sentinel { monitors, hidden_start: inspected.start.uncertainty.clone(), server: Server::from_container(index, inspected, port, config) }
+    Sentinel {
+        monitors,
+        hidden_start: inspected.start.uncertainty.clone(),
+        server: Server::from_container(index, inspected, port, config),
+    }
 }
 
 /// Returns the files that a launch finds. Without one, they are those `written` by the whole start.
