@@ -10,6 +10,7 @@
 //! Start at `diagnose` in this file, then read one rule, such as `causes/persistence_off.rs`. A new
 //! rule is a file in `causes/` and an entry in `causes/mod.rs`.
 
+mod acl;
 mod category;
 mod causes;
 mod checks;

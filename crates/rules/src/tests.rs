@@ -191,6 +191,23 @@ fn a_master_without_replicas_is_not_told_to_lower_the_quorum() {
     assert_eq!(ids(&findings(PASSWORD, &changes, &[NOT_PROMOTED])), ["no-promotable-replica"]);
 }
 
+#[rstest]
+#[case("user default on >example", true)]
+#[case("user default on >example\n    sentinel sentinel-pass other", true)]
+#[case("user default on >example\n    sentinel sentinel-pass example", false)]
+#[case("user default on nopass", false)]
+#[case("requirepass example", false)]
+fn sentinels_with_an_acl_need_a_login_for_each_other(#[case] lines: &str, #[case] is_blamed: bool) {
+    let manifests = MANIFESTS
+        .replace("FIELDS", "")
+        .replace("sentinel monitor", &format!("{lines}\n    sentinel monitor"));
+    let changes = json!({"MONITOR/other_sentinels": 2});
+
+    let found = diagnosis_of(&manifests, &changes, &[problem(Kind::SentinelWithoutPeers)]).findings;
+
+    assert_eq!(ids(&found).contains(&"sentinel-cannot-log-in"), is_blamed, "{found:?}");
+}
+
 fn sentinel_log(pod: &str, id: &str) -> Value {
     json!({"pod": pod, "container": "sentinel", "lines": [format!("1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is {id}")]})
 }

@@ -1,6 +1,10 @@
 //! Rule: Redis has a password, but also serves clients that do not send it.
 
-use crate::{Category, CauseRule, ManifestFacts, explanation::Explanation};
+use crate::{
+    Category, CauseRule, ManifestFacts,
+    acl::{line_of_user, mounted_acl_file, words},
+    explanation::Explanation,
+};
 use redis_conformance_manifest::{
     FactSource, Place,
     roles::{Config, Server, Setting},
@@ -89,13 +93,12 @@ fn why_requirepass_is_ignored(facts: &ManifestFacts<'_>) -> Option<&'static str>
         return None;
     }
 
-    let Some(acl_path) = server.config.value("aclfile") else {
+    if server.config.value("aclfile").is_none() {
         let default_user = line_of_user(&server.config, "default")?;
         return reads_without_password(default_user).then_some(DEFAULT_USER_HAS_NOPASS);
-    };
+    }
 
-    let mounted_files = facts.objects.mounted_files(&facts.container(server)?);
-    let acl_file = mounted_files.into_iter().find(|file| file.path == acl_path)?;
+    let acl_file = mounted_acl_file(facts, server)?;
     let acl = Config::from_text(&acl_file.content);
     if let Some(default_user) = line_of_user(&acl, "default") {
         return reads_without_password(default_user).then_some(DEFAULT_USER_HAS_NOPASS);
@@ -106,16 +109,6 @@ fn why_requirepass_is_ignored(facts: &ManifestFacts<'_>) -> Option<&'static str>
         && acl_file.source.as_ref().is_some_and(|source| source.kind == "ConfigMap");
     let has_only_user_lines = acl.names().eq(["user"]);
     (is_blank_config_map || has_only_user_lines).then_some("the ACL file lacks the user `default`")
-}
-
-/// Splits a `user` line into words. On a command line, one argument may hold all of them.
-fn words(line: &Setting) -> impl DoubleEndedIterator<Item = &str> {
-    line.values.iter().flat_map(|value| value.split_whitespace())
-}
-
-/// Returns the last `user` line for this ACL user.
-fn line_of_user<'c>(config: &'c Config, user: &str) -> Option<&'c Setting> {
-    config.settings("user").iter().rfind(|line| words(line).next() == Some(user))
 }
 
 /// Returns the location of the user's own line, or else of another login setting.

@@ -16,7 +16,8 @@ pub(crate) const RULE: CauseRule = CauseRule {
     title: "A NetworkPolicy keeps the Redis pods from each other",
     explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, \
                   also that of replicas and Sentinels.",
-    fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel.",
+    fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel, for ingress and for \
+          egress.",
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
@@ -35,42 +36,63 @@ struct ServerLink<'a> {
     to: &'a Server,
 }
 
-/// Explains Sentinels that do not reach their peers.
-fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    if !context.has_problem(&[ProblemKind::SentinelWithoutPeers]) {
-        return None;
-    }
+/// A policy that lets no pod of a workload connect to another one.
+struct BlockingPolicy<'a> {
+    policy: &'a Object,
+    direction: Direction,
+}
 
-    let policy = blocking_policy(context.facts, context.server())?;
-    let port = context.server().port;
-    let why = format!(
-        "the Sentinels do not reach each other: no NetworkPolicy admits their own pods at port \
-         {port}"
-    );
-    Some(context.explain(why).at(policy.place_of("/spec/ingress")))
+impl BlockingPolicy<'_> {
+    /// Blames the policy's rules. `effect` says what the servers cannot do.
+    fn explain(&self, server: &Server, effect: &str) -> Explanation {
+        let lack = match self.direction {
+            Direction::Ingress => "admits their own pods",
+            Direction::Egress => "lets them out to their own pods",
+        };
+        let why = format!("{effect}: no NetworkPolicy {lack} at port {}", server.port);
+        Explanation::new(server, why).at(self.policy.place_of(self.direction.rules_pointer()))
+    }
+}
+
+/// Explains Sentinels that do not reach their peers, and replicas that do not reach a master in
+/// their own workload.
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let effect = if context.has_problem(&[ProblemKind::SentinelWithoutPeers]) {
+        "the Sentinels do not reach each other"
+    } else if context.has_problem(&[ProblemKind::ReplicaNotSynced]) && follows_own_pod(context) {
+        "the replicas do not reach their master"
+    } else {
+        return None;
+    };
+    Some(blocking_policy(context.facts, context.server())?.explain(context.server(), effect))
+}
+
+/// Whether the only master is another pod of the affected replica's workload.
+fn follows_own_pod(context: &SymptomContext<'_>) -> bool {
+    let Some(replica) = context.affected_member() else { return false };
+    let masters: Vec<_> = context.view().masters().collect();
+    matches!(masters[..], [(master, _)] if master.workload == replica.workload)
 }
 
 /// Warns if a policy separates the Redis pods, or else the pods of a Sentinel workload.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if let Some(policy) = blocking_policy(facts, &facts.redis.server)
+    let redis = &facts.redis.server;
+    if let Some(blocking) = blocking_policy(facts, redis)
+        && must_connect(facts, &redis.id, &redis.id)
         && facts.is_replicated()
     {
-        let why = "the replicas could not reach their master: no NetworkPolicy admits the Redis \
-                   pods themselves";
-        return Some(facts.blame_redis(why).blame_object(policy, "/spec"));
+        let explanation = blocking.explain(redis, "the replicas could not reach their master");
+        return Some(explanation.blame_object(blocking.policy, "/spec"));
     }
 
     for sentinel in facts.sentinels() {
         let server = &sentinel.server;
         if server.replicas > Some(1)
-            && let Some(policy) = blocking_policy(facts, server)
+            && let Some(blocking) = blocking_policy(facts, server)
         {
-            let why = format!(
-                "the Sentinels could not reach each other: no NetworkPolicy admits their own pods \
-                 at port {}",
-                server.port
-            );
-            return Some(facts.blame_redis(why).blame_object(policy, "/spec/ingress"));
+            let explanation = blocking.explain(server, "the Sentinels could not reach each other");
+            let rules = blocking.direction.rules_pointer();
+            return Some(explanation.blame_object(blocking.policy, rules));
         }
     }
     None
@@ -142,7 +164,7 @@ fn required_links<'a>(facts: &ManifestFacts<'a>) -> Vec<ServerLink<'a>> {
 
 /// Returns the first policy that selects the server's pods, if no policy lets these pods connect to
 /// each other.
-fn blocking_policy<'a>(facts: &ManifestFacts<'a>, server: &Server) -> Option<&'a Object> {
+fn blocking_policy<'a>(facts: &ManifestFacts<'a>, server: &Server) -> Option<BlockingPolicy<'a>> {
     // Port 0 turns off the listener without TLS.
     if server.port == 0 {
         return None;
@@ -150,11 +172,12 @@ fn blocking_policy<'a>(facts: &ManifestFacts<'a>, server: &Server) -> Option<&'a
 
     let workload = facts.workload(server)?;
     let pod = PolicyPod::for_workload(facts.objects, &workload);
-    match decide(facts.objects, Direction::Ingress, &pod, &pod, server.port) {
-        PolicyDecision::Denied(policy) => Some(policy),
-        PolicyDecision::Open
-        | PolicyDecision::Allowed
-        | PolicyDecision::LeftToPlugin(_)
-        | PolicyDecision::Unknown(_) => None,
+    for direction in Direction::BOTH {
+        if let PolicyDecision::Denied(policy) =
+            decide(facts.objects, direction, &pod, &pod, server.port)
+        {
+            return Some(BlockingPolicy { policy, direction });
+        }
     }
+    None
 }

@@ -65,7 +65,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// Warns if a Redis that may be a replica has a password, but no `masterauth` anywhere.
 fn check_replicas(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let may_be_replica = facts.redis.replicates || facts.is_watched_by_sentinels();
-    if !may_be_replica || facts.redis.password.is_none() {
+    if !may_be_replica || !facts.asks_for_login() {
         return None;
     }
 

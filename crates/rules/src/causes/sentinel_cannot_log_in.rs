@@ -1,7 +1,8 @@
 //! Rule: a Sentinel lacks the password of the master, or of the other Sentinels.
 
 use crate::{
-    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    Category, CauseRule, ManifestFacts, acl::DefaultPasswords, context::SymptomContext,
+    explanation::Explanation,
 };
 use redis_conformance_manifest::{Edit, FactSource, Place, roles::Server};
 use redis_conformance_observation::view::{Member, MonitoredMaster, ProblemKind};
@@ -31,6 +32,8 @@ pub(super) const RULE: CauseRule = CauseRule {
 struct FailedLogin<'a> {
     /// The `sentinel` option that holds the password for this login.
     option: &'static str,
+    /// The option that names the ACL user for it.
+    user_option: &'static str,
     /// The server that the Sentinel logs in to.
     peer: &'a Server,
     /// How messages refer to that server.
@@ -56,30 +59,24 @@ fn explain_monitor(
 ) -> Option<Explanation> {
     let facts = context.facts;
     let sentinel_server = facts.server_of(sentinel);
-    let FailedLogin { option, peer, peer_name } = failed_login(context, sentinel_server, monitor)?;
+    let FailedLogin { option, user_option, peer, peer_name } =
+        failed_login(context, sentinel_server, monitor)?;
 
-    let requirepass = peer.config.setting("requirepass")?;
-    let needs_password = requirepass.values.iter().any(|value| !value.is_empty());
-    // An ACL user has a password of its own, so a comparison with `requirepass` would say nothing.
-    if !needs_password || facts.may_set(sentinel_server, &["auth-user", "sentinel-user"]) {
+    let passwords = DefaultPasswords::of(facts, peer)?;
+    // Another ACL user has a password of its own.
+    if facts.may_set(sentinel_server, &[user_option]) {
         return None;
     }
 
+    // Without `sentinel-pass`, a Sentinel logs in to the others with its own `requirepass`.
+    let own_password = sentinel_server.config.setting("requirepass");
+    let fallback = own_password.filter(|_| option == "sentinel-pass");
     let (problem, place) = match ManifestFacts::sentinel_setting(sentinel_server, option) {
-        Some(sentinel_password) => {
-            // A setting is `open` if only the running container knows a part of its value.
-            let both_are_known = !sentinel_password.open && !requirepass.open;
-            if !both_are_known || sentinel_password.values.last() == requirepass.values.last() {
-                return None;
-            }
-            ("has another password", sentinel_password.place.clone())
-        }
-        None if option == "auth-pass" && !facts.may_set(sentinel_server, &[option]) => {
-            ("is missing", facts.place_of_monitor_line(sentinel_server)?)
-        }
-        // Either a script may set `auth-pass`, or the option is `sentinel-pass`. Without that one,
-        // a Sentinel logs in to the others with its own `requirepass`.
-        None => return None,
+        Some(login) if passwords.refuse(login) => ("has another password", login.place.clone()),
+        Some(_) => return None,
+        None if facts.may_set(sentinel_server, &[option]) => return None,
+        None if fallback.is_some_and(|login| !passwords.refuse(login)) => return None,
+        None => ("is missing", facts.place_of_monitor_line(sentinel_server)?),
     };
 
     let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {problem}");
@@ -101,7 +98,12 @@ fn failed_login<'a>(
     // A Sentinel learns the master's run id from INFO, which needs a login.
     if monitor.run_id.is_empty() {
         let master = monitored_master(context, monitor)?;
-        return Some(FailedLogin { option: "auth-pass", peer: master, peer_name: "the master" });
+        return Some(FailedLogin {
+            option: "auth-pass",
+            user_option: "auth-user",
+            peer: master,
+            peer_name: "the master",
+        });
     }
 
     let reaches_no_peer = monitor.other_sentinels > 0 && monitor.reachable_sentinels.is_empty();
@@ -112,6 +114,7 @@ fn failed_login<'a>(
     // The other Sentinels are taken to have the same config as this one.
     Some(FailedLogin {
         option: "sentinel-pass",
+        user_option: "sentinel-user",
         peer: sentinel_server,
         peer_name: "the other Sentinels",
     })
@@ -137,8 +140,9 @@ fn monitored_master<'a>(
 /// Warns if Redis has a password, and one of its Sentinels has a `sentinel monitor` line but no
 /// `auth-pass`.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    // Without a password, Sentinels need no login.
-    facts.redis.password.as_ref()?;
+    if !facts.asks_for_login() {
+        return None;
+    }
 
     let sentinel = facts.sentinels().into_iter().find(|sentinel| {
         !sentinel.monitors.is_empty() && !may_have_auth_pass(facts, &sentinel.server)

@@ -12,8 +12,8 @@ mod outlook;
 mod tests;
 
 use crate::{
-    CauseRule, ManifestFacts, causes::sentinel_monitors_wrong_address, connections,
-    draft::FindingDraft, explanation::Explanation, finish_with_connection_findings,
+    CauseRule, ManifestFacts, acl::DefaultPasswords, causes::sentinel_monitors_wrong_address,
+    connections, draft::FindingDraft, explanation::Explanation, finish_with_connection_findings,
 };
 use redis_conformance_manifest::{
     FactSource, LooseEnd, LooseEndFinder, Object, ObjectIndex, Roles, Workload,
@@ -262,6 +262,11 @@ impl<'a> ManifestFacts<'a> {
         let password = self.known_setting_or("requirepass", "");
         let may_have_password = password.is_none_or(|password| !password.is_empty());
         may_have_password || self.has_acl_users()
+    }
+
+    /// Whether the manifests give this Redis a password, also as a rule of the ACL user `default`.
+    pub(super) fn asks_for_login(&self) -> bool {
+        self.redis.password.is_some() || DefaultPasswords::of(self, &self.redis.server).is_some()
     }
 
     /// Whether a client needs neither a login nor a certificate. The name of an option, which

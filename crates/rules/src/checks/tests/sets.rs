@@ -220,3 +220,26 @@ fn only_a_console_may_name_one_server_of_a_set(#[case] image: &str, #[case] is_b
     let has_finding = findings(&set).iter().any(|finding| finding.id == "client-reaches-replica");
     assert_eq!(has_finding, is_blamed);
 }
+
+#[rstest]
+#[case("{app: redis}", false)]
+#[case("{app: redis, role: sentinel}", true)]
+fn an_egress_rule_must_let_the_sentinels_out(#[case] labels: &str, #[case] expected: bool) {
+    let to_peers =
+        format!("{{ports: [{{port: 26379}}], to: [{{podSelector: {{matchLabels: {labels}}}}}]}}");
+    let policy =
+        format!("{{policyTypes: [Egress], egress: [{{ports: [{{port: 6379}}]}}, {to_peers}]}}");
+    let example = format!("{SENTINELS}\npolicy: {policy}");
+    assert_eq!(is_found("policy-blocks-replication", &example), expected);
+}
+
+#[rstest]
+#[case("on >example", true)]
+#[case("off", true)]
+#[case("on >example nopass", false)]
+fn an_acl_user_asks_for_a_login_as_requirepass_does(#[case] rules: &str, #[case] expected: bool) {
+    let example = format!("{SENTINELS}\nredis.conf: user default {rules} ~* +@all");
+    let found =
+        ["sentinel-cannot-log-in", "replica-cannot-log-in"].map(|id| is_found(id, &example));
+    assert_eq!(found, [expected; 2]);
+}
