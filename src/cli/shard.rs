@@ -30,6 +30,12 @@ pub(super) struct ShardNumber {
     count: usize,
 }
 
+impl ShardNumber {
+    pub(super) fn is_first(self) -> bool {
+        self.number == 1
+    }
+}
+
 impl FromStr for ShardNumber {
     type Err = &'static str;
 
@@ -144,9 +150,8 @@ impl ShardSplit {
         }
 
         // The first shard never counts as empty, because it gets the cases that are found later.
-        let is_first = self.shard.number == 1;
         let has_unit = self.shard_of_unit.values().any(|number| *number == self.shard.number);
-        let is_empty = !is_first && !has_unit;
+        let is_empty = !self.shard.is_first() && !has_unit;
         ShardScope { name: self.shard.to_string(), is_empty, events_of_other_shards: elsewhere }
     }
 }

@@ -51,6 +51,9 @@ impl RunRequirements<'_> {
         if self.has_skipped_events {
             return None;
         }
+        if let Some(reason) = verdict.first_event_ruled_out(&self.named_events) {
+            return Some(reason);
+        }
         if !subjects.without_redis.is_empty() {
             return Some(subjects.without_redis.join("; "));
         }

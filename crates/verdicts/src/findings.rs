@@ -6,11 +6,11 @@
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
     finding::{Basis, Finding, Fix, FixKind, Severity},
-    rule_ids::CAUSE_UNKNOWN,
+    rule_ids::{CAUSE_UNKNOWN, CONNECTION_NOT_TESTED},
     step_and_message,
     survival::{Fate, Survival},
 };
-use redis_conformance_manifest::{Place, compose::Wording};
+use redis_conformance_manifest::{Place, applications::AppConnection, compose::Wording};
 use std::{cmp::Reverse, fmt};
 
 /// The id of a loss or failure that no rule explains.
@@ -80,6 +80,14 @@ impl Finding {
     /// Returns the finding for a Redis, or a possible Redis, that has no result.
     pub fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
+    }
+
+    /// Returns the finding for a connection of an application that had to be tried, and was not.
+    pub fn connection_not_tested(connection: &AppConnection, reason: &str) -> Self {
+        let subject = connection.workload.to_string();
+        let place = Some(connection.place.clone());
+        let text = connection.describe_untested(reason);
+        Self { id: CONNECTION_NOT_TESTED.into(), ..Self::not_tested(subject, text, place) }
     }
 
     /// Edits the text, and in the same way the fields that repeat a part of it.

@@ -115,6 +115,22 @@ impl Verdict {
         ))
     }
 
+    /// Describes the first of the `named` events that happened to no Redis, because the manifests
+    /// rule it out. A single Redis has no failover, for example.
+    #[must_use]
+    pub fn first_event_ruled_out(&self, named: &[Event]) -> Option<String> {
+        let may_have_happened = |event: Event| {
+            let mut elsewhere = self.shard.iter().flat_map(|shard| &shard.events_of_other_shards);
+            self.event_results().any(|(_, row)| row.event == event && row.fate != Fate::NotTried)
+                || elsewhere.any(|(_, _, other)| *other == event)
+        };
+        let (_, row) = self
+            .event_results()
+            .find(|(_, row)| named.contains(&row.event) && !may_have_happened(row.event))?;
+        let reason = row.reason.as_deref().map_or_default(|reason| format!(": {reason}"));
+        Some(format!("not tested: --event {}{reason}; leave the event out", row.event.name()))
+    }
+
     /// Says what keeps a run without a failure from passing. `None` if all that the team promised
     /// was tested. With `strict`, not even a limit of the target excuses a scenario.
     pub(super) fn why_untested(&self, strict: bool) -> Option<String> {
@@ -310,6 +326,22 @@ mod tests {
         assert_eq!(verdict.first_event_beyond_the_target(&[Event::PodDeleted]), None);
         let reason = verdict.first_event_beyond_the_target(&[Event::PodDeleted, Event::NodeLost]);
         assert!(reason.is_some_and(|reason| reason.starts_with("--event node-lost")));
+    }
+
+    #[test]
+    fn a_named_event_must_happen_to_some_redis() {
+        let mut ruled_out = scenario("GEN-1", End::Holds);
+        ruled_out.survival =
+            Some(Box::new(Survival::sample(Event::Failover, Fate::NotTried, None)));
+        let happened = |event| event_row(event, End::Holds, ConnectionOutcome::Works);
+        let scenarios = vec![happened(Event::PodDeleted), ruled_out];
+        let mut verdict = Verdict { scenarios, ..Verdict::default() };
+        assert_eq!(verdict.first_event_ruled_out(&[Event::PodDeleted]), None);
+        let reason = verdict.first_event_ruled_out(&[Event::PodDeleted, Event::Failover]);
+        assert!(reason.is_some_and(|reason| reason.starts_with("not tested: --event failover")));
+
+        verdict.scenarios.push(happened(Event::Failover));
+        assert_eq!(verdict.first_event_ruled_out(&[Event::Failover]), None);
     }
 
     proptest! {

@@ -54,6 +54,8 @@ pub(in crate::cli) struct TestPlan {
     results: BTreeMap<String, BTreeMap<usize, Option<ScenarioResult>>>,
     /// The events that the test filter left out for at least one path of manifests.
     pub(in crate::cli) skipped_events: BTreeSet<Event>,
+    /// The systems of which the test filter left out a test that runs by default.
+    pub(in crate::cli) narrowed_systems: BTreeSet<String>,
 }
 
 impl TestPlan {
@@ -68,7 +70,12 @@ impl TestPlan {
 
         let skipped =
             cases.extract_if(.., |case| !filter.selects(&Test::for_case(case, target_args).name));
-        plan.skipped_events = skipped.filter_map(|case| case.tagged_event()).collect();
+        for case in skipped {
+            plan.skipped_events.extend(case.tagged_event());
+            if !case.is_tagged(VARIANT_TAG) {
+                plan.narrowed_systems.insert(case.subject.system.name.clone());
+            }
+        }
 
         plan.tests =
             cases.iter().map(|case| (case.clone(), Test::for_case(case, target_args))).collect();

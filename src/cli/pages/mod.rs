@@ -50,16 +50,14 @@ With exit code 4, the report says what to supply, such as an image, a tool or a 
 
 A target may have a real limit, as kind cannot cut the power. A scenario that needs more is named \
          and left out, if another scenario of its guarantee holds and [tests as \
-         much](../guarantees/features.md#side-checks). An event that the target cannot make is \
-         named too. It gives 4 only if you ask for it by name, or if no event ran. `verify \
+         much](../guarantees/features.md#side-checks). An event that the target cannot make, or \
+         that fits no Redis, gives 4 only if you ask for it by name, or if no event ran. `verify \
          --strict` leaves nothing out, and gives 4 instead.
 
 ## By command
 
-* `verify`: as above, with one limit. A system tries connections only in a scenario with `every \
-         application reaches Redis`; without one, it gives 4 only for a connection that no run \
-         could try. So add that step, or run `verify PATH` too. `--dry-run` tests nothing, and \
-         exits with 2 if a feature has a mistake.
+* `verify`: as above. A system [tries the connections](../manifests/applications.md#connections) \
+         by itself. `--dry-run` tests nothing, and exits with 2 if a feature has a mistake.
 * `check`: 1 for an error, and with `--strict` for a warning. 4 if there is no Redis, or one that \
          cannot be checked.
 * `fix`: the code of `verify` on the fixed manifests.

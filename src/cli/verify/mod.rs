@@ -605,6 +605,15 @@ impl VerifyArgs {
         tags.chain(events).flat_map(|(name, value)| [name.to_owned(), value])
     }
 
+    /// Whether the systems of this run try the connections of their applications. The flags select
+    /// that like a scenario without tags, in the first shard. In `gate` and `fix`, the events do it.
+    fn tries_connections(&self) -> bool {
+        let is_selected = self.what.selection().guarantees.is_empty()
+            && self.tags.as_ref().is_none_or(|expression| expression.take(&[]))
+            && self.runs_default_events();
+        is_selected && self.shard.is_none_or(ShardNumber::is_first) && !self.is_comparison()
+    }
+
     /// Whether `--event` is absent or includes this event. That alone does not make it run: see
     /// [`Self::runs_event`].
     fn event_flag_allows(&self, event: Event) -> bool {

@@ -27,7 +27,7 @@ use redis_conformance_rules as rules;
 use redis_conformance_scenario::{
     case::{Case, Subject},
     protocol::{RunMessage, RunRequest},
-    run::{RunScope, ScenarioKeeper, add_other_findings},
+    run::{RunScope, ScenarioKeeper, add_connection_findings, add_other_findings},
     unmeasured::{RequestedApplications, RunRequirements},
 };
 use redis_conformance_verdicts::{
@@ -50,6 +50,7 @@ impl VerifyArgs {
         let mut verification = Verification::open(self, arguments, config)?;
         let mut selected = verification.settings.select_cases(&verification.session);
         let mut results = verification.run_cases(&mut selected);
+        let connection_results = results.split_off(selected.cases.len());
         selected.tests.mark_variants(&mut results);
         // This ends only the progress display. `close` below cleans up the target.
         verification.session.finish();
@@ -59,6 +60,7 @@ impl VerifyArgs {
         });
         run_report.verdict.exemptions =
             self.exemptions(&verification.session.subjects, &verification.settings.config);
+        verification.add_connections(&mut run_report, &selected.connections, &connection_results);
         verification.add_predictions_and_advice(&mut run_report, &selected.cases);
         run_report.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
         run_report.unmeasured = verification.why_unmeasured(&run_report, &selected);
@@ -116,6 +118,8 @@ struct VerifySettings<'a> {
 /// The cases of this run.
 struct SelectedCases {
     cases: Vec<Case>,
+    /// The cases that try the connections of systems. They give findings, and no results.
+    connections: Vec<Case>,
     /// The cases that `--shard` leaves to the other shards.
     of_other_shards: Vec<Case>,
     /// Tells the verdict which part of the tests this shard runs. `None` if this run has all cases.
@@ -125,6 +129,11 @@ struct SelectedCases {
 }
 
 impl SelectedCases {
+    /// Returns the cases that run: first `cases`, then `connections`.
+    fn to_run(&self) -> Vec<Case> {
+        [&self.cases[..], &self.connections].concat()
+    }
+
     /// Whether the filter of the test program leaves this event out.
     fn skips(&self, event: Event) -> bool {
         self.tests.skipped_events.contains(&event)
@@ -165,7 +174,7 @@ impl VerifySettings<'_> {
         if self.selection_args.place.is_local() {
             None
         } else {
-            Some(self.select_cases(session).cases)
+            Some(self.select_cases(session).to_run())
         }
     }
 
@@ -190,7 +199,17 @@ impl VerifySettings<'_> {
             self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
         let tests =
             TestPlan::select(self.flags.test_filter(), &self.selection_args.place, &mut cases);
-        SelectedCases { cases, of_other_shards, shard, tests }
+
+        let mut connections = Vec::new();
+        if self.flags.tries_connections() {
+            let mut systems = session.subjects.all.clone();
+            systems.retain(|subject| {
+                !subject.system.is_generic && !tests.narrowed_systems.contains(&subject.system.name)
+            });
+            let planned = [&cases[..], &of_other_shards].concat();
+            connections = session.wait_for(Case::for_connections(&systems, &planned));
+        }
+        SelectedCases { cases, connections, of_other_shards, shard, tests }
     }
 }
 
@@ -232,10 +251,9 @@ impl<'a> Verification<'a> {
 
     /// Runs the cases and returns the results in the same order. After each result, a cluster may
     /// give up nodes that are no longer needed, and the caller is sent the result.
-    fn run_cases(
-        &self,
-        SelectedCases { cases, shard, tests, .. }: &mut SelectedCases,
-    ) -> Vec<ScenarioResult> {
+    fn run_cases(&self, selected: &mut SelectedCases) -> Vec<ScenarioResult> {
+        let cases = &selected.to_run();
+        let SelectedCases { shard, tests, .. } = selected;
         let session = &self.session;
         let mut node_demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
         let every_event = |_: Event| true;
@@ -359,6 +377,18 @@ impl<'a> Verification<'a> {
         verdict
     }
 
+    /// Adds the findings of the cases that have tried the connections of systems.
+    fn add_connections(&self, report: &mut RunReport, cases: &[Case], results: &[ScenarioResult]) {
+        if report.verdict.interrupted {
+            return;
+        }
+        let redactor = self.session.redactor();
+        for (case, result) in cases.iter().zip(results) {
+            let verdict = &mut report.verdict;
+            self.session.wait_for(add_connection_findings(verdict, case, result, redactor));
+        }
+    }
+
     /// Adds to the report the faults in the manifests that no scenario has reported. Then applies
     /// the suggested fix of each finding to the manifests in memory, to see what else it would
     /// break.
@@ -419,7 +449,7 @@ impl<'a> Verification<'a> {
                 .copied()
                 .filter(|event| flags.asks_for(*event))
                 .collect(),
-            needs_upgrade: flags.from.is_some() && flags.runs_default_events(),
+            needs_upgrade: flags.from.is_some() && flags.event_flag_allows(Event::Upgrade),
             applications: match &selection_args.applications {
                 Some(names) if flags.applications.workloads.is_some() => {
                     RequestedApplications::FromFlag(names)

@@ -114,6 +114,53 @@ fn a_system_does_not_pass_over_a_connection_that_cannot_be_tried() {
     repository.run("verify").passes();
 }
 
+/// No file shows that the shop's database is missing, because a script computes the setting.
+fn shop_with_a_database_that_only_a_run_misses() -> Repository {
+    let redis = REDIS.replace(
+        "args: [--appendonly, 'yes']",
+        "command: [sh, -c, 'exec redis-server --databases $(expr 1 + 1)']",
+    );
+    let other = format!("@SHOP-2\nRule: B\n{READS}\n");
+    Repository::of(&[
+        ("k8s/redis.yaml", &redis),
+        ("k8s/shop.yaml", &shop("default", "value: 'redis://redis/5'")),
+        ("shop.feature", &format!("Feature: Shop\n@SHOP-1\nRule: A\n{READS}\n{other}")),
+        ("redis-conformance.yaml", SYSTEM),
+    ])
+}
+
+#[test]
+fn a_system_tries_the_connections_by_itself() {
+    let repository = shop_with_a_database_that_only_a_run_misses();
+    repository.run("check k8s").passes();
+    repository.run("verify shop").is(1, &["error[client-wrong-database]", "k8s/shop.yaml"]);
+
+    repository.write(&[("k8s/shop.yaml", &shop("default", "value: 'redis://redis/1'"))]);
+    repository.run("verify shop").is(0, &["all 2 guarantees hold"]);
+}
+
+#[rstest]
+#[case("--shard 1/2", 1)]
+#[case("--shard 2/2", 0)]
+#[case("--tags 'not @long'", 1)]
+#[case("--guarantee SHOP-1", 0)]
+fn the_connections_are_selected_like_a_scenario_without_tags(
+    #[case] flags: &str,
+    #[case] exit: i32,
+) {
+    shop_with_a_database_that_only_a_run_misses()
+        .run(&format!("verify shop {flags}"))
+        .is(exit, &[]);
+}
+
+#[test]
+fn an_event_that_fits_no_redis_does_not_pass_beside_another() {
+    Repository::of(&[("redis.yaml", REDIS)])
+        .run("verify . --event container-killed,failover")
+        .on_one_line()
+        .is(4, &["--event failover: StatefulSet default/redis is a single Redis"]);
+}
+
 #[test]
 fn the_gate_stops_only_the_change_that_brings_a_connection_which_cannot_be_tried() {
     let gate = "gate --base HEAD~ --event container-killed";

@@ -261,8 +261,11 @@ impl AppConnection {
         if !self.must_be_tried() || self.dial.is_some() || self.fault.is_some() {
             return None;
         }
-        let reason = self.unknown.as_ref()?;
-        Some(format!("{} of {} was not tested: {reason}", self.setting, self.describe_clients()))
+        Some(self.describe_untested(self.unknown.as_ref()?))
+    }
+
+    pub fn describe_untested(&self, reason: &str) -> String {
+        format!("{} of {} was not tested: {reason}", self.setting, self.describe_clients())
     }
 
     /// Describes the clients for a report: `Deployment shop/web and 2 more`.
@@ -724,9 +727,13 @@ fn reached_redis<'s>(
 /// Returns the client's login for the Sentinels, given its login for Redis. Unless the manifests
 /// show both, the test uses its own credentials.
 fn sentinel_login(configured: &ConfiguredAddress<'_>, redis_login: &ClientLogin) -> ClientLogin {
-    match configured.sentinel_password.and_then(ContainerSetting::known_value) {
-        Some(password) if *redis_login != ClientLogin::TestCredentials && !password.is_empty() => {
-            ClientLogin::Given { user: None, password: password.into() }
+    let password = configured.sentinel_password.and_then(ContainerSetting::known_value);
+    let user = configured.sentinel_user.map_or(Some(""), ContainerSetting::known_value);
+    match (user, password) {
+        (Some(user), Some(password))
+            if *redis_login != ClientLogin::TestCredentials && !password.is_empty() =>
+        {
+            ClientLogin::given(user.into(), password.into())
         }
         _ => ClientLogin::TestCredentials,
     }

@@ -47,6 +47,12 @@ pub enum ClientLogin {
 }
 
 impl ClientLogin {
+    /// An empty `user` is the default user.
+    pub(super) fn given(user: String, password: String) -> Self {
+        let is_default_user = user.is_empty() || user == "default";
+        Self::Given { user: if is_default_user { None } else { Some(user) }, password }
+    }
+
     /// Returns the ACL user, unless that is the default user.
     pub fn user(&self) -> Option<&str> {
         if let Self::Given { user, .. } = self { user.as_deref() } else { None }
@@ -115,9 +121,7 @@ pub(super) fn read(
         return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
     }
 
-    let is_default_user = user.is_empty() || user == "default";
-    let user = if is_default_user { None } else { Some(user) };
-    ConfiguredLogin::known(ClientLogin::Given { user, password })
+    ConfiguredLogin::known(ClientLogin::given(user, password))
 }
 
 /// Whether an address may belong to a script that waits for the port, and so never logs in.

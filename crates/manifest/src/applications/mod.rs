@@ -239,6 +239,12 @@ impl ApplicationAnalysis {
         indices.iter().map(|index| &self.connections[*index]).collect()
     }
 
+    /// Returns the connections to a Redis that a run must try.
+    pub fn required_connections(&self, redis: &Redis) -> impl Iterator<Item = &AppConnection> {
+        let connections = self.connections_to(&redis.server.id.workload);
+        connections.into_iter().filter(|connection| connection.must_be_tried())
+    }
+
     /// Returns how the applications use one Redis. `stated_use` is the use that the config file
     /// gives it. With `hides_findings`, a finding that does not matter for the use is only a hint.
     pub fn usage(

@@ -114,6 +114,39 @@ fn a_connection_is_read(#[case] variables: &str, #[case] expected: &str) {
 }
 
 #[rstest]
+#[case::named("REDIS_SENTINEL_USERNAME=watcher", Some(Some("watcher")))]
+#[case::default("REDIS_SENTINEL_USER=default", Some(None))]
+#[case::only_that_of_redis("REDIS_USERNAME=shop", Some(None))]
+#[case::in_no_file("REDIS_SENTINEL_USERNAME=?", None)]
+fn the_sentinel_user_is_read_like_its_password(
+    #[case] variable: &str,
+    #[case] expected_user: Option<Option<&str>>,
+) {
+    let sentinel = "apiVersion: v1\nkind: Service\nmetadata: {name: sentinel, namespace: shop}\n\
+                    spec: {selector: {app: sentinel}, ports: [{port: 26379}]}\n---\n"
+        .to_owned()
+        + &workload(
+            "sentinel",
+            "shop",
+            "image: 'redis:7', command: [sh, -c, 'echo sentinel monitor m redis 6379 1 > /s.conf; \
+             exec redis-sentinel /s.conf']",
+        );
+    let variables = format!(
+        "REDIS_SENTINELS=sentinel:26379 REDIS_PASSWORD=pw REDIS_SENTINEL_PASSWORD=other {variable}"
+    );
+    let web = application("web", "shop", &variables);
+    let usage = usage(&[redis("--requirepass, pw"), sentinel, web].concat());
+
+    let dial = usage.connections[0].dial.as_ref().expect("it can be tried");
+    let Via::Sentinels { login, .. } = &dial.via else { panic!("{dial:?}") };
+    let expected = expected_user.map_or(ClientLogin::TestCredentials, |user| ClientLogin::Given {
+        user: user.map(str::to_owned),
+        password: "other".into(),
+    });
+    assert_eq!(*login, expected);
+}
+
+#[rstest]
 #[case::more_databases("--databases, '32'", "redis/16", "database 16")]
 #[case::fewer_databases("--databases, '1'", "redis/1", "Database")]
 #[case::unknown_databases("/absent.conf", "redis/16", "database 16")]

@@ -3,6 +3,7 @@
 //! A [`Case`] is one Gherkin scenario of one system under test. Its [`Subject`] holds the system's
 //! manifests, and a [`Provider`] creates the environment to which they are deployed.
 
+mod connections;
 mod demand;
 mod estimate;
 pub mod operators;

@@ -42,7 +42,7 @@ pub use keeping::{KeptScenario, ScenarioKeeper};
 pub use load::JOBS_PER_CORE;
 use load::Throttle;
 pub use mistakes::MistakeExperiment;
-pub use other_findings::{RunScope, add_other_findings};
+pub use other_findings::{RunScope, add_connection_findings, add_other_findings};
 use redis_conformance_base::{
     open_files,
     wait::{Waiting, pause},

@@ -1,16 +1,15 @@
 //! Adds the findings that no scenario reports to the verdict of a system under test (the subject).
 //!
 //! These are the predictions, which the command `check` derives from the manifests without running
-//! them, and the crashes at startup that another fault has hidden.
+//! them, the crashes at startup that another fault has hidden, and the faults of connections.
 
-use crate::case::Subject;
+use crate::case::{Case, Subject};
 use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{ManifestSet, ObjectIndex, Roles, compose::Wording};
-use redis_conformance_plan::spec::Property;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::Category;
 use redis_conformance_verdicts::{
-    Reported, ScenarioResult, Standing, Verdict,
+    Outcome, Reported, ScenarioResult, Standing, Verdict,
     excerpt::Excerpts,
     finding::{Finding, Severity},
     redaction::redact_finding,
@@ -97,6 +96,8 @@ pub async fn add_other_findings(
 
     let mut reported: Vec<Finding> =
         scenarios.iter().flat_map(|scenario| scenario.findings()).collect();
+    let of_connections = verdict.other_findings.iter().filter(|other| other.system == *system);
+    reported.extend(of_connections.map(|other| other.finding.clone()));
     let mut start_errors = Vec::new();
     if reach.as_ref().is_none_or(EventReach::is_stopped_by_error) {
         start_errors = unreported_start_errors(subject, &scenarios, &reported, redactor);
@@ -112,52 +113,75 @@ pub async fn add_other_findings(
         predictions.retain(|finding| reach.cannot_decide(finding, &roles));
     }
     fit_to_subject(&mut predictions, subject, &manifests, &roles, redactor).await;
-    if scope == RunScope::AllScenarios {
-        predictions.extend(untestable_connections(subject).await);
-    }
     for finding in &mut predictions {
-        finding.accepted = reason_for_acceptance(subject, finding);
-        if finding.accepted.is_some() || scope == RunScope::SomeScenarios {
+        accept(subject, finding);
+        if scope == RunScope::SomeScenarios {
             finding.severity = Severity::Warning;
         }
     }
 
+    start_errors.extend(predictions);
+    add_to_verdict(verdict, system, &manifests, start_errors, redactor);
+}
+
+/// Adds the findings of a case that only tried the connections of a system. Call it before
+/// [`add_other_findings`], which then does not predict what this case has seen.
+pub async fn add_connection_findings(
+    verdict: &mut Verdict,
+    case: &Case,
+    result: &ScenarioResult,
+    redactor: &Redactor,
+) {
+    let subject = case.subject.as_ref();
+    let system = &subject.system.name;
+    let Ok(manifests) = subject.manifests().await else { return };
+    let roles = Roles::of(&manifests);
+
+    let mut findings = result.findings.clone();
+    findings.retain(|finding| {
+        finding.id == CONNECTION_NOT_TESTED || rules::is_about_connection(finding)
+    });
+    let has_ended_early = result.outcome != Outcome::Passed
+        && findings.iter().all(|finding| finding.severity == Severity::Warning);
+    // If Redis does not start, the guarantees say so already.
+    if has_ended_early && !has_guarantee_without_pass(verdict, system) {
+        for connection in case.required_connections().await {
+            let reason = result.first_line_of_reason();
+            findings.push(Finding::connection_not_tested(&connection, reason));
+        }
+    }
+
+    fit_to_subject(&mut findings, subject, &manifests, &roles, redactor).await;
+    for finding in &mut findings {
+        accept(subject, finding);
+    }
+    add_to_verdict(verdict, system, &manifests, findings, redactor);
+}
+
+/// Whether a guarantee of the system keeps the run from passing.
+fn has_guarantee_without_pass(verdict: &Verdict, system: &str) -> bool {
+    let failed = verdict.scenarios.iter().filter(|scenario| {
+        matches!(scenario.outcome, Outcome::Failed { .. } | Outcome::Broken { .. })
+    });
+    failed.chain(verdict.untested_scenarios()).any(|scenario| scenario.system == system)
+}
+
+fn add_to_verdict(
+    verdict: &mut Verdict,
+    system: &str,
+    manifests: &ManifestSet,
+    findings: Vec<Finding>,
+    redactor: &Redactor,
+) {
     let mut excerpts = Excerpts::default();
     let wording = Wording::of(&manifests.objects);
-    for mut finding in start_errors.into_iter().chain(predictions) {
+    for mut finding in findings {
         redact_finding(redactor, &mut excerpts, &mut finding);
         let excerpt = finding.excerpt.clone();
         verdict
             .other_findings
             .push(Reported { wording: wording.clone(), ..Reported::new(finding, system, excerpt) });
     }
-}
-
-/// Returns a finding for each connection of an application that no run can try. There is none if a
-/// guarantee tries the connections: that one is not tested then, unless it is exempt.
-async fn untestable_connections(subject: &Subject) -> Vec<Finding> {
-    let has_guarantee = subject
-        .system
-        .documents
-        .iter()
-        .flat_map(|feature| &feature.guarantees)
-        .flat_map(|guarantee| &guarantee.scenarios)
-        .any(|scenario| scenario.steps.any_has(Property::TriesConnections));
-    if has_guarantee {
-        return Vec::new();
-    }
-
-    let applications = subject.applications().await;
-    let mut findings = Vec::new();
-    for connection in &applications.connections {
-        let Some(text) = connection.why_untestable() else { continue };
-        let place = Some(connection.place.clone());
-        findings.push(Finding {
-            id: CONNECTION_NOT_TESTED.into(),
-            ..Finding::not_tested(connection.workload.to_string(), text, place)
-        });
-    }
-    findings
 }
 
 /// Returns the errors from starting the manifests that are neither the cause of a scenario's result
@@ -221,12 +245,16 @@ async fn fit_to_subject(
     }
 }
 
-/// Returns the reason for which the config file accepts the finding, if it does.
-fn reason_for_acceptance(subject: &Subject, finding: &Finding) -> Option<String> {
-    let acceptance = finding
+/// Makes the finding a warning if the config file accepts it.
+fn accept(subject: &Subject, finding: &mut Finding) {
+    let reason = finding
         .files_for_accept(&subject.system.manifests)
-        .find_map(|file| subject.config.acceptance(&finding.id, file))?;
-    Some(acceptance.reason.clone())
+        .find_map(|file| subject.config.acceptance(&finding.id, file))
+        .map(|acceptance| acceptance.reason.clone());
+    if reason.is_some() {
+        finding.severity = Severity::Warning;
+    }
+    finding.accepted = reason;
 }
 
 /// Returns the predictions whose cause is not among the `reported` findings.

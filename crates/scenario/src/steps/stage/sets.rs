@@ -263,6 +263,7 @@ impl ScenarioStage {
         }
 
         if workers.is_empty()
+            && !self.case.only_tries_connections()
             && let Some(remark) = remark_on_unrelated
         {
             self.case.subject.remark(remark);

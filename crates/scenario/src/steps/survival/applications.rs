@@ -3,11 +3,13 @@
 //! The steps do not run the applications. The survival engine, which drives the scenario's
 //! deployment, connects a test client with the settings of each application.
 
-use crate::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words};
+use crate::steps::{
+    Failure, StepResult, World, caveat, recommendations, survival::recovered_run, words,
+};
 use cucumber::{given, then};
 use redis_conformance_base::products::mentions_redis;
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, json::every_text, roles::Server,
+    ManifestSet, Object, ObjectIndex, applications::AppConnection, json::every_text, roles::Server,
 };
 use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
@@ -54,6 +56,9 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
+    if world.stage.case.only_tries_connections() {
+        return check_required_were_tried(world, &observation.connections, &plan.usage.connections);
+    }
 
     // After a disruption, the report notes that this pass shows less than the step's text claims.
     if run.has_faults() || world.fault_timeline.has_when_or_fault_before(world.step_index) {
@@ -67,6 +72,27 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     }
 
     check_conclusive(&observation.connections[earlier_attempt_count..], &warnings, &untried)
+}
+
+/// Applies the rule of the events: only a required connection that was not tried is a failure. A
+/// team that wrote the step has promised more, which [`check_conclusive`] checks.
+fn check_required_were_tried(
+    world: &mut World,
+    attempts: &[ConnectionAttempt],
+    connections: &[AppConnection],
+) -> StepResult {
+    let mut findings = Vec::new();
+    for attempt in attempts {
+        if attempt.is_required && attempt.result == ConnectionOutcome::NotTried {
+            let reason = attempt.reason.as_deref().unwrap_or("the files do not show its address");
+            findings.push(Finding::connection_not_tested(&connections[attempt.connection], reason));
+        }
+    }
+    let Some(first) = findings.first() else { return Ok(()) };
+    let failure = Failure::skipped(&first.text);
+    // Only a violation carries findings itself.
+    recommendations::add_warnings(world, findings);
+    Err(failure)
 }
 
 /// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this

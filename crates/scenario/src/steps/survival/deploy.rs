@@ -264,15 +264,15 @@ fn relevant_objects(set: &ManifestSet, roles: &Roles, redis: &RedisUnderTest) ->
     if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() }
 }
 
-/// Removes the applications from the objects, if the scenario tests an event or starts the
-/// applications itself later. `redis_needs` holds the objects that Redis needs.
+/// Removes the applications from the objects, if the scenario only tries their connections, tests
+/// an event or starts them itself later. `redis_needs` holds the objects that Redis needs.
 fn remove_applications(
     objects: &mut Vec<Object>,
     case: &Case,
     applications: &ApplicationAnalysis,
     redis_needs: &ManifestSet,
 ) {
-    if case.tagged_event().is_some() || case.runs_applications() {
+    if case.tagged_event().is_some() || case.only_tries_connections() || case.runs_applications() {
         applications.remove_pure_clients(objects);
     }
     if case.runs_applications() {

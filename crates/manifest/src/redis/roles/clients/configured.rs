@@ -86,6 +86,9 @@ const BARE_HOST_HINTS: [&str; 12] = [
 /// Words of names that turn the use of Redis on or off.
 const SWITCH_WORDS: [&str; 5] = ["enabled", "enable", "use", "disabled", "disable"];
 
+/// The endings of names that hold an ACL user.
+const USER_ENDINGS: [&str; 2] = ["user", "username"];
+
 /// The endings of names that turn TLS on or off.
 const TLS_ENDINGS: [&str; 7] =
     ["ssl", "tls", "usessl", "usetls", "sslenabled", "tlsenabled", "enabletls"];
@@ -116,6 +119,7 @@ pub(crate) struct ConfiguredAddress<'s> {
     pub(crate) user: Option<&'s ContainerSetting>,
     /// The separate setting with the password, if the address has none.
     pub(crate) password: Option<&'s ContainerSetting>,
+    pub(crate) sentinel_user: Option<&'s ContainerSetting>,
     pub(crate) sentinel_password: Option<&'s ContainerSetting>,
     pub(crate) sources: FactSources,
     /// The setting that keeps the application from using Redis, such as `redis.enabled: false`.
@@ -221,6 +225,7 @@ impl<'s> ConfiguredAddress<'s> {
             is_certainly_redis,
             user: parts.user,
             password: parts.password,
+            sentinel_user: siblings.find(&siblings.sentinel_stem, &USER_ENDINGS),
             sentinel_password: siblings.sentinel_password(),
             sources,
             switched_off_by: siblings.disabling_switch(),
@@ -308,7 +313,7 @@ impl<'s> SiblingSettings<'s> {
             parts.tls = self.find_for_redis(&TLS_ENDINGS);
         }
         if address.user.is_none() {
-            parts.user = self.find_for_redis(&["user", "username"]);
+            parts.user = self.find_for_redis(&USER_ENDINGS);
         }
         if address.password.is_none() {
             parts.password = self.password();
