@@ -10,7 +10,7 @@ use super::{
     destination::{REDIS_PORT, RedisNetwork, SENTINEL_PORT},
 };
 use crate::{
-    Container, FactSource, ObjectIndex, ObjectKey, Roles,
+    Container, FactSource, ObjectIndex, ObjectKey, Roles, Workload,
     redis::roles::{
         Proxy, Script, ScriptCommand,
         clients::{configured, configured::ConfiguredAddress, settings::ContainerSetting},
@@ -56,7 +56,7 @@ impl ApplicationAnalysis {
 
         let mut connections = Vec::new();
         let mut doubtful_containers = Vec::new();
-        for workload in set.manifests.workloads() {
+        for workload in set.manifests.workloads().chain(custom_applications(set)) {
             let key = workload.object.key();
             // Any Job may be there to set Redis up.
             let mut is_pure_client = key.kind != "Job";
@@ -208,6 +208,15 @@ impl ApplicationAnalysis {
             }
         }
     }
+}
+
+/// Returns the applications of a custom kind, such as an Argo Rollout. No run starts them, but
+/// their settings and labels are enough to try a connection.
+fn custom_applications<'s>(set: &ObjectIndex<'s>) -> impl Iterator<Item = Workload<'s>> + use<'s> {
+    let custom = set.manifests.objects.iter().filter(|object| object.is_custom_workload());
+    custom.map(|object| Workload { object, template: "/spec/template" }).filter(|workload| {
+        workload.containers().all(|container| container.image().family().is_none())
+    })
 }
 
 /// Resolves the addresses of a container, and drops those that it probably does not use.

@@ -113,6 +113,14 @@ fn a_connection_is_read(#[case] variables: &str, #[case] expected: &str) {
     );
 }
 
+#[test]
+fn the_connection_of_a_custom_workload_is_read() {
+    let rollout = application("web", "shop", "REDIS_URL=redis://redis")
+        .replace("apps/v1", "argoproj.io/v1alpha1")
+        .replace("Deployment", "Rollout");
+    assert_eq!(summaries(&(redis("--requirepass, pw") + &rollout)), "Login");
+}
+
 #[rstest]
 #[case::named("REDIS_SENTINEL_USERNAME=watcher", Some(Some("watcher")))]
 #[case::default("REDIS_SENTINEL_USER=default", Some(None))]

@@ -7,10 +7,7 @@ use crate::steps::{
     Failure, StepResult, World, caveat, recommendations, survival::recovered_run, words,
 };
 use cucumber::{given, then};
-use redis_conformance_base::products::mentions_redis;
-use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, applications::AppConnection, json::every_text, roles::Server,
-};
+use redis_conformance_manifest::{ObjectIndex, applications::AppConnection};
 use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
     result::Severity,
@@ -19,10 +16,6 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
 use redis_conformance_verdicts::finding::Finding;
-
-/// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.
-const NOT_TRIED: &str =
-    "may use Redis, and its kind does not run here; test a copy as a Deployment";
 
 /// States the use for this scenario. It decides what later steps find.
 #[given(expr = "Redis is used as a {use}")]
@@ -66,12 +59,8 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
                       not show that the application reconnects";
         caveat::add(world, "if the applications reconnect", reason);
     }
-    let untried = clients_of_other_controllers(world.stage.set()?.as_ref(), &plan.redis.server);
-    for client in &untried {
-        world.record_not_checked(client.clone(), NOT_TRIED);
-    }
 
-    check_conclusive(&observation.connections[earlier_attempt_count..], &warnings, &untried)
+    check_conclusive(&observation.connections[earlier_attempt_count..], &warnings)
 }
 
 /// Applies the rule of the events: only a required connection that was not tried is a failure. A
@@ -96,11 +85,10 @@ fn check_required_were_tried(
 }
 
 /// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this
-/// Redis. `untried` names the possible clients that could not run.
+/// Redis.
 fn check_conclusive(
     attempts: &[ConnectionAttempt],
     warnings: &[Finding],
-    untried: &[String],
 ) -> StepResult {
     if let Some(warning) = warnings.first() {
         return Err(Failure::skipped(&warning.text));
@@ -114,10 +102,7 @@ fn check_conclusive(
     if attempts.iter().any(|attempt| attempt.result != ConnectionOutcome::External) {
         return Ok(());
     }
-    match untried.first() {
-        Some(client) => Err(Failure::skipped(format!("{client} {NOT_TRIED}"))),
-        None => Err(Failure::absent("no workload has the address of this Redis")),
-    }
+    Err(Failure::absent("no workload has the address of this Redis"))
 }
 
 /// Whether an attempt leaves open if the application reaches Redis. An attempt whose address leads
@@ -128,30 +113,4 @@ fn is_inconclusive(attempt: &ConnectionAttempt) -> bool {
         ConnectionOutcome::Works => attempt.reason.is_some(),
         _ => true,
     }
-}
-
-/// Returns the custom resources, such as a Rollout, that may be clients of this Redis.
-fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
-    set.objects
-        .iter()
-        .filter(|object| object.is_custom_workload() && may_use(object, redis))
-        .map(Object::report_name)
-        .collect()
-}
-
-/// Whether the workload's pods name a Service of this Redis, or mention Redis and are in its
-/// namespace.
-fn may_use(workload: &Object, redis: &Server) -> bool {
-    let pod = &workload.json["spec"]["template"]["spec"];
-    let is_in_same_namespace = workload.namespace() == redis.id.workload.namespace;
-    if is_in_same_namespace && mentions_redis(&pod.to_string()) {
-        return true;
-    }
-
-    let mut texts = Vec::new();
-    every_text(pod, &mut texts);
-    texts
-        .iter()
-        .flat_map(|text| text.split(['/', ':', '@', ',', '=', ' ']))
-        .any(|host| redis.is_reached_by(host))
 }
