@@ -92,9 +92,8 @@ fn a_broker_that_loses_all_jobs_at_a_restart_is_an_error(
     #[case] exit: i32,
 ) {
     let words = if exit == 1 { "error[data-on-temporary-volume]" } else { "writes are lost" };
-    let folder = file.rsplit_once('/').map_or(".", |(folder, _)| folder);
     Repository::of(&[(file, &manifests)])
-        .run(&format!("verify {folder} --event pod-deleted --all-findings"))
+        .run("verify . --event pod-deleted --all-findings")
         .is(exit, &[words]);
 }
 

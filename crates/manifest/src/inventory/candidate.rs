@@ -158,7 +158,22 @@ impl DeploymentCandidate {
     /// Whether its folder or values file is named for development. A Compose project has signs of
     /// its own.
     pub fn is_development_overlay(&self, root: &BaseFolder) -> bool {
-        self.kind != CandidateKind::Compose && compose::is_for_development(self.path(), root)
+        let is_named = |path: &Path| compose::is_for_development(path, root);
+        // The only deployment below a path has the name of that path, and not of its folder.
+        let files = self.own_plain_files();
+        let is_in_named_folder =
+            !files.is_empty() && files.iter().all(|file| file.parent().is_some_and(is_named));
+        self.kind != CandidateKind::Compose && (is_named(self.path()) || is_in_named_folder)
+    }
+
+    /// Returns the files of plain manifests, without the supporting ones. Empty for another kind.
+    fn own_plain_files(&self) -> Vec<&PathBuf> {
+        match &self.plan {
+            Some(plan) if self.kind == CandidateKind::Manifests => {
+                plan.files.iter().filter(|file| !self.supporting_files.contains(file)).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Whether a user can load this candidate by naming [`Self::path`] alone. That also holds for
@@ -228,13 +243,9 @@ impl DeploymentCandidate {
     /// Whether this candidate is among these normalized paths. For plain manifests, all of their
     /// files must be, except for the supporting ones. For any other kind, its own path is enough.
     pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
-        match &self.plan {
-            Some(plan) if self.kind == CandidateKind::Manifests && !plan.files.is_empty() => {
-                let mut own_files =
-                    plan.files.iter().filter(|file| !self.supporting_files.contains(file));
-                own_files.all(|file| paths.contains(&files::normalize_path(file)))
-            }
-            _ => paths.contains(&self.normalized_path()),
+        match self.own_plain_files().as_slice() {
+            [] => paths.contains(&self.normalized_path()),
+            own_files => own_files.iter().all(|file| paths.contains(&files::normalize_path(file))),
         }
     }
 
