@@ -268,6 +268,48 @@ spec:
       restartPolicy: OnFailure
       containers: [{name: warm, image: 'redis:7.0', command: [redis-cli, -h, redis, set, a, b]}]
 ";
+const MIGRATION: &str = "---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: migrate
+  annotations: {helm.sh/hook: pre-upgrade}
+spec:
+  template:
+    spec:
+      restartPolicy: OnFailure
+      containers:
+      - {name: migrate, image: 'registry.example/shop:1', env: [{name: REDIS_URL, value: 'redis://redis'}]}
+";
+
+#[rstest]
+#[case::in_a_check_of_redis("Redis is ready within 60 seconds", 0, "SHOP-1")]
+#[case::in_a_check_of_the_application(
+    "the workload \"web\" is ready",
+    4,
+    "Helm would delete ConfigMap"
+)]
+fn a_dropped_object_of_an_application_counts_where_it_can_decide(
+    #[case] check: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let repository = shop(
+        &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),
+        &format!("Given Redis runs\nWhen the variant \"few\" is applied\nThen {check}"),
+    );
+    let web = "apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec: {containers: [{name: web, image: 'redis:7.0', command: [sleep, '600']}]}
+{{- if eq (int .Values.clients) 200 }}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}
+{{- end }}
+";
+    repository.write(&[("chart/templates/web.yaml", web)]);
+    repository.run("verify shop --guarantee SHOP-1 --format json").is(exit, &[words]);
+}
 
 #[rstest]
 #[case::a_dropped_object(
@@ -275,6 +317,10 @@ spec:
     "Helm would delete Service"
 )]
 #[case::a_job_of_each_upgrade(&[SERVICE, HOOK_JOB], "a hook that Helm runs at each upgrade")]
+#[case::a_job_with_the_image_of_an_application(
+    &[SERVICE, MIGRATION],
+    "a hook that Helm runs at each upgrade"
+)]
 fn a_variant_does_not_pass_if_helm_would_do_more(#[case] template: &[&str], #[case] words: &str) {
     let repository = shop(
         &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),

@@ -206,7 +206,7 @@ impl ScenarioStage {
 
     /// Whether all applications start with Redis. They do if a step names a workload or sends to a
     /// Service, because that application may need any other.
-    fn starts_all_applications(&self) -> bool {
+    pub(super) fn starts_all_applications(&self) -> bool {
         let names_application = self.case.scenario.steps.iter().any(needs_applications);
         // The steps of a system that comes with this program start its example servers when they
         // need them. The steps in a user's own feature cannot do that.

@@ -8,14 +8,18 @@ use redis_conformance_plan::spec::Property;
 
 const HOOK: &str = "helm.sh/hook";
 
-/// Skips the scenario if Helm would delete an object that Redis needs, because `variant` lacks it.
+/// Skips the scenario if Helm would delete an object that it may depend on, because `variant` lacks
+/// it.
 pub(super) async fn require_nothing_to_delete(
     stage: &mut ScenarioStage,
     running: &ManifestSet,
     variant: &ManifestSet,
 ) -> StepResult {
     let target = stage.target().await?;
-    for object in needed_objects_of_charts(running) {
+    // An application that goes on running cannot decide a check of Redis alone.
+    let tries_connections = stage.case.scenario.steps.any_has(Property::TriesConnections);
+    let clients = if tries_connections { Clients::All } else { Clients::WithRedisImage };
+    for object in deciding_objects(stage, running, clients) {
         let is_kept = annotation(&object, HOOK).is_some()
             || annotation(&object, "helm.sh/resource-policy") == Some("keep");
         let key = object.key();
@@ -33,10 +37,11 @@ pub(super) async fn require_nothing_to_delete(
     Ok(())
 }
 
-/// Records each Job of an upgrade hook with a Redis image as not checked, unless a step runs it.
+/// Records each Job of an upgrade hook that can change what the scenario checks as not checked,
+/// unless a step runs it.
 pub(super) fn record_upgrade_hooks(stage: &mut ScenarioStage, variant: &ManifestSet) {
     let excluded = stage.case.excluded_workloads(variant);
-    let mut objects = needed_objects_of_charts(variant);
+    let mut objects = deciding_objects(stage, variant, Clients::All);
     objects.retain(|object| !excluded.contains(&object.key()));
 
     for job in objects {
@@ -57,15 +62,27 @@ pub(super) fn record_upgrade_hooks(stage: &mut ScenarioStage, variant: &Manifest
     }
 }
 
-/// Returns the objects of charts that Redis needs, and the workloads with a Redis image that act on
-/// it. Applications are left out.
-fn needed_objects_of_charts(set: &ManifestSet) -> Vec<Object> {
-    let mut roles = Roles::of(set);
-    roles.clients.retain(|client| client.id.image.family().is_some());
+/// Which of the workloads with an address of Redis count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Clients {
+    All,
+    WithRedisImage,
+}
 
-    let mut needed = set.relevant(&roles).set;
-    needed.objects.retain(Object::is_of_chart);
-    needed.objects
+/// Returns the objects of charts that can decide the scenario. If it uses an application, that is
+/// any. Otherwise they are those that Redis and these of its clients need.
+fn deciding_objects(stage: &ScenarioStage, set: &ManifestSet, clients: Clients) -> Vec<Object> {
+    let mut objects = if stage.starts_all_applications() {
+        set.objects.clone()
+    } else {
+        let mut roles = Roles::of(set);
+        roles
+            .clients
+            .retain(|client| clients == Clients::All || client.id.image.family().is_some());
+        set.relevant(&roles).set.objects
+    };
+    objects.retain(Object::is_of_chart);
+    objects
 }
 
 fn annotation<'o>(object: &'o Object, name: &str) -> Option<&'o str> {

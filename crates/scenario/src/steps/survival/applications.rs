@@ -86,10 +86,7 @@ fn check_required_were_tried(
 
 /// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this
 /// Redis.
-fn check_conclusive(
-    attempts: &[ConnectionAttempt],
-    warnings: &[Finding],
-) -> StepResult {
+fn check_conclusive(attempts: &[ConnectionAttempt], warnings: &[Finding]) -> StepResult {
     if let Some(warning) = warnings.first() {
         return Err(Failure::skipped(&warning.text));
     }
