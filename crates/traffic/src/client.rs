@@ -98,7 +98,7 @@ pub struct HttpRequest {
     pub method: String,
     /// The URL, as `http://name:port/path`. Only `http` is supported.
     pub url: String,
-    /// Additional headers. `Host`, `Content-Length` and `Connection` are always sent. With a body,
+    /// Additional headers. `Host` and `Content-Length` are always sent. With a body,
     /// `Content-Type` defaults to `application/json`.
     pub headers: Vec<(String, String)>,
     /// The body.
@@ -410,7 +410,28 @@ impl Client {
         &self,
         request: &HttpRequest,
     ) -> Result<Result<HttpAnswer, String>, TrafficError> {
-        let HttpRequest { method, url, mut headers, body, limits } = request.clone();
+        let keep_alive = false;
+        self.send_http(request.clone(), keep_alive).await
+    }
+
+    /// Like [`Self::http`], for one of many requests in quick succession. They share connections.
+    ///
+    /// # Errors
+    /// The agent is gone.
+    pub async fn http_in_series(
+        &self,
+        request: &HttpRequest,
+    ) -> Result<Result<HttpAnswer, String>, TrafficError> {
+        let keep_alive = true;
+        self.send_http(request.clone(), keep_alive).await
+    }
+
+    async fn send_http(
+        &self,
+        request: HttpRequest,
+        keep_alive: bool,
+    ) -> Result<Result<HttpAnswer, String>, TrafficError> {
+        let HttpRequest { method, url, mut headers, body, limits } = request;
         let has_content_type =
             headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
         if !body.is_empty() && !has_content_type {
@@ -419,7 +440,8 @@ impl Client {
 
         let description = format!("{method} {url}");
         let url = self.translate_url(&url);
-        let agent_op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
+        let body = Bytes(body);
+        let agent_op = Op::Http(HttpCall { method, url, headers, body, limits, keep_alive });
         let records = self.link.request(description, agent_op).await?;
 
         match records.only_record_within(limits.total_timeout() + TIMEOUT_MARGIN).await {

@@ -7,6 +7,7 @@
 //! faults.
 
 pub mod agent;
+pub mod application;
 mod client;
 mod compare;
 mod comparison;

@@ -281,7 +281,10 @@ impl StoredStream<'_> {
             WriteKind::Group { .. } if self.was_created_again(write) => {
                 Some("a client had to create it again".to_owned())
             }
-            WriteKind::Group { .. } | WriteKind::Set { .. } | WriteKind::Add { .. } => None,
+            WriteKind::Group { .. }
+            | WriteKind::Set { .. }
+            | WriteKind::Add { .. }
+            | WriteKind::Request { .. } => None,
         }
     }
 
@@ -389,7 +392,7 @@ fn group_name(kind: &WriteKind) -> Option<&str> {
         WriteKind::Group { group }
         | WriteKind::Deliver { group, .. }
         | WriteKind::Acknowledge { group, .. } => Some(group.as_str()),
-        WriteKind::Set { .. } | WriteKind::Add { .. } => None,
+        WriteKind::Set { .. } | WriteKind::Add { .. } | WriteKind::Request { .. } => None,
     }
 }
 
@@ -400,6 +403,7 @@ fn describe(kind: &WriteKind) -> String {
             format!("entry {} with {content}", entry.unwrap_or_default())
         }
         WriteKind::Group { group } => format!("group {group}"),
+        WriteKind::Request { service, .. } => format!("a request to {service}"),
         WriteKind::Deliver { group, entries } => {
             format!("the delivery of {} to group {group}", join_ids(entries))
         }

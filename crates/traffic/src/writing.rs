@@ -41,7 +41,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    fn count(&mut self, fate: &Fate) {
+    pub(super) fn count(&mut self, fate: &Fate) {
         match fate {
             Fate::Acknowledged => self.acknowledged += 1,
             Fate::Refused { .. } => self.refused += 1,

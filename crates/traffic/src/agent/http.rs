@@ -1,7 +1,7 @@
 //! Sends the HTTP requests of scenario steps to servers in the cluster.
 //!
-//! Each request has its own connection. TLS and redirects are not supported. This is part of the
-//! agent.
+//! A request has its own connection, unless it is one of a series. TLS and redirects are not
+//! supported. This is part of the agent.
 
 use super::{
     confinement,
@@ -11,16 +11,24 @@ use anyhow::{Context as _, anyhow, ensure};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, Response, Uri, body::Incoming, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
-use std::time::Duration;
+use redis_conformance_base::wait::pause;
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpStream, lookup_host},
     time::timeout,
 };
+use tokio_util::task::AbortOnDropHandle;
 
 /// A longer response body is an error, so that it is not kept in memory.
 const MAX_BODY_BYTES: usize = 16 * 1024 * 1024;
 const DEFAULT_PORT: u16 = 80;
+/// How long a connection takes further requests of a series. A Service chooses a pod for each
+/// connection, so a lasting one would hide a broken pod behind one that works.
+const CONNECTION_LIFETIME: Duration = Duration::from_millis(40);
 
 /// The goal of the first stage of a request; see [`within`]. The driver knows from the resulting
 /// error "not connected" that a request was not sent.
@@ -28,9 +36,69 @@ pub(super) const CONNECTED: &str = "connected";
 
 type RequestBody = Full<hyper::body::Bytes>;
 
+/// An open connection to an HTTP server.
+struct Connection {
+    sender: http1::SendRequest<RequestBody>,
+    /// When it takes no more requests.
+    expires: Instant,
+    /// The task that reads and writes the socket.
+    _io: AbortOnDropHandle<hyper::Result<()>>,
+}
+
+impl Connection {
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> anyhow::Result<Self> {
+        // Some small servers treat header names as case-sensitive.
+        let (sender, io) =
+            http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
+        let expires = Instant::now() + CONNECTION_LIFETIME;
+        Ok(Self { sender, expires, _io: AbortOnDropHandle::new(tokio::spawn(io)) })
+    }
+
+    /// Sends the request and reads the whole response.
+    async fn exchange(&mut self, request: Request<RequestBody>) -> anyhow::Result<RecordBody> {
+        read_response(self.sender.send_request(request).await?).await
+    }
+}
+
+/// The connections that wait for another request, each with its server's `host:port`.
+#[derive(Clone, Default)]
+pub(super) struct IdleConnections(Arc<Mutex<Vec<(String, Connection)>>>);
+
+impl IdleConnections {
+    fn take(&self, address: &str) -> Option<Connection> {
+        self.close_expired();
+        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = idle
+            .iter()
+            .position(|(server, connection)| server == address && connection.sender.is_ready())?;
+        Some(idle.swap_remove(index).1)
+    }
+
+    fn keep(&self, address: String, connection: Connection) {
+        if Instant::now() < connection.expires {
+            self.0.lock().unwrap_or_else(PoisonError::into_inner).push((address, connection));
+        }
+    }
+
+    fn close_expired(&self) {
+        let now = Instant::now();
+        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain(|(_, connection)| now < connection.expires);
+    }
+
+    /// Sees to it that a new connection does not stay open for good. That could keep its server
+    /// from shutting down.
+    async fn close_when_expired(self) {
+        pause(CONNECTION_LIFETIME).await;
+        self.close_expired();
+    }
+}
+
 /// Sends the request. Returns an `http` record, or a `failed` record for an error.
-pub(super) async fn call(call: HttpCall) -> RecordBody {
-    match connect_and_exchange(&call).await {
+pub(super) async fn call(call: HttpCall, idle: &IdleConnections) -> RecordBody {
+    match connect_and_exchange(&call, idle).await {
         Ok(record) => record,
         Err(error) => {
             RecordBody::Failed { reason: format!("{} {}: {error:#}", call.method, call.url) }
@@ -38,13 +106,34 @@ pub(super) async fn call(call: HttpCall) -> RecordBody {
     }
 }
 
-async fn connect_and_exchange(call: &HttpCall) -> anyhow::Result<RecordBody> {
+async fn connect_and_exchange(
+    call: &HttpCall,
+    idle: &IdleConnections,
+) -> anyhow::Result<RecordBody> {
     let (address, request) = build_request(call)?;
 
-    let stream = within(call.limits.connect_timeout(), CONNECTED, connect(&address)).await?;
-    confinement::require_own_address(stream.peer_addr()?).await.map_err(anyhow::Error::msg)?;
+    let reused = if call.keep_alive { idle.take(&address) } else { None };
+    let mut connection = match reused {
+        Some(connection) => connection,
+        None => {
+            let connection = open(&address, call.limits.connect_timeout()).await?;
+            tokio::spawn(idle.clone().close_when_expired());
+            connection
+        }
+    };
 
-    within(call.limits.reply_timeout(), "answered", exchange(stream, request)).await
+    let record =
+        within(call.limits.reply_timeout(), "answered", connection.exchange(request)).await?;
+    if call.keep_alive {
+        idle.keep(address, connection);
+    }
+    Ok(record)
+}
+
+async fn open(address: &str, limit: Duration) -> anyhow::Result<Connection> {
+    let stream = within(limit, CONNECTED, connect(address)).await?;
+    confinement::require_own_address(stream.peer_addr()?).await.map_err(anyhow::Error::msg)?;
+    Connection::over(stream).await
 }
 
 async fn connect(address: &str) -> anyhow::Result<TcpStream> {
@@ -63,8 +152,10 @@ fn build_request(call: &HttpCall) -> anyhow::Result<(String, Request<RequestBody
     let mut builder = Request::builder()
         .method(call.method.as_str())
         .uri(url.path_and_query().map_or("/", |path| path.as_str()))
-        .header(header::CONNECTION, "close")
         .header(header::CONTENT_LENGTH, call.body.0.len());
+    if !call.keep_alive {
+        builder = builder.header(header::CONNECTION, "close");
+    }
     let has_host_header = call.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host"));
     if !has_host_header {
         builder = builder.header(header::HOST, authority.as_str());
@@ -84,24 +175,6 @@ fn escape_url(url: &str) -> String {
         escaped = escaped.replace(character, &format!("%{:02X}", u32::from(character)));
     }
     escaped
-}
-
-/// Sends the request on the stream and reads the whole response.
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<RequestBody>,
-) -> anyhow::Result<RecordBody> {
-    // Some small servers treat header names as case-sensitive.
-    let (mut sender, connection) =
-        http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
-
-    let requesting = async move {
-        let response = sender.send_request(request).await?;
-        read_response(response).await
-    };
-    // The connection ends when the sender is dropped, and its errors reach the response too.
-    let (record, _) = tokio::join!(requesting, connection);
-    record
 }
 
 async fn read_response(response: Response<Incoming>) -> anyhow::Result<RecordBody> {
@@ -146,11 +219,26 @@ mod tests {
                 server.shutdown().await.expect("an open connection");
             }
         };
-        tokio::join!(
-            within(Duration::from_secs(30), "answered", exchange(client, Request::default())),
-            serve
-        )
-        .0
+        let mut connection = Connection::over(client).await?;
+        let exchange = connection.exchange(Request::default());
+        tokio::join!(within(Duration::from_secs(30), "answered", exchange), serve).0
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_serves_its_own_server_until_it_expires() {
+        let (client, _server) = tokio::io::duplex(1024);
+        let mut connection = Connection::over(client).await.expect("a connection");
+        connection.sender.ready().await.expect("an open connection");
+        connection.expires += Duration::from_secs(600);
+
+        let idle = IdleConnections::default();
+        idle.keep("shop:80".into(), connection);
+        assert!(idle.take("other:80").is_none());
+        let mut connection = idle.take("shop:80").expect("the idle connection");
+
+        connection.expires = Instant::now();
+        idle.keep("shop:80".into(), connection);
+        assert!(idle.take("shop:80").is_none());
     }
 
     #[test]
@@ -162,6 +250,7 @@ mod tests {
             headers: Vec::new(),
             body: Bytes(Vec::new()),
             limits,
+            keep_alive: false,
         })
         .unwrap();
         assert_eq!(

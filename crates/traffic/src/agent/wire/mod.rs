@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The protocol version. The agent and the driver must have the same one.
-pub(crate) const PROTOCOL_VERSION: u32 = 8;
+pub(crate) const PROTOCOL_VERSION: u32 = 9;
 
 /// One line that the driver sends to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -495,4 +495,6 @@ pub(crate) struct HttpCall {
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: Bytes,
     pub(crate) limits: Limits,
+    /// Whether it may share a connection with other such requests to the same server.
+    pub(crate) keep_alive: bool,
 }

@@ -42,6 +42,13 @@ pub enum WriteKind {
         /// The ids of the entries that are no longer pending.
         entries: Vec<EntryId>,
     },
+    /// A request to an application. The key of the write names the request.
+    Request {
+        /// The name of the application's Service.
+        service: String,
+        /// The status and the start of the answer.
+        answer: String,
+    },
 }
 
 /// The result of a write, as its client saw it.
