@@ -330,6 +330,15 @@ pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
         annotations.push(CiAnnotation { is_error: true, ..annotation });
     }
 
+    // Without a line, an annotation is on its system, which may be a name or a folder.
+    for CiAnnotation { place, .. } in &mut annotations {
+        if let Some(file) = compared.changes.redis_files.get(&normalize_path(&place.file))
+            && *place == Place::of_file(&*place.file)
+        {
+            *place = Place::of_file(file);
+        }
+    }
+
     annotations.sort_by_key(|annotation| !annotation.is_error);
     prefix_paths(&compared.folder, annotations)
 }

@@ -42,7 +42,7 @@ impl WholeReport {
         let text = change::whole_text(compared);
         let name = format!("{} compared with {}", compared.head, compared.base);
         let page =
-            html::comparison(&name, &ending, change::is_green(&compared.changes), &findings, &text);
+            html::comparison(&name, &ending, !compared.changes.needs_review(), &findings, &text);
         Some(Self { text, page })
     }
 

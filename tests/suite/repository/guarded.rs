@@ -535,7 +535,7 @@ feature '/^Background/,+2d; /Outline/a Given Redis runs'; feature '/Scenario: it
 
 #[test]
 fn the_last_line_says_what_a_guarantee_is_about() {
-    let words = "JOB-1 (Scanners can connect) does not hold, which passes because";
+    let words = "JOB-1 (Scanners can connect) does not hold, as before";
     gate("feature s/500/5000/", "redis s/900/800/", "--guarantee JOB-1").is(0, &[words]);
 }
 

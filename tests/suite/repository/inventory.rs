@@ -212,8 +212,7 @@ fn gate_says_why_an_old_loss_passes() {
     repository.commit();
     repository.write(&[("compose.yaml", &format!("{COMPOSE}    command: --maxmemory 10mb\n"))]);
     repository.commit();
-    let why =
-        "service redis loses writes or fails, which passes because the change did not cause it";
+    let why = "(exit 0): nothing got worse; service redis loses writes, as before\n";
     repository
         .run("gate --base HEAD~1 --event container-removed")
         .is(0, &["service redis in compose.yaml\n  container removed", why]);

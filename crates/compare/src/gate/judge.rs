@@ -21,13 +21,12 @@ use super::{
 use redis_conformance_manifest::{
     Remark, RemarkKind, Roles, applications::Use, normalize_path, roles::Redis,
 };
-use redis_conformance_observation::result::Fate;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_rules::{Category, category};
 use redis_conformance_scenario::{case::Case, run::mark_untried};
 use redis_conformance_verdicts::{
     Outcome, Reported, ScenarioResult, Standing, Verdict,
-    change::{Change, Changes, Found, GuaranteeRuns, Turn},
+    change::{Changes, GuaranteeRuns, Turn},
     finding::{Finding, GuaranteeGap, Severity},
     rule_ids::{
         CLIENT_CANNOT_LOG_IN, ROUTE_CLOSED, SETTING_WITHOUT_EFFECT, WORKLOAD_NOT_RESTARTED,
@@ -160,6 +159,7 @@ impl ChangeJudge<'_> {
     pub(super) fn finish(&self, changes: &mut Changes) {
         for set in self.sets {
             add_predicted_losses(set, self.configs, changes);
+            record_redis_file(set, changes);
         }
 
         let [old, new] = self.configs;
@@ -443,7 +443,7 @@ fn is_about_persistence(finding: &Finding) -> bool {
 fn excuse_regressions(set_name: &str, ephemeral_names: &[String], changes: &mut Changes) {
     for result in &mut changes.changes {
         let is_excusable = result.system == set_name && ephemeral_names.contains(&result.subject);
-        let is_new_loss = result.turn == Turn::Worse && loses_writes(result);
+        let is_new_loss = result.turn == Turn::Worse && result.loses_writes();
         if !is_excusable || !is_new_loss {
             continue;
         }
@@ -455,12 +455,17 @@ fn excuse_regressions(set_name: &str, ephemeral_names: &[String], changes: &mut 
     }
 }
 
-fn loses_writes(result: &Change) -> bool {
-    result.after == Some(Found::Fate(Fate::Loses))
-}
-
 fn is_error_or_about_client(finding: &Finding) -> bool {
     finding.severity > Severity::Warning || category(&finding.id) == Category::Client
+}
+
+/// Records the file of the set's first Redis, in the change or else in the base.
+fn record_redis_file(set: &ComparedSet, changes: &mut Changes) {
+    let Some(state) = set.states.iter().flatten().next_back() else { return };
+    if let Some(redis) = Roles::of(&state.needed_objects).redis.first() {
+        let file = redis.server.id.place.file.to_path_buf();
+        changes.redis_files.insert(normalize_path(set.name.as_ref()), file);
+    }
 }
 
 /// Adds a finding for each thing that the change takes away, unless a run has reported the same.
@@ -477,11 +482,6 @@ fn add_predicted_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut 
             continue;
         }
 
-        // The change closes a route to Redis, such as the port of a Service, and no run has tested
-        // the clients that used it. `is_partial` makes the report say that it is incomplete.
-        if loss.id == ROUTE_CLOSED {
-            changes.is_partial = true;
-        }
         let accepted = accepted_reason(configs, &loss.id, Some(&set.name));
         let finding = Finding { accepted, ..loss.clone() };
         changes.add_predicted_loss(reported_for(finding, set, state));
@@ -491,7 +491,6 @@ fn add_predicted_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut 
 /// Gives the cause and the fix of `loss`, a config file that is written only once, to the findings
 /// that only the upgrade has. Their own advice would not help.
 fn blame_kept_config(loss: &Finding, set: &ComparedSet, changes: &mut Changes) {
-    changes.is_partial = true;
     for reported in changes.findings.iter_mut().filter(|reported| is_of_set(reported, set)) {
         let finding = &mut reported.finding;
         let is_effect = finding.id == CLIENT_CANNOT_LOG_IN || finding.has_cause_of(loss);
@@ -502,7 +501,7 @@ fn blame_kept_config(loss: &Finding, set: &ComparedSet, changes: &mut Changes) {
     }
 }
 
-fn is_of_set(reported: &Reported, set: &ComparedSet) -> bool {
+pub(super) fn is_of_set(reported: &Reported, set: &ComparedSet) -> bool {
     normalize_path(reported.system.as_ref()) == normalize_path(set.name.as_ref())
 }
 
@@ -563,7 +562,7 @@ fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Change
     }
 
     if let Some(fault) = after.scenarios.iter().flat_map(blocked::repaired_faults).next() {
-        changes.note_untested(format!(
+        changes.remarks.push(format!(
             "{} blocks guarantees of {}, so they ran on a repaired copy of both versions",
             fault.id, set.name
         ));
@@ -598,7 +597,7 @@ fn explain_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes)
 
     let mut remarks = Vec::new();
     for result in changes.turned(&[Turn::Same]) {
-        if result.system != set.name || !loses_writes(result) {
+        if result.system != set.name || !result.loses_writes() {
             continue;
         }
         let why = if ephemeral_names.contains(&result.subject) {

@@ -352,6 +352,7 @@ async fn test_versions(
     for set in &sets {
         values::point_at_edits(set, versions, changed_files, changes);
     }
+    predictions::mark_old_warnings(&judge, changes);
     order::sort_findings(changes);
     changes.remarks.sort();
     changes.remarks.dedup();
@@ -370,9 +371,8 @@ async fn list_edits(
     let diff = Diff::between(changed_files, versions, &options);
     let mut sets = Box::pin(sets::build_sets(request, versions, &diff, changes)).await?;
 
-    // `is_partial` says that something went untested. Nothing has run yet, so the only possible
-    // cause is that a part of the base could not be read.
-    let base_is_broken = changes.is_partial;
+    // Nothing has run yet, so only a part of the base that could not be read needs a review.
+    let base_is_broken = !changes.remarks_to_review.is_empty();
     if base_is_broken {
         repaired::check_features(versions, changed_files, &sets, changes);
     }

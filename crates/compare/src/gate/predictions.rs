@@ -4,7 +4,7 @@
 //! A run that a fault of the base stops early does neither, so that fault cannot hide the new one.
 
 use super::{
-    judge::{ChangeJudge, accepted_reason, reported_for},
+    judge::{ChangeJudge, accepted_reason, is_of_set, reported_for},
     request::GateRequest,
     results::SetResults,
     set::ComparedSet,
@@ -95,6 +95,23 @@ fn is_error(finding: &Finding) -> bool {
 
 fn is_about_loss(finding: &Finding) -> bool {
     !finding.is_hint && category(&finding.id).is_loss()
+}
+
+/// Marks the warnings that the change has not brought, where no run of the base has shown that.
+pub(super) fn mark_old_warnings(judge: &ChangeJudge<'_>, changes: &mut Changes) {
+    let edits_redis = judge.sets.iter().any(|set| set.rules.is_none());
+    for set in judge.sets {
+        if let Some(base) = &set.states[Side::Base] {
+            let uses = JudgedUses::for_set(set, judge.configs);
+            let old = check(base, &uses, &judge.configs[Side::Base]);
+            changes.mark_old_warnings(|new| {
+                is_of_set(new, set) && old.iter().any(|old| old.has_cause_of(&new.finding))
+            });
+        } else if !edits_redis {
+            // The change only declares a system for manifests that were there.
+            changes.mark_old_warnings(|new| is_of_set(new, set) && new.finding.is_from_rule());
+        }
+    }
 }
 
 /// Prints the new errors before anything runs.

@@ -17,8 +17,8 @@ use super::{
 };
 use left_out::findings_at;
 use redis_conformance_verdicts::{
-    Ending, Exit, Reported, Standing,
-    change::{Change, Changes, Found, Turn},
+    Ending, Exit, Reported,
+    change::{Change, Changes, Turn},
     finding::{Finding, Severity},
 };
 use std::{
@@ -70,19 +70,6 @@ pub struct Compared {
     pub folder: PathBuf,
     /// The differences between the two versions.
     pub changes: Changes,
-}
-
-/// Whether a passing gate gets a green heading. It does not if a Rule was edited, a new Rule is
-/// violated, or neither version could be tested for something.
-pub(super) fn is_green(changes: &Changes) -> bool {
-    let needs_review = |change: &Change| match change.after {
-        Some(Found::Standing(Standing::Violated)) => change.turn != Turn::AsBad,
-        Some(Found::Standing(standing)) => standing != Standing::Holds,
-        _ => false,
-    };
-    !changes.is_partial
-        && changes.edited_rules().is_empty()
-        && !changes.changes.iter().any(needs_review)
 }
 
 fn paint_of_turn(turn: Turn) -> Paint {
@@ -362,7 +349,7 @@ fn write_verdict(out: &mut String, compared: &Compared, style: &Style) {
     );
 
     let ending = compared.changes.exit(compared.strict);
-    let paint = super::terminal::verdict_paint(ending.exit, is_green(&compared.changes));
+    let paint = super::terminal::verdict_paint(ending.exit, !compared.changes.needs_review());
     let ending = Ending { reason: strip_control_chars(&ending.reason), ..ending };
     let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
 }
@@ -383,9 +370,9 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let ending = changes.exit(compared.strict);
     let sign = match ending.exit {
-        Exit::Conformant if is_green(changes) => "✅",
-        Exit::Violated => "❌",
-        _ => "⚠️",
+        Exit::Conformant if changes.needs_review() => "⚠️",
+        Exit::Conformant => "✅",
+        _ => "❌",
     };
     let heading = Style::cut(&overview::heading(changes, &ending), MAX_HEADING_CHARS);
     let mut out = format!("{COMMENT_MARKER}\n### {sign} Redis: {}\n", escape_markdown(&heading));
@@ -727,6 +714,31 @@ violated (exit 1): worse than before: StatefulSet shop/redis
         assert!(crate::json::gate::render(&compared, &Style::PLAIN).contains("It has no volume."));
         compared.strict = true;
         assert!(text(&compared, &Style::PLAIN).contains("It has no volume."));
+    }
+
+    #[rstest::rstest]
+    #[case::an_old_loss(Fate::Loses, None, "✅ Redis: nothing got worse\n")]
+    #[case::a_new_warning(Fate::Loses, Some("no-limit"), "⚠️ Redis: nothing got worse; new warning: ")]
+    #[case::no_result(Fate::NotTried, None, "❌ Redis: not tested")]
+    fn the_heading_has_three_states(
+        #[case] fate: Fate,
+        #[case] warning: Option<&str>,
+        #[case] heading: &str,
+    ) {
+        let result = |fate| {
+            let result = Survival::sample(Event::PodDeleted, fate, None);
+            result.with("no-volume", Severity::Warning, "It has no volume.")
+        };
+        let mut after = result(fate);
+        if let Some(id) = warning {
+            after = after.with(id, Severity::Warning, "It has no limit.");
+        }
+
+        let mut compared = Compared::default();
+        let before = Verdict::of_events([result(Fate::Loses)]);
+        compared.changes.add("k8s", &before, &Verdict::of_events([after]));
+        let comment = markdown(&compared, &Style::PLAIN);
+        assert!(comment.contains(&format!("### {heading}")), "{comment}");
     }
 
     #[test]

@@ -5,8 +5,7 @@ use super::tables::{describe_change, folder_list, row_label};
 use crate::style::plural;
 use redis_conformance_verdicts::{
     Ending, Exit,
-    change::{Change, Changes, Found, Turn},
-    survival::Fate,
+    change::{Change, Changes, Turn},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,8 +24,8 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
         let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
         let others = subjects.len() - 1;
         describe_harm(changes, first) + &and_more(others, &format!("{others} more Redis"))
-    } else if ending.exit == Exit::Conformant && has_only_old_faults(changes) {
-        return "nothing got worse".into();
+    } else if ending.exit == Exit::Conformant {
+        return changes.heading_of_pass();
     } else {
         return ending.reason.lines().next().unwrap_or_default().to_owned();
     };
@@ -53,20 +52,11 @@ fn and_more(count: usize, words: &str) -> String {
     if count == 0 { String::new() } else { format!(" (and {words})") }
 }
 
-/// Whether there are bad results, all of them were as bad before the change, and no Rule was
-/// edited.
-fn has_only_old_faults(changes: &Changes) -> bool {
-    let has_any_of = |turns: &[Turn]| changes.turned(turns).next().is_some();
-    has_any_of(&[Turn::AsBad])
-        && !has_any_of(&[Turn::NewAndBad, Turn::Accepted])
-        && changes.edited_rules().is_empty()
-}
-
 /// Describes how an event got worse for a Redis.
 fn describe_harm(changes: &Changes, change: &Change) -> String {
     let redis = changes.with_written_names(&change.system, &change.subject);
     let event = row_label(changes, change);
-    if change.after == Some(Found::Fate(Fate::Loses)) && change.fate_got_worse() {
+    if change.loses_writes() && change.fate_got_worse() {
         return format!("{redis} loses writes ({event})");
     }
 

@@ -134,11 +134,4 @@ impl Changes {
             .map(|rule| rule.id.as_str())
             .collect()
     }
-
-    /// Adds a remark about something that was not tested, but does not block the change. The
-    /// heading of the report is then not green.
-    pub fn note_untested(&mut self, remark: String) {
-        self.remarks.push(remark);
-        self.is_partial = true;
-    }
 }

@@ -4,8 +4,11 @@
 //! says whether the result got better or worse, and its subject is the Redis workload or the
 //! guarantee.
 
-use super::{AccountedEdit, Change, Changes, Found, Turn};
+use super::{AccountedEdit, Change, Changes, Found, Turn, review::first_of};
 use crate::{Ending, Exit, finding::Severity, survival::Fate};
+
+/// How many Redis workloads and guarantees one sentence names.
+const MAX_NAMED_SUBJECTS: usize = 4;
 
 impl Changes {
     /// Returns the results that have one of these turns.
@@ -13,7 +16,7 @@ impl Changes {
         self.changes.iter().filter(|change| turns.contains(&change.turn))
     }
 
-    fn list_subjects(&self, turns: &[Turn]) -> String {
+    pub(super) fn list_subjects(&self, turns: &[Turn]) -> String {
         self.subjects_of(self.turned(turns))
     }
 
@@ -41,7 +44,11 @@ impl Changes {
             entries.push(format!("{name}{reason}"));
             seen_names.push(name);
         }
-        entries.join(", ")
+
+        let more = entries.len().saturating_sub(MAX_NAMED_SUBJECTS);
+        entries.truncate(MAX_NAMED_SUBJECTS);
+        let list = entries.join(", ");
+        if more == 0 { list } else { format!("{list} and {more} more") }
     }
 
     /// Returns, in one line, why a result leaves the change undecided. Returns `None` if the result
@@ -83,70 +90,18 @@ impl Changes {
         let bad_subjects = self.list_subjects(&Turn::BAD_BUT_NOT_WORSE);
 
         let account = self.account();
-        let mut untested: Vec<&str> = Vec::new();
-        for reason in account.iter().filter_map(AccountedEdit::untested_reason) {
-            if !untested.contains(&reason.as_str()) {
-                untested.push(reason);
-            }
-        }
+        let untested: Vec<String> =
+            account.iter().filter_map(AccountedEdit::untested_reason).cloned().collect();
 
         let (exit, reason) = if !worse_subjects.is_empty() {
             (Exit::Violated, format!("worse than before: {worse_subjects}"))
         } else if strict && !bad_subjects.is_empty() {
             (Exit::Violated, format!("bad, and --strict lets nothing bad pass: {bad_subjects}"))
-        } else if !untested.is_empty() {
-            (Exit::Undecided, format!("not tested: {}", untested.join("; ")))
+        } else if let Some(reason) = first_of(&untested) {
+            (Exit::Undecided, format!("not tested: {reason}"))
         } else {
-            (Exit::Conformant, self.reason_for_passing(&account, &bad_subjects))
+            (Exit::Conformant, self.reason_for_passing())
         };
-
-        let edited_rule_ids = self.edited_rules();
-        if exit == Exit::Conformant && !edited_rule_ids.is_empty() {
-            return Ending {
-                exit,
-                reason: format!(
-                    "{reason}; review the edited scenarios of {}",
-                    edited_rule_ids.join(", ")
-                ),
-            };
-        }
         Ending { exit, reason }
-    }
-
-    /// Explains why the change passes. `bad_subjects` lists the subjects whose results are bad, but
-    /// did not get worse.
-    fn reason_for_passing(&self, account: &[AccountedEdit], bad_subjects: &str) -> String {
-        let has_report = !self.changes.is_empty() || !self.findings.is_empty() || self.is_partial;
-        if !account.iter().any(AccountedEdit::has_effect) && !has_report {
-            return "nothing that Redis needs has changed".into();
-        }
-        if self.turned(&[Turn::Accepted]).next().is_some() {
-            let accepted = self.list_subjects(&[Turn::Accepted]);
-            return format!("nothing got worse but what was accepted: {accepted}");
-        }
-        if bad_subjects.is_empty() {
-            let loses_writes = |change: &&Change| change.after == Some(Found::Fate(Fate::Loses));
-            let losing = self.subjects_of(self.changes.iter().filter(loses_writes));
-            if losing.is_empty() {
-                return "nothing got worse".into();
-            }
-            return format!("nothing got worse; {losing} loses writes");
-        }
-
-        let why = if self.list_subjects(&[Turn::AsBad]).is_empty() {
-            "it is new"
-        } else {
-            "the change did not cause it"
-        };
-        let mut bad_results = self.turned(&Turn::BAD_BUT_NOT_WORSE);
-        let harm = if bad_results.all(Change::is_of_guarantee) {
-            "does not hold"
-        } else {
-            "loses writes or fails"
-        };
-        format!(
-            "nothing got worse; {bad_subjects} {harm}, which passes because {why} \
-             (to fail on it, add --strict)"
-        )
     }
 }

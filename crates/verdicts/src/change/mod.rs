@@ -14,6 +14,7 @@ mod guarantees;
 mod losses;
 mod old;
 mod races;
+mod review;
 
 use super::{Ending, Reported, Standing, Verdict, survival};
 pub use account::{AccountedEdit, EditState};
@@ -25,6 +26,7 @@ use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    path::PathBuf,
 };
 
 /// The result of one event or guarantee in one version of the manifests.
@@ -178,6 +180,11 @@ impl Change {
         self.is_predicted_loss || self.replaces_a_harm
     }
 
+    /// Whether the change loses writes at this event.
+    pub fn loses_writes(&self) -> bool {
+        self.after == Some(Found::Fate(survival::Fate::Loses))
+    }
+
     /// Whether the two results alone show a regression, without regard to the findings.
     pub fn fate_got_worse(&self) -> bool {
         Turn::between(self.before, self.after) == Turn::Worse
@@ -194,9 +201,8 @@ pub struct Changes {
     pub manifest_differences: Vec<String>,
     /// The Rules that the change adds, edits or removes.
     pub rule_edits: Vec<RuleEdit>,
-    /// Whether something was not tested that does not block the change. Only a remark or a warning
-    /// then says so.
-    pub is_partial: bool,
+    /// The remarks that a reviewer must see. The heading names the first.
+    pub remarks_to_review: Vec<String>,
     /// The compared events and guarantees, in the order of the run.
     pub changes: Vec<Change>,
     /// Notes for the reader, one sentence each.
@@ -216,6 +222,8 @@ pub struct Changes {
     pub(crate) old_cause_indices: BTreeSet<usize>,
     /// The system, Redis and event of each result that loses writes made during the event.
     pub(crate) losing_in_flight: BTreeSet<[String; 3]>,
+    /// For each deployment or system, the file that defines its first Redis.
+    pub redis_files: BTreeMap<PathBuf, PathBuf>,
     /// The tests that had not run when the gate ended early.
     pub not_run: Vec<NotRun>,
     /// For each deployment that ran, the other deployments that share its results.

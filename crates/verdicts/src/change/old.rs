@@ -4,7 +4,7 @@
 
 use super::{Changes, Turn};
 use crate::{
-    Verdict,
+    Reported, Verdict,
     finding::{Basis, Finding, Severity},
     mask_numbered_words,
     rule_ids::OLD_DATA_NOT_PERSISTENT,
@@ -35,6 +35,15 @@ impl Changes {
             let mut old_causes = base_findings.iter().chain(&base_hints);
             if new.is_from_rule() && old_causes.any(|old| old.finding.has_cause_of(new)) {
                 self.old_cause_indices.insert(*index);
+            }
+        }
+    }
+
+    /// Marks the cause of each warning as old for which `is_old` holds.
+    pub fn mark_old_warnings(&mut self, is_old: impl Fn(&Reported) -> bool) {
+        for (index, reported) in self.findings.iter().enumerate() {
+            if reported.finding.severity == Severity::Warning && is_old(reported) {
+                self.old_cause_indices.insert(index);
             }
         }
     }
