@@ -15,10 +15,13 @@ use super::{
 };
 use futures::future::join_all;
 use redis_conformance_observation::events::Event;
+use redis_conformance_plan::spec::Property;
 use redis_conformance_scenario::{case::Case, problem::CommandError, selection::EventChoice};
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult, Standing,
     change::{Change, Changes, Turn},
+    finding::{Basis, Finding, Severity},
+    survival::Survival,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,7 +61,7 @@ pub(super) async fn repeat(
     cancel: &CancellationToken,
     report: &mut Changes,
 ) -> Result<(), CommandError> {
-    let suspects = find_suspects(results, report);
+    let suspects = find_suspects(judge, results, report);
     let regression_count = report.turned(&[Turn::Worse]).count();
     let has_certain_regression = suspects.len() < regression_count;
     if has_certain_regression {
@@ -116,6 +119,7 @@ async fn run_again(
 
 /// Returns the regressions that may be races, the quickest to repeat first.
 fn find_suspects<'s>(
+    judge: &ChangeJudge<'_>,
     results: &[(&'s ComparedSet, SetResults)],
     report: &Changes,
 ) -> Vec<Suspect<'s>> {
@@ -123,6 +127,10 @@ fn find_suspects<'s>(
     for (set, set_results) in results {
         for index in possible_races(set, set_results, report) {
             let regression = &report.changes[index];
+            if is_predicted(judge, regression, set_results, report) {
+                continue;
+            }
+
             let jobs = match &set.rules {
                 Some(rules) => jobs_of_guarantee(set, rules, set_results, &regression.subject),
                 None => Vec::from_iter(job_of_event(set_results, regression)),
@@ -137,11 +145,13 @@ fn find_suspects<'s>(
 
 /// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
 fn possible_races(set: &ComparedSet, set_results: &SetResults, report: &Changes) -> Vec<usize> {
-    // Timing does not usually decide what happens to a Redis with a single pod.
     let after = set.states[Side::Change].as_ref();
-    let has_single_pod =
-        |subject: &str| after.is_none_or(|state| state.is_single_pod(Some(subject)));
-    let mut races = report.possible_races(&set.name, has_single_pod);
+    let is_deterministic = |regression: &Change| {
+        let has_single_pod =
+            after.is_none_or(|state| state.is_single_pod(Some(&regression.subject)));
+        has_single_pod && !depends_on_the_moment(set, set_results, regression)
+    };
+    let mut races = report.possible_races(&set.name, is_deterministic);
 
     // The guarantees and the events of a system are two sets with the same name, so the name has
     // found the regressions of both. Keep those of this set.
@@ -157,9 +167,56 @@ fn possible_races(set: &ComparedSet, set_results: &SetResults, report: &Changes)
     races
 }
 
-/// Whether the change violates a scenario of the guarantee that only reads files and that passed in
-/// the base. No race can explain that.
+/// Whether the moment of a fault may have decided the result, as it decides which of its last
+/// writes a killed Redis loses.
+fn depends_on_the_moment(set: &ComparedSet, set_results: &SetResults, regression: &Change) -> bool {
+    if regression.is_of_guarantee() {
+        let cases = set.cases();
+        let of_guarantee = cases.iter().filter(|case| case.guarantee == regression.subject);
+        let mut steps = of_guarantee.flat_map(|case| case.scenario.steps.iter());
+        return steps.any(|step| Property::InjectsFault.applies_to(step));
+    }
+
+    let results = set_results.change.scenarios.iter().chain(&set_results.upgrade.scenarios);
+    results
+        .filter_map(|result| result.survival.as_deref())
+        .filter(|result| Some(result.event) == regression.event)
+        .any(|result| result.redis == regression.subject && loses_a_part(result))
+}
+
+fn loses_a_part(result: &Survival) -> bool {
+    (1..result.acknowledged).contains(&result.lost) || result.lost_in_flight().is_some()
+}
+
+/// Whether the run has confirmed a cause that `check` finds only after the change. The files then
+/// explain the regression.
+fn is_predicted(
+    judge: &ChangeJudge<'_>,
+    regression: &Change,
+    set_results: &SetResults,
+    report: &Changes,
+) -> bool {
+    let mut causes: Vec<&Finding> =
+        regression.findings.iter().map(|index| &report.findings[*index].finding).collect();
+    for result in &set_results.change.scenarios {
+        if result.guarantee == regression.subject && result.outcome.standing() == Standing::Violated
+        {
+            causes.extend(&result.findings);
+        }
+    }
+    causes.retain(|cause| cause.basis == Basis::Observed || cause.severity == Severity::Error);
+
+    let mut predictions = judge.sets.iter().flat_map(|set| &set.predictions);
+    predictions.any(|predicted| causes.iter().any(|cause| cause.has_cause_of(predicted)))
+}
+
+/// Whether the guarantee only reads files, or the change violates a scenario of it that does and
+/// that passed in the base. No race can explain that.
 fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) -> bool {
+    if set.cases().iter().filter(|case| case.guarantee == guarantee).all(Case::reads_only_files) {
+        return true;
+    }
+
     let passed = passed_in_base(set, set_results);
     let violated = scenarios_where(set, set_results, Side::Change, |case, result| {
         case.guarantee == guarantee
@@ -256,4 +313,28 @@ fn scenarios_where(
         }
     }
     scenarios
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_verdicts::{Verdict, survival::Fate};
+
+    #[rstest::rstest]
+    #[case::its_last_writes(4, 1)]
+    #[case::all_writes(300, 0)]
+    fn the_loss_of_a_single_pod_is_repeated_if_luck_decides_it(
+        #[case] lost: usize,
+        #[case] races: usize,
+    ) {
+        let kept = Survival::sample(Event::ContainerKilled, Fate::Keeps, None);
+        let losing = Survival { lost, ..Survival::sample(Event::ContainerKilled, Fate::Loses, None) };
+        let after = Verdict::of_events([losing]);
+        let mut report = Changes::default();
+        report.add("", &Verdict::of_events([kept]), &after);
+
+        let mut results = SetResults::default();
+        results.change.scenarios = after.scenarios;
+        assert_eq!(possible_races(&ComparedSet::default(), &results, &report).len(), races);
+    }
 }

@@ -9,24 +9,24 @@ use redis_conformance_observation::{events::Event, result::Fate};
 use std::collections::BTreeSet;
 
 impl Changes {
-    /// Returns the indices of a system's regressions that timing may have caused. `has_single_pod`
-    /// says whether a subject has only one pod.
+    /// Returns the indices of a system's regressions that timing may have caused.
+    /// `is_deterministic` says whether the run has left timing nothing to decide.
     pub fn possible_races(
         &self,
         system: &str,
-        has_single_pod: impl Fn(&str) -> bool,
+        is_deterministic: impl Fn(&Change) -> bool,
     ) -> Vec<usize> {
         let mut indices = Vec::new();
         for (index, change) in self.changes.iter().enumerate() {
             let is_regression = change.system == system && change.turn == Turn::Worse;
-            if is_regression && self.may_be_race(change, &has_single_pod) {
+            if is_regression && self.may_be_race(change, &is_deterministic) {
                 indices.push(index);
             }
         }
         indices
     }
 
-    fn may_be_race(&self, change: &Change, has_single_pod: &impl Fn(&str) -> bool) -> bool {
+    fn may_be_race(&self, change: &Change, is_deterministic: &impl Fn(&Change) -> bool) -> bool {
         let was_tried = !matches!(change.after, None | Some(Found::Fate(Fate::NotTried)));
         if !was_tried || self.is_blocked(change) {
             return false;
@@ -47,7 +47,7 @@ impl Changes {
             .findings
             .iter()
             .any(|index| self.findings[*index].finding.id == rule_ids::PODS_OVERLAP);
-        pods_overlap || !has_single_pod(&change.subject)
+        pods_overlap || !is_deterministic(change)
     }
 
     /// Whether the change keeps the earlier writes, and a measured time is over its limit.
