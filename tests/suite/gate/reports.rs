@@ -123,9 +123,12 @@ fn the_command_to_try_it_repeats_every_option() {
 #[test]
 fn the_annotation_of_a_system_names_a_file() {
     let config = "systems: {jobs: {features: jobs.feature, manifests: a}}\n";
-    let rule = |id: u8| format!("@JOB-{id}\nRule: It is read {id}\nScenario: it\nGiven the manifests\n");
-    let [both, first] = [rule(1) + &rule(2), rule(1)].map(|rules| format!("Feature: Jobs\n{rules}"));
-    let before = [("a/r.yaml", CLAIM), ("redis-conformance.yaml", config), ("jobs.feature", &*both)];
+    let rule =
+        |id: u8| format!("@JOB-{id}\nRule: It is read {id}\nScenario: it\nGiven the manifests\n");
+    let [both, first] =
+        [rule(1) + &rule(2), rule(1)].map(|rules| format!("Feature: Jobs\n{rules}"));
+    let before =
+        [("a/r.yaml", CLAIM), ("redis-conformance.yaml", config), ("jobs.feature", &*both)];
 
     let answer = between(&before, &[("jobs.feature", &first)], &["--format", "github"]);
     answer.is(4, &[" file=a/r.yaml,"]);

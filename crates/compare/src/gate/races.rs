@@ -328,7 +328,8 @@ mod tests {
         #[case] races: usize,
     ) {
         let kept = Survival::sample(Event::ContainerKilled, Fate::Keeps, None);
-        let losing = Survival { lost, ..Survival::sample(Event::ContainerKilled, Fate::Loses, None) };
+        let losing =
+            Survival { lost, ..Survival::sample(Event::ContainerKilled, Fate::Loses, None) };
         let after = Verdict::of_events([losing]);
         let mut report = Changes::default();
         report.add("", &Verdict::of_events([kept]), &after);

@@ -718,7 +718,11 @@ violated (exit 1): worse than before: StatefulSet shop/redis
 
     #[rstest::rstest]
     #[case::an_old_loss(Fate::Loses, None, "✅ Redis: nothing got worse\n")]
-    #[case::a_new_warning(Fate::Loses, Some("no-limit"), "⚠️ Redis: nothing got worse; new warning: ")]
+    #[case::a_new_warning(
+        Fate::Loses,
+        Some("no-limit"),
+        "⚠️ Redis: nothing got worse; new warning: "
+    )]
     #[case::no_result(Fate::NotTried, None, "❌ Redis: not tested")]
     fn the_heading_has_three_states(
         #[case] fate: Fate,

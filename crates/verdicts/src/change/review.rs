@@ -3,7 +3,7 @@
 //! Only what the change brings needs one. What was wrong before never does.
 
 use super::{AccountedEdit, Change, Changes, Found, Turn};
-use crate::Standing;
+use crate::{Standing, finding::Severity};
 use std::collections::BTreeSet;
 
 impl Changes {
@@ -87,7 +87,7 @@ impl Changes {
         for (index, reported) in self.findings.iter().enumerate() {
             let finding = &reported.finding;
             let is_settled = finding.is_hint || finding.accepted.is_some();
-            if !is_settled && !self.has_old_cause(index) {
+            if finding.severity == Severity::Warning && !is_settled && !self.has_old_cause(index) {
                 news.push(format!("new warning: {}", finding.title()));
             }
         }
@@ -100,8 +100,7 @@ impl Changes {
 pub(super) fn first_of(texts: &[String]) -> Option<String> {
     let first = texts.first()?;
     let line = first.lines().next().unwrap_or_default();
-    let others: BTreeSet<&String> =
-        texts.iter().filter(|text| *text != first).collect();
+    let others: BTreeSet<&String> = texts.iter().filter(|text| *text != first).collect();
     Some(match others.len() {
         0 => line.to_owned(),
         count => format!("{line} (and {count} more)"),
