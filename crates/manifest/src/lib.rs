@@ -60,7 +60,8 @@ pub use redis::{
     stand_in::{
         Completed, CompletedSet, DISK, LOCAL_PATH, Surroundings, certificates::TlsFile, complete,
         complete_set, configuration::take_known_values, provisioners::provisions_disks,
-        references::WorkloadReference, secret_generators::SecretGenerator, values::words,
+        references::WorkloadReference, secret_generators::SecretGenerator, storage::stand_in_class,
+        values::words,
     },
     untested::{Untested, describe_partly_unknown, is_operator_resource, unanalyzable_servers},
 };

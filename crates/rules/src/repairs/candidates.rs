@@ -9,7 +9,7 @@
 //! is the content of that value before the change.
 
 use super::{
-    value_keys::{ValuesByPointer, contains_any, last_key, last_keys},
+    value_keys::{ValuesByPointer, contains_any, is_named_after, last_key, last_keys, normalize},
     wanted::Want,
 };
 use redis_conformance_base::{
@@ -202,6 +202,7 @@ impl<'a> ValueGuesser<'a> {
         match want {
             Want::Claim { size, .. } => {
                 guesses.extend(guess_for_claim(pointer, old, size, current_values));
+                guesses.extend(guesses_for_volume_type(pointer, old, size, current_values));
             }
             Want::Addition(addition) => {
                 for changes in addition.guesses(pointer, old, current_values) {
@@ -295,9 +296,7 @@ impl<'a> ValueGuesser<'a> {
         }
 
         // The chart may have a value for just this setting, such as `maxmemoryPolicy`.
-        let option = name.trim_start_matches("sentinel ");
-        let is_named_like_setting = normalize(last_keys(pointer, 2)).ends_with(&normalize(option));
-        if is_named_like_setting && !old.is_object() && !old.is_array() {
+        if is_named_after(last_keys(pointer, 2), name) && !old.is_object() && !old.is_array() {
             return vec![Guess::single(BEST, pointer, with_type_of(old, value))];
         }
 
@@ -523,6 +522,35 @@ fn guess_for_claim(
     Some(guess)
 }
 
+/// Guesses for a value that names the type of a volume, such as `type: emptyDir`. A claim may also
+/// need a size and an access mode beside it, for which such a chart has no defaults.
+fn guesses_for_volume_type(
+    pointer: &str,
+    old: &Value,
+    size: &str,
+    current_values: &ValuesByPointer<'_>,
+) -> Vec<Guess> {
+    if !old.as_str().is_some_and(|word| word.eq_ignore_ascii_case("emptyDir")) {
+        return Vec::new();
+    }
+
+    let parent = pointer::parent(pointer).unwrap_or_default();
+    let siblings = [("size", size), ("accessMode", "ReadWriteOnce")];
+    let mut missing: Vec<ValueChange> =
+        siblings.map(|(key, value)| (pointer::join(parent, key), Value::from(value))).into();
+    missing.retain(|(key, _)| current_values.get(key.as_str()).is_none_or(|old| old.is_null()));
+
+    let mut guesses = Vec::new();
+    for claim_type in ["persistentVolumeClaim", "pvc"] {
+        for count in 0..=missing.len() {
+            let mut guess = Guess::single(BEST, pointer, claim_type.into());
+            guess.changes.extend_from_slice(&missing[..count]);
+            guesses.push(guess);
+        }
+    }
+    guesses
+}
+
 fn is_unset_size(pointer: &str, value: &Value) -> bool {
     let is_size = contains_any(last_key(pointer), &["size"]) && !contains_any(pointer, &["limit"]);
     is_size && (value.is_null() || *value == "")
@@ -583,12 +611,6 @@ fn is_protected(pointer: &str) -> bool {
 /// Returns the pointer itself, then each pointer above it.
 fn ancestors(pointer: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(pointer), |pointer| pointer::parent(pointer))
-}
-
-/// Returns the letters and digits of a name in lower case, so that `maxmemoryPolicy` equals
-/// `maxmemory-policy`.
-fn normalize(name: &str) -> String {
-    name.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "")
 }
 
 /// Returns a string without its quotes, and any other value as JSON.

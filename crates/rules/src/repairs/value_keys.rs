@@ -23,3 +23,13 @@ pub(super) fn last_key(pointer: &str) -> &str {
 pub(super) fn last_keys(pointer: &str, count: usize) -> &str {
     pointer.rmatch_indices('/').nth(count - 1).map_or(pointer, |(start, _)| &pointer[start..])
 }
+
+/// Whether these keys end in the name of a setting, as `maxmemoryPolicy` is `maxmemory-policy`.
+pub(super) fn is_named_after(keys: &str, setting: &str) -> bool {
+    normalize(keys).ends_with(&normalize(setting.trim_start_matches("sentinel ")))
+}
+
+/// Returns the letters and digits of a name in lower case.
+pub(super) fn normalize(name: &str) -> String {
+    name.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "")
+}

@@ -163,7 +163,7 @@ impl Rendering {
 
 /// Splits a line into words without quotes and leading dashes, so that a command line and a config
 /// file give the same words.
-fn split_words(line: &str) -> impl Iterator<Item = String> {
+pub(super) fn split_words(line: &str) -> impl Iterator<Item = String> {
     let parts = line.split(|letter: char| letter.is_whitespace() || "\"'()\\".contains(letter));
     parts.map(|word| word.trim_start_matches('-').to_owned()).filter(|word| !word.is_empty())
 }

@@ -14,7 +14,7 @@ mod nodes;
 pub(crate) mod provisioners;
 pub(crate) mod references;
 pub(crate) mod secret_generators;
-mod storage;
+pub(crate) mod storage;
 pub(crate) mod typos;
 pub(crate) mod values;
 mod volumes;

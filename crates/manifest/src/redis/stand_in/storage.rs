@@ -87,13 +87,7 @@ fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) 
         }
     }
 
-    let mut class = json!({
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "StorageClass",
-        "metadata": { "name": name },
-    });
-    let storage = demand.storage(provisioners::storage_by_class_name(name));
-    let description = set_provisioner(&mut class, storage, draft.surroundings);
+    let (class, description) = new_class(name, demand, draft.surroundings);
     if is_named_by_user {
         let places = format_places(&demand.places);
         draft.add_invention(
@@ -102,6 +96,39 @@ fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) 
         );
     }
     draft.add_object(class, demand.places.first().cloned().unwrap_or_default());
+}
+
+/// Returns the class that stands in for one of this name, for the claims of these objects. Also
+/// returns a description of how its volumes behave.
+pub fn stand_in_class(
+    name: &str,
+    objects: &[Object],
+    cluster: &Surroundings<'_>,
+) -> (Value, String) {
+    let mut demand = ClassDemand::default();
+    for object in objects {
+        for spec in claim_specs(object) {
+            let is_of_class = object.str_at(&format!("{spec}/storageClassName")) == Some(name);
+            demand.is_multi_node |= is_of_class && is_for_several_nodes(object, &spec);
+        }
+    }
+    new_class(name, &demand, cluster)
+}
+
+fn new_class(name: &str, demand: &ClassDemand, cluster: &Surroundings<'_>) -> (Value, String) {
+    let mut class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": { "name": name },
+    });
+    let storage = demand.storage(provisioners::storage_by_class_name(name));
+    let description = set_provisioner(&mut class, storage, cluster);
+    (class, description)
+}
+
+fn is_for_several_nodes(object: &Object, claim_spec: &str) -> bool {
+    let modes = list(&object.json, &format!("{claim_spec}/accessModes"));
+    modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
 }
 
 /// Replaces the provisioner of the class at this position in the set, unless the cluster has it.
@@ -287,9 +314,7 @@ impl ClaimScan {
 
         // A directory on one node cannot be mounted on several nodes.
         let modes_field = format!("{spec_pointer}/accessModes");
-        let is_multi_node = list(&object.json, &modes_field)
-            .iter()
-            .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
+        let is_multi_node = is_for_several_nodes(object, spec_pointer);
         if is_multi_node {
             let cluster_default = default_class(cluster);
             let serving_class = match &class {

@@ -173,12 +173,13 @@ impl EffectiveValues<'_> {
     /// Returns the line that sets the first of the changed values, or else where to add them.
     pub fn place(&self, changes: &[ValueChange]) -> Option<Place> {
         let (first_pointer, _) = changes.first()?;
-        if let Some(entry) = self.entries.get(first_pointer)
-            && self.is_editable(&entry.place)
-        {
-            return Some(entry.place.clone());
-        }
-        Some(self.target(changes)?.document.place)
+        self.editable_place(first_pointer).or_else(|| Some(self.target(changes)?.document.place))
+    }
+
+    /// Returns the line that sets a value, if it is in the user's files.
+    pub fn editable_place(&self, value_pointer: &str) -> Option<Place> {
+        let place = &self.entries.get(value_pointer)?.place;
+        self.is_editable(place).then(|| place.clone())
     }
 
     /// Whether a value has text from a Flux variable, such as `${PASSWORD}`, or from a Secret in

@@ -11,6 +11,7 @@
 mod template_line;
 #[cfg(test)]
 mod tests;
+mod unused;
 
 use super::{
     additions::{Addition, AdditionKind},
@@ -112,6 +113,7 @@ pub async fn point_at_values(
         return;
     };
 
+    let unused_value = name_unused_value(facts, &values, finding);
     let why_no_values = match cached_search(facts, &values, finding).await {
         SearchResult::Found(proven) => {
             let place = add_to_advice(proven, &values, finding, redactor);
@@ -124,13 +126,47 @@ pub async fn point_at_values(
         SearchResult::OutOfTime => OUT_OF_TIME,
     };
 
-    finding.move_to_values_line(source_value);
+    finding.move_to_values_line(unused_value.or(source_value));
     let is_in_template = finding.place.as_ref().is_none_or(|place| {
         values.objects.objects.iter().any(|object| object.place.file == place.file)
     });
     if is_in_template && let Some(fix) = &mut finding.fix {
         fix.text.push_str(why_no_values);
     }
+}
+
+/// Tells a user who has set the advised setting already that this value has no effect. Returns its
+/// location.
+fn name_unused_value(
+    facts: &ManifestFacts<'_>,
+    values: &EffectiveValues<'_>,
+    finding: &mut Finding,
+) -> Option<Place> {
+    if !has_shown_repair(finding) && !has_shown_trial_repair(finding) {
+        return None;
+    }
+    let in_chart = with_name_of_chart(finding, applied_workload_of(facts, finding)?, values);
+    let repaired = Rendering::new(Proposal::for_finding(&values.objects, facts, &in_chart)?.after);
+    let goal = RepairGoal::between(&Rendering::new(values.objects.clone()), &repaired, None);
+    let unused = unused::find(values, &goal.wants)?;
+
+    finding.fix.as_mut()?.text.push_str(&format!(
+        " Your value `{}` already sets `{}`, but has no effect on this Redis.",
+        dotted_path(&unused.pointer),
+        unused.setting
+    ));
+    unused.place
+}
+
+/// Returns the finding with the name that the chart gives its workload, which kustomize may have
+/// renamed to that of `applied`.
+fn with_name_of_chart(
+    finding: &Finding,
+    applied: &Object,
+    values: &EffectiveValues<'_>,
+) -> Finding {
+    let subject = finding.subject.replace(&applied.key().to_string(), &values.key.to_string());
+    Finding { subject, ..finding.clone() }
 }
 
 /// Moves a finding within a script or config file to its line in the template. Returns the location
@@ -272,19 +308,13 @@ async fn search(
     finding: &Finding,
     searches: &mut ValueSearches,
 ) -> SearchResult {
-    // Kustomize may rename the workload. The search works on the chart's own output, so it makes
-    // the finding use the name that the chart gives.
-    // `values.objects` is that output, and `values.key` is the key of the workload in it.
+    // The search works on the chart's own output. `values.objects` is that output, and `values.key`
+    // is the key of the workload in it.
     let Some(applied_workload) = applied_workload_of(facts, finding) else {
         return SearchResult::NotSearched;
     };
     let before = Rendering::new(values.objects.clone());
-    let finding = &Finding {
-        subject: finding
-            .subject
-            .replace(&applied_workload.key().to_string(), &values.key.to_string()),
-        ..finding.clone()
-    };
+    let finding = &with_name_of_chart(finding, applied_workload, values);
 
     // Apply the rule's repair in memory. Without one, the search may still look for a claim.
     let unchanged = || Proposal { edits: Vec::new(), after: values.objects.clone() };

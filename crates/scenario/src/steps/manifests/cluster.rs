@@ -25,7 +25,7 @@ async fn the_manifests(world: &mut World) -> StepResult {
 async fn a_cluster_with_the_class(world: &mut World, class: String) -> StepResult {
     let target = world.stage.target().await?;
     target.capability(Capability::StorageClasses).await?;
-    let class = world.stage.new_storage_class(&class).await?;
+    let (class, _behavior) = world.stage.new_storage_class(&class, &[]).await?;
     target.apply(&[class]).await?;
     Ok(())
 }

@@ -16,7 +16,9 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind},
     capability::Capability,
 };
-use redis_conformance_manifest::{Object, ObjectKey, Place, Platform, RemarkKind};
+use redis_conformance_manifest::{
+    Object, ObjectKey, Place, Platform, RemarkKind, Surroundings, stand_in_class,
+};
 use redis_conformance_target::{
     Applied, RefusedObject, TargetError, WithoutProgram, apply_accepted,
 };
@@ -261,30 +263,35 @@ impl ScenarioStage {
             if self.has_cluster_object(objects, "StorageClass", name).await? {
                 continue;
             }
+            let (class, behavior) = self.new_storage_class(name, objects).await?;
             // A target that may create no class uses one of its own instead, and records that.
             if self.target().await?.capability(Capability::StorageClasses).await.is_ok() {
-                assumed::announce(self, made_for_run_assumption(format!("storage class {name}")));
+                let mut assumption = made_for_run_assumption(format!("storage class {name}"));
+                assumption.text = format!("{}: {behavior}", assumption.text);
+                assumed::announce(self, assumption);
             }
-            storage_classes.push(self.new_storage_class(name).await?);
+            storage_classes.push(class);
         }
         Ok(storage_classes)
     }
 
-    /// Returns a StorageClass with this name, and with the provisioner of the cluster's first one.
-    pub(in crate::steps) async fn new_storage_class(&mut self, name: &str) -> StepResult<Object> {
-        let existing = self.target().await?.list("StorageClass", None).await?;
-        let first_class = existing
-            .first()
-            .ok_or_else(|| Failure::broken("the cluster has no storage class to start from"))?;
-        let json = json!({
-            "apiVersion": "storage.k8s.io/v1",
-            "kind": "StorageClass",
-            "metadata": { "name": name },
-            "provisioner": first_class["provisioner"],
-            "volumeBindingMode": "WaitForFirstConsumer",
-            "reclaimPolicy": "Delete",
-        });
-        Ok(Object::made(json, Place::default()))
+    /// Returns the StorageClass that an event would get under this name for the claims of these
+    /// objects, and how its volumes behave.
+    pub(in crate::steps) async fn new_storage_class(
+        &mut self,
+        name: &str,
+        objects: &[Object],
+    ) -> StepResult<(Object, String)> {
+        let target = self.target().await?;
+        let classes = target.list("StorageClass", None).await?;
+        if classes.is_empty() {
+            return Err(Failure::broken("the cluster has no storage class to start from"));
+        }
+
+        let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
+        let cluster = Surroundings { nodes: &[], classes: &classes, has_disks };
+        let (class, behavior) = stand_in_class(name, objects, &cluster);
+        Ok((Object::made(class, Place::default()), behavior))
     }
 }
 

@@ -42,6 +42,8 @@ pub(super) struct SetStandIns {
     nodes: Vec<Value>,
     /// The storage classes of the cluster.
     classes: Vec<Value>,
+    /// Whether the cluster can imitate a cloud's disks.
+    has_disks: bool,
 }
 
 impl SetStandIns {
@@ -57,10 +59,11 @@ impl SetStandIns {
             storage_classes.extend(named);
         }
 
-        // With `has_disks`, volumes would be made to behave like a cloud's disks. That is a guess,
-        // which must not decide a guarantee, so they behave as the cluster's own do.
-        let surroundings =
-            Surroundings { nodes: &self.nodes, classes: &storage_classes, has_disks: false };
+        let surroundings = Surroundings {
+            nodes: &self.nodes,
+            classes: &storage_classes,
+            has_disks: self.has_disks,
+        };
         complete_set(&ManifestSet::of(objects), &surroundings)
     }
 
@@ -180,13 +183,15 @@ impl ScenarioStage {
         let target = self.target().await?;
         let nodes = target.list("Node", None).await?;
         let classes = target.list("StorageClass", None).await?;
+        let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
 
         let mut unapplied = self.unrelated(written)?;
         unapplied.extend(self.case.excluded_workloads(written));
         self.remark_on_not_started(written);
         let mut objects = written.objects.clone();
         objects.retain(|object| !unapplied.contains(&object.key()));
-        let mut stand_ins = SetStandIns { unapplied, nodes, classes, ..SetStandIns::default() };
+        let mut stand_ins =
+            SetStandIns { unapplied, nodes, classes, has_disks, ..SetStandIns::default() };
 
         // These objects are passed to `complete` only so that it creates no stand-ins for them.
         let mut existing = self.created_by_earlier_steps(written).await?;

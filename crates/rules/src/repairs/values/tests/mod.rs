@@ -68,6 +68,18 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: {{ .Values.
         emptyDir: {}
 {{- end }}",
 );
+const CLAIM_BY_TYPE: &str = "{{- if eq .Values.data.type `persistentVolumeClaim` }}
+        persistentVolumeClaim: {claimName: data}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: {requests: {storage: {{ .Values.data.size | default `` | required `size` }} }}
+{{- else }}
+        emptyDir: {}
+{{- end }}";
 const OWN: &str = "chart/values-prod.yaml";
 
 fn chart((from, to): Part, defaults: &str, more: &[(&str, &str)]) -> TempDir {
@@ -175,6 +187,12 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     "data-on-temporary-volume",
     "storage: {enabled: true, size: 1Gi}"
 )]
+#[case::a_type_of_volume(
+    (CLAIM.0, CLAIM_BY_TYPE),
+    "data: {type: emptyDir}",
+    "data-on-temporary-volume",
+    "data: {type: persistentVolumeClaim, size: 1Gi}"
+)]
 #[case::a_random_password(
     ("#CONFIG", "requirepass {{ randAlphaNum 12 }}\n    {{ .Values.config }}"), "config: appendonly no", "snapshot-only", "config: appendonly yes"
 )]
@@ -224,6 +242,24 @@ async fn a_value_is_not_advised_if(
             && !fix.safe_for_existing_data,
         "{fix:?}"
     );
+}
+
+#[tokio::test]
+async fn a_value_that_is_not_rendered_is_named() {
+    let folder = chart(FLAGS, "", &[(OWN, "team: a\nmoreConfig: appendonly yes\n")]);
+    let options = redis_conformance_manifest::LoadOptions::for_library();
+    let file = folder.path().join(OWN);
+    let (set, releases) = Box::pin(ManifestSet::load_with_releases(&file, &options)).await.unwrap();
+    let (index, roles, usage) = (ObjectIndex::new(&set), Roles::of(&set), RedisUsage::default());
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
+    let findings = check(&index, &roles, |_| RedisUsage::default());
+    let mut finding = findings.into_iter().find(|finding| finding.id == "snapshot-only").unwrap();
+    let values = releases.values_for(applied_workload_of(&facts, &finding).unwrap()).unwrap();
+
+    let place = name_unused_value(&facts, &values, &mut finding);
+
+    assert_eq!(place.map(|place| place.line), Some(2));
+    assert!(finding.fix.unwrap().text.contains("`moreConfig` already sets `appendonly`"));
 }
 
 #[tokio::test]
