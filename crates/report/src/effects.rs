@@ -7,9 +7,9 @@
 use super::style::{plural, seconds};
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
-    history::{Contents, EventKind, History},
+    history::{Application, Contents, EventKind, History, Outage},
 };
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// With more faults than this, only the first is named and the rest are counted.
 const MAX_NAMED_FAULTS: usize = 3;
@@ -39,8 +39,8 @@ pub(super) fn summary(history: &History) -> String {
     parts.join("; ")
 }
 
-/// Returns one clause for each effect: failover, outage, lost writes, two masters, and changed
-/// contents.
+/// Returns one clause for each effect: failover, outage, lost writes, two masters, each
+/// application, and changed contents.
 pub(super) fn all(history: &History) -> Vec<String> {
     let mut effects = Vec::from_iter(failover(history));
     effects.extend(outage(history));
@@ -53,8 +53,54 @@ pub(super) fn all(history: &History) -> Vec<String> {
             brief_duration(two_masters.span.time())
         ));
     }
+    effects.extend(history.applications.iter().map(application));
     effects.extend(history.contents.iter().map(before_and_after));
     effects
+}
+
+/// Says how long an application did not take requests, and how many acknowledged ones are lost.
+pub(super) fn application(Application { name, writes, outage, limit }: &Application) -> String {
+    let down = match outage {
+        Some(outage) if outage.recovered => {
+            format!("is down for {}", brief_duration(outage.span.time()))
+        }
+        Some(_) => "was still down when clients stopped".to_owned(),
+        None => "is never down".to_owned(),
+    };
+    let limit = limit.map_or_default(|limit| format!(" (limit: {})", brief_duration(limit)));
+    let loss = match writes.lost_before + writes.lost.iter().sum::<u32>() {
+        _ if !writes.compared => "was not read back".to_owned(),
+        0 => "loses no acknowledged request".to_owned(),
+        lost => format!("loses {}", plural(lost as usize, "acknowledged request")),
+    };
+    format!("the Service {name} {down}{limit}, and {loss}")
+}
+
+/// Returns the longest outages that these scenarios measured: `down 6.40 s`, or with requests to an
+/// application `Redis down 6.40 s, orders down 21.0 s`.
+pub(super) fn longest_outages(scenarios: &[&ScenarioResult]) -> Option<String> {
+    let histories = || scenarios.iter().filter_map(|scenario| scenario.history.as_deref());
+    let mut of_applications: BTreeMap<&str, Vec<&Outage>> = BTreeMap::new();
+    for application in histories().flat_map(|history| &history.applications) {
+        of_applications.entry(&application.name).or_default().extend(&application.outage);
+    }
+
+    let of_redis = longest_outage(histories().filter_map(|history| history.outage.as_ref()));
+    if of_applications.is_empty() {
+        return of_redis;
+    }
+    let mut parts = Vec::from_iter(of_redis.map(|down| format!("Redis {down}")));
+    for (name, outages) in of_applications {
+        let down = longest_outage(outages.into_iter());
+        parts.push(format!("{name} {}", down.as_deref().unwrap_or("never down")));
+    }
+    Some(parts.join(", "))
+}
+
+fn longest_outage<'o>(outages: impl Iterator<Item = &'o Outage>) -> Option<String> {
+    let outage = outages.max_by_key(|outage| outage.span.time())?;
+    let at_least = if outage.recovered { "" } else { "at least " };
+    Some(format!("down {at_least}{}", seconds(outage.span.time())))
 }
 
 /// Whether a guarantee's scenario has lost writes or items, and has passed without a warning.
@@ -199,6 +245,30 @@ mod tests {
             "{}",
             summary(&history)
         );
+    }
+
+    #[rstest::rstest]
+    #[case(Some(true), true, "is down for 21 s (limit: 20 s), and loses 14 acknowledged requests")]
+    #[case(
+        Some(false),
+        false,
+        "was still down when clients stopped (limit: 20 s), and was not read back"
+    )]
+    #[case(None, false, "is never down (limit: 20 s), and was not read back")]
+    fn an_application_has_its_own_outage_and_loss(
+        #[case] recovered: Option<bool>,
+        #[case] compared: bool,
+        #[case] expected: &str,
+    ) {
+        let span = Span { from: Duration::from_secs(2), until: Duration::from_secs(23) };
+        let orders = Application {
+            name: "orders".into(),
+            writes: Writes { lost: vec![0, 10], lost_before: 4, compared, ..Writes::default() },
+            outage: recovered.map(|recovered| Outage { span, recovered }),
+            limit: Some(Duration::from_secs(20)),
+        };
+        let history = History { applications: vec![orders], ..History::default() };
+        assert_eq!(all(&history), [format!("the Service orders {expected}")]);
     }
 
     #[test]

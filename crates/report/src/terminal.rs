@@ -7,7 +7,7 @@
 use super::{
     Extras, RunReport, Style,
     causes::{Reason, reasons, sign, word},
-    caveats, diagnostic,
+    caveats, diagnostic, effects,
     mark::OutcomeMark,
     problem_list::{self, Detail},
     problems::{self, MAX_SHOWN_IN_FULL, ProblemInputs, ReportedProblem},
@@ -512,14 +512,16 @@ fn status_with_references(
         .to_owned()
 }
 
-/// Returns the status of a guarantee: its number of scenarios, its verdict and the verdict's
-/// limits.
+/// Returns the status of a guarantee: its number of scenarios, its verdict or the outage that a
+/// pass measured, and the verdict's limits.
 pub(super) fn status_text(guarantee: &Guarantee<'_>) -> String {
     let mut parts = Vec::new();
     if guarantee.scenarios.len() != 1 {
         parts.push(plural(guarantee.scenarios.len(), "scenario"));
     }
-    if guarantee.standing != Standing::Holds {
+    if guarantee.standing == Standing::Holds {
+        parts.extend(effects::longest_outages(&guarantee.scenarios));
+    } else {
         let verdict = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing) };
         parts.push(verdict.to_owned());
     }

@@ -6,7 +6,7 @@ use super::{
     causes::sign,
     caveats::departures,
     demo::conclusion,
-    effects::before_and_after,
+    effects::{self, before_and_after},
     pulls::Pulls,
     style::{Paint, plural, seconds, strip_control_chars},
 };
@@ -103,8 +103,11 @@ fn describe_passed_scenario(result: &ScenarioResult) -> String {
 /// Otherwise it is the failover, the lost writes and the outage, or `None` if the writes were not
 /// read back.
 fn measurements(history: &History) -> Option<String> {
-    if !history.contents.is_empty() {
-        return Some(history.contents.iter().map(before_and_after).collect::<Vec<_>>().join("\n"));
+    let of_applications = history.applications.iter().map(effects::application);
+    let lines =
+        Vec::from_iter(of_applications.chain(history.contents.iter().map(before_and_after)));
+    if !lines.is_empty() {
+        return Some(lines.join("\n"));
     }
     let were_writes_read_back = history.writes.as_ref()?.compared;
     if !were_writes_read_back {

@@ -10,7 +10,9 @@ use crate::{
     effects::{brief_duration, summary},
     style::{Style, plural},
 };
-use redis_conformance_verdicts::history::{Event, EventKind, History, Server, Span, State, Writes};
+use redis_conformance_verdicts::history::{
+    Application, Event, EventKind, History, Outage, Server, Span, State, Writes,
+};
 use std::{cmp::Ordering, ops::RangeInclusive, time::Duration};
 
 /// The narrowest width in points: that of a phone without its margins.
@@ -41,12 +43,22 @@ pub(super) struct Picture {
     /// The brackets for the lost writes (recovery point, RPO), the outage (recovery time, RTO) and
     /// the time that recovery may take.
     pub(super) measures: Vec<MeasuredSpan>,
+    /// The same for each application that got requests.
+    pub(super) applications: Vec<ApplicationRow>,
     /// One lane for each server.
     pub(super) servers: Vec<Lane>,
     /// The period in which two masters accepted writes at once.
     pub(super) two_masters: Option<MeasuredSpan>,
     /// The marks of the time axis, which counts from the first fault.
     pub(super) ticks: Vec<AxisTick>,
+}
+
+/// The requests to one application, with its outage and the scenario's limit for it.
+#[derive(Debug, PartialEq)]
+pub(super) struct ApplicationRow {
+    pub(super) title: ChartLabel,
+    pub(super) histograms: Vec<WriteHistogram>,
+    pub(super) measures: Vec<MeasuredSpan>,
 }
 
 /// A text at a horizontal position.
@@ -132,6 +144,11 @@ impl Picture {
                 .flat_map(|writes| write_histograms(writes, scale))
                 .collect(),
             measures: recovery_measures(history, scale),
+            applications: history
+                .applications
+                .iter()
+                .map(|application| application_row(application, history.fault(), scale))
+                .collect(),
             servers: history.servers.iter().map(|server| lane(server, scale)).collect(),
             two_masters,
             ticks: ticks(history, scale),
@@ -153,24 +170,36 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
         measures.push(scale.bracket("rpo", loss.span, text));
     }
 
-    if let Some(outage) = &history.outage {
-        let text = if outage.recovered {
-            format!("down {} (RTO)", brief_duration(outage.span.time()))
-        } else {
-            "writes had not come through again".into()
-        };
-        let mut bracket = scale.bracket("rto", outage.span, text);
-        if !outage.recovered {
-            bracket.is_open_ended = true;
-        }
-        measures.push(bracket);
-    }
-
-    if let Some(limit) = &history.limit {
-        let text = format!("limit {}", brief_duration(limit.span.time()));
-        measures.push(scale.bracket("limit", limit.span, text));
-    }
+    measures.extend(history.outage.iter().map(|outage| outage_bracket(outage, scale)));
+    measures.extend(history.limit.iter().map(|limit| limit_bracket(limit.span, scale)));
     measures
+}
+
+fn outage_bracket(outage: &Outage, scale: Scale) -> MeasuredSpan {
+    let text = if outage.recovered {
+        format!("down {} (RTO)", brief_duration(outage.span.time()))
+    } else {
+        "writes had not come through again".into()
+    };
+    let mut bracket = scale.bracket("rto", outage.span, text);
+    bracket.is_open_ended |= !outage.recovered;
+    bracket
+}
+
+fn limit_bracket(span: Span, scale: Scale) -> MeasuredSpan {
+    scale.bracket("limit", span, format!("limit {}", brief_duration(span.time())))
+}
+
+/// The limit is one for the outage, so its bracket starts there, or else at the `fault`.
+fn application_row(application: &Application, fault: Duration, scale: Scale) -> ApplicationRow {
+    let Application { name, writes, outage, limit } = application;
+    let from = outage.as_ref().map_or(fault, |outage| outage.span.from);
+    let limit = limit.map(|limit| limit_bracket(Span { from, until: from + limit }, scale));
+    ApplicationRow {
+        title: ChartLabel::at(0.0, &format!("requests to {name}")),
+        histograms: write_histograms(writes, scale),
+        measures: outage.iter().map(|outage| outage_bracket(outage, scale)).chain(limit).collect(),
+    }
 }
 
 /// Maps times to fractions of the chart's width. It holds the period that the whole chart covers.
@@ -452,7 +481,7 @@ fn tick_text(step: Duration, count: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redis_conformance_verdicts::history::{Limit, Loss, Outage, Stood, TwoMasters};
+    use redis_conformance_verdicts::history::{Limit, Loss, Stood, TwoMasters};
     use rstest::rstest;
 
     fn span(from: u64, until: u64) -> Span {
@@ -524,6 +553,29 @@ mod tests {
             picture.histograms
         );
         assert!(picture.summary.ends_with("90 acknowledged writes lost"), "{}", picture.summary);
+    }
+
+    #[test]
+    fn an_application_has_a_row_with_the_limit_of_the_scenario() {
+        let orders = Application {
+            name: "orders".into(),
+            writes: Writes { acknowledged: vec![20, 0, 20], ..kept().writes.expect("writes") },
+            outage: Some(Outage { span: span(3000, 7000), recovered: true }),
+            limit: Some(Duration::from_secs(5)),
+        };
+        let picture = Picture::from_history(&History { applications: vec![orders], ..kept() });
+        let [row] = &picture.applications[..] else { panic!("one row in {picture:?}") };
+        assert_eq!(row.title.text, "requests to orders");
+        assert_eq!(row.histograms[0].text, "40 acknowledged, up to 20 a second");
+        let brackets =
+            Vec::from_iter(row.measures.iter().map(|it| (it.label.text.as_str(), it.range)));
+        assert_eq!(
+            brackets,
+            [
+                ("down 4 s (RTO)", XRange { from: 0.3, until: 0.7 }),
+                ("limit 5 s", XRange { from: 0.3, until: 0.8 })
+            ]
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::{
     scenario, svg,
     text::{prose, unstressed},
 };
-use crate::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes};
+use crate::{RunReport, capitalize, effects, mark::OutcomeMark, survival, terminal::notes};
 use maud::{Html, html};
 use redis_conformance_verdicts::{
     Guarantee, NoteKind, Reported, ScenarioResult, survival::Survivals,
@@ -163,12 +163,7 @@ impl<'a> PageRow<'a> {
             qualifiers.push("not quite as the document says".into());
         }
 
-        let outages =
-            scenarios.iter().filter_map(|scenario| scenario.history.as_ref()?.outage.as_ref());
-        let downtime = outages.max_by_key(|outage| outage.span.time()).map(|outage| {
-            let at_least = if outage.recovered { "" } else { "at least " };
-            format!("down {at_least}{}", seconds(outage.span.time()))
-        });
+        let downtime = effects::longest_outages(&scenarios);
         Self {
             anchor: anchor(&[guarantee.system, &guarantee.id]),
             mark: OutcomeMark::for_scenarios(guarantee.standing, &scenarios),

@@ -186,7 +186,8 @@ fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) 
     legend_states.sort_unstable();
     legend_states.dedup();
     let since_fault = |at: Duration| effects::since_fault(history, at);
-    let has_chart = history.writes.is_some() || !history.servers.is_empty();
+    let has_chart =
+        history.writes.is_some() || !history.servers.is_empty() || !history.applications.is_empty();
     html! {
         figure {
             figcaption {

@@ -34,20 +34,23 @@ struct Canvas {
     y: u32,
 }
 
-/// Draws the whole chart. From top to bottom it has the labels of the events, the histograms of the
-/// writes, the brackets for periods such as the outage, the servers and the time axis.
+/// Draws the whole chart. From top to bottom it has the labels of the events, the requests to
+/// each application, the writes to Redis, the servers and the time axis.
 ///
 /// Each event is drawn as a flag: a label at the top, with a vertical line down to the axis.
 pub(super) fn draw(picture: &Picture) -> Html {
     // The rows at the top stay free for the flags, which are drawn last.
     let top = flag_row_top(picture.flag_rows) + GAP;
     let mut canvas = Canvas { y: top, ..Canvas::default() };
-    for histogram in &picture.histograms {
-        canvas.draw_histogram(histogram);
+    for row in &picture.applications {
+        canvas.draw_label(&row.title, "client");
+        canvas.draw_writes(&row.histograms, &row.measures);
     }
-    for measure in &picture.measures {
-        canvas.draw_bracket(measure);
+    if !picture.applications.is_empty() && !picture.histograms.is_empty() {
+        let title = ChartLabel { at: 0.0, is_right_aligned: false, text: "writes to Redis".into() };
+        canvas.draw_label(&title, "client");
     }
+    canvas.draw_writes(&picture.histograms, &picture.measures);
     canvas.draw_servers(&picture.servers, picture.two_masters.as_ref());
 
     let bottom = canvas.y;
@@ -141,6 +144,16 @@ pub(super) fn patterns() -> Html {
 }
 
 impl Canvas {
+    /// Draws the writes of one client, and below them the periods such as its outage.
+    fn draw_writes(&mut self, histograms: &[WriteHistogram], measures: &[MeasuredSpan]) {
+        for histogram in histograms {
+            self.draw_histogram(histogram);
+        }
+        for measure in measures {
+            self.draw_bracket(measure);
+        }
+    }
+
     /// Draws a line of text, and moves `y` down past it.
     fn draw_label(&mut self, label: &ChartLabel, class: &str) {
         let (anchor, offset) =

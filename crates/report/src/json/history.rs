@@ -2,7 +2,7 @@
 
 use super::{PlaceJson, each, milliseconds};
 use redis_conformance_verdicts::history::{
-    Contents, Event, EventKind, History, Server, Span, State, Writes,
+    Application, Contents, Event, EventKind, History, Outage, Server, Span, State, Writes,
 };
 use serde::Serialize;
 use std::{collections::BTreeSet, ops::Not};
@@ -26,6 +26,8 @@ pub(super) struct HistoryJson<'a> {
     limit: Option<LimitJson<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     contents: Vec<ContentsJson<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    applications: Vec<ApplicationJson<'a>>,
 }
 
 impl<'a> From<&'a History> for HistoryJson<'a> {
@@ -35,10 +37,7 @@ impl<'a> From<&'a History> for HistoryJson<'a> {
             events: each(&history.events),
             writes: history.writes.as_ref().map(Into::into),
             servers: each(&history.servers),
-            outage: history
-                .outage
-                .as_ref()
-                .map(|outage| OutageJson { span: outage.span.into(), recovered: outage.recovered }),
+            outage: history.outage.as_ref().map(Into::into),
             loss: history.loss.as_ref().map(|loss| LossJson {
                 span: loss.span.into(),
                 writes: loss.writes,
@@ -54,6 +53,28 @@ impl<'a> From<&'a History> for HistoryJson<'a> {
                 place: limit.place.as_ref().map(Into::into),
             }),
             contents: each(&history.contents),
+            applications: each(&history.applications),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct ApplicationJson<'a> {
+    name: &'a str,
+    writes: WritesJson<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outage: Option<OutageJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit_ms: Option<f64>,
+}
+
+impl<'a> From<&'a Application> for ApplicationJson<'a> {
+    fn from(Application { name, writes, outage, limit }: &'a Application) -> Self {
+        Self {
+            name,
+            writes: writes.into(),
+            outage: outage.as_ref().map(Into::into),
+            limit_ms: limit.map(milliseconds),
         }
     }
 }
@@ -142,6 +163,12 @@ struct OutageJson {
     #[serde(flatten)]
     span: SpanJson,
     recovered: bool,
+}
+
+impl From<&Outage> for OutageJson {
+    fn from(outage: &Outage) -> Self {
+        Self { span: outage.span.into(), recovered: outage.recovered }
+    }
 }
 
 #[derive(Serialize)]
