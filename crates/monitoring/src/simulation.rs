@@ -252,6 +252,18 @@ impl AlertSimulation {
         Self { series, time_after_change: Self::REST, alerts_count_from: Duration::ZERO }
     }
 
+    /// Returns the same simulation without its change. An alert that fires in it does not fire
+    /// because of that change.
+    #[must_use]
+    pub fn unchanged(&self) -> Self {
+        let mut simulation = self.clone();
+        simulation.series.retain(|series| series.before.is_some());
+        for series in &mut simulation.series {
+            series.after = series.before;
+        }
+        simulation
+    }
+
     /// Returns the series that change, appear or disappear.
     pub fn changed(&self) -> impl Iterator<Item = &Sample> {
         self.series

@@ -190,6 +190,20 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {name: jobs}
 spec: {groups: [{name: jobs, interval: $1, rules: [{alert: Full, expr: jobs > 5, for: 1m}]}]}
+--- # exported: the queries of two alerts
+apiVersion: v1
+kind: Pod
+metadata: {name: redis, labels: {app: redis}}
+spec: {containers: [{name: redis, image: "redis:7.0"}, {name: exporter, image: oliver006/redis_exporter, ports: [{name: metrics, containerPort: 9121}]}]}
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis, labels: {app: redis}}, spec: {selector: {app: redis}, ports: [{name: metrics, port: 9121}]}}
+---
+{apiVersion: monitoring.coreos.com/v1, kind: ServiceMonitor, metadata: {name: redis}, spec: {selector: {matchLabels: {app: redis}}, endpoints: [{port: metrics}]}}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {name: redis}
+spec: {groups: [{name: redis, rules: [{alert: First, expr: "$1"}, {alert: Second, expr: "$2"}]}]}
 --- # compose: fields of Redis; another service
 services:
   redis: {image: "redis:7.0", $1}

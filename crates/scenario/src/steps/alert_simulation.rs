@@ -67,13 +67,15 @@ pub(super) async fn check_an_alert_fires(
     condition: &str,
     limit: Duration,
 ) -> StepResult {
-    let rules = prometheus_rules(stage)?;
-    let change_time = AlertSimulation::CHANGE;
-    let expected = AlertExpectation::Alarm(change_time + limit);
-    let mismatch =
-        simulate(stage.built_ins(), &with_worst_case_delays(&rules), simulation, expected).await?;
-    if mismatch.is_none() {
-        return Ok(());
+    let all_rules = prometheus_rules(stage)?;
+    let end = AlertSimulation::CHANGE + limit;
+    let rules = without_constant_alerts(stage.built_ins(), &all_rules, simulation, end).await?;
+    if rules.iter().any(|rule| rule.is_alert) {
+        let delayed_rules = with_worst_case_delays(&rules);
+        let expected = AlertExpectation::Alarm(end);
+        if simulate(stage.built_ins(), &delayed_rules, simulation, expected).await?.is_none() {
+            return Ok(());
+        }
     }
 
     // An alert waits for the duration in its field `for`, and Prometheus may notice the change one
@@ -85,9 +87,35 @@ pub(super) async fn check_an_alert_fires(
     });
     if failure.places().is_empty() {
         // No rule is to blame, so an alert is missing. Point to where the user would add it.
-        failure = failure.pointing_to(Some(rules[0].place.clone()));
+        failure = failure.pointing_to(Some(all_rules[0].place.clone()));
     }
     Err(failure.skipped_if_explained_by(assumption_behind_silence(stage, &rules, simulation)?))
+}
+
+/// Returns the rules without the alerts that fire before `end` even if nothing changes, as a
+/// watchdog does.
+async fn without_constant_alerts(
+    built_ins: BuiltIns,
+    rules: &[Rule],
+    simulation: &AlertSimulation,
+    end: Duration,
+) -> StepResult<Vec<Rule>> {
+    let unchanged = simulation.unchanged();
+    let expected = AlertExpectation::Silence(end);
+    if simulate(built_ins, rules, &unchanged, expected).await?.is_none() {
+        return Ok(rules.to_vec());
+    }
+
+    let renamed = with_unique_names(rules);
+    let fired = simulate(built_ins, &renamed, &unchanged, expected).await?.unwrap_or_default();
+    let others = rules.iter().zip(&renamed).filter(|(_, renamed)| !has_fired(renamed, &fired));
+    Ok(others.map(|(rule, _)| rule.clone()).collect())
+}
+
+/// Gives each alert a name of its own. Those for two levels of severity often share one.
+pub(super) fn with_unique_names(rules: &[Rule]) -> Vec<Rule> {
+    let numbered = rules.iter().enumerate();
+    numbered.map(|(index, rule)| rule.with_alert_name(format!("alert{index}"))).collect()
 }
 
 /// Combines mistakes in the alert rules into one violation. Returns `None` if there are none.

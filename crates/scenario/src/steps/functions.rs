@@ -123,6 +123,7 @@ impl BoundStep {
         // A later check may need the log of a container that this step ends, so start to collect it
         // now.
         Box::pin(earlier_logs::follow(world)).await?;
+        Box::pin(super::requests::old_log::save(world)).await?;
         let context = self.context_with_kept_values(world)?;
 
         let call = async |world: &mut World| (self.function.call)(world, context).await;

@@ -13,7 +13,7 @@ use crate::steps::{
     alert_simulation::{
         EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
         has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
-        unsimulated_metric_reason,
+        unsimulated_metric_reason, with_unique_names,
     },
     stage::{ScenarioStage, obstacles::missing_image},
 };
@@ -537,13 +537,7 @@ async fn each_alert_can_fire(world: &mut World) -> StepResult {
     let rules = prometheus_rules(&world.stage)?;
     let simulations = AlertSimulation::worst_cases(built_ins, &target_labels(&world.stage)?);
 
-    // Alerts for two levels of severity often share a name, so each is simulated under a unique
-    // one.
-    let renamed_rules: Vec<Rule> = rules
-        .iter()
-        .enumerate()
-        .map(|(index, rule)| rule.with_alert_name(format!("alert{index}")))
-        .collect();
+    let renamed_rules = with_unique_names(&rules);
 
     // Each alert on simulated metrics counts as silent until a simulation makes it fire.
     let mut silent_alerts: Vec<SimulatedAlert<'_>> = Vec::new();
@@ -664,9 +658,13 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> StepR
         AlertSimulation::constant(world.stage.built_ins(), &pod_labels, measured, value.into());
 
     let rules = prometheus_rules(&world.stage)?;
-    // Silence proves nothing unless some rule reads the simulated metrics.
-    let is_watched = rules.iter().any(|rule| simulation.series().any(|series| rule.reads(series)));
-    world.require_premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
+    // Silence proves nothing unless some rule reads a series that follows the measure. No healthy
+    // value is half a unit off a whole number, so this change shows all of them.
+    let other_value = f64::from(value) + 0.5;
+    let change =
+        AlertSimulation::changing(world.stage.built_ins(), &pod_labels, measured, other_value);
+    let is_watched = rules.iter().any(|rule| change.changed().any(|series| rule.reads(series)));
+    world.require_premise(Premise::AtLeastOne("alert on this measure"), is_watched);
 
     let no_fix = |_alert: &Rule| None;
     check_no_alert_fires(&world.stage, &simulation, simulation_length(), no_fix).await

@@ -245,6 +245,25 @@ async fn firing_alerts<'r>(
     Ok(candidates)
 }
 
+/// Skips the check if the alert also fires within `time` on the values from before the change.
+async fn require_silent_baseline(
+    name: &str,
+    rules: &[Rule],
+    simulation: &AlertSimulation,
+    time: Duration,
+) -> StepResult {
+    let baseline = simulation.unchanged();
+    let alerts = AlertInputs::all(rules, &baseline);
+    let can_fire = alerts.iter().any(AlertInputs::fires_only_by_stated_series);
+    if !can_fire || firing_alerts(rules, &alerts, &baseline, time).await?.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::skipped(format!(
+        "{name} also fires on the values of Given, so this check cannot fail; state healthy values \
+         there, or correct the alert"
+    )))
+}
+
 declare!(the_metric_is: StatesMetric);
 /// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes
 /// it ten minutes after the `Given` steps.
@@ -288,7 +307,7 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
     let firing = firing_alerts(&rules, &alerts, &simulation, limit.0).await?;
     if !firing.is_empty() {
         if reads_a_change {
-            return Ok(());
+            return require_silent_baseline(&name, &delayed_rules, &simulation, limit.0).await;
         }
         // The baseline alone makes the alert fire, so it may have fired before the change.
         return Err(Failure::broken(format!(

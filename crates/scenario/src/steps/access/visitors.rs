@@ -252,8 +252,38 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
     }
 
     world.require_premise(Premise::AtLeastOne("row in the table"), !rows.is_empty());
-    let connections = rows.iter().map(|row| parse_connection(row)).collect::<StepResult<_>>()?;
+    let connections: Vec<ExpectedConnection> =
+        rows.iter().map(|row| parse_connection(row)).collect::<StepResult<_>>()?;
+
+    // A port on which nothing listens lets no connection through, whatever the policies say.
+    let known_ports = ports_of_redis_pods(&world.stage)?;
+    for ExpectedConnection { port, allowed, .. } in &connections {
+        if !allowed && !known_ports.contains(port) {
+            let why = "is no port of the Redis pods, so no policy was tested there; correct it, or \
+                       declare it as a `containerPort`";
+            world.record_not_checked(format!("port {port}"), why);
+        }
+    }
     try_connections(world, connections).await
+}
+
+/// Returns the ports that the pods of Redis declare, and those of their servers and exporters.
+fn ports_of_redis_pods(stage: &ScenarioStage) -> StepResult<Vec<u16>> {
+    let object = stage.redis_object()?;
+    let key = object.key();
+    let roles = stage.roles()?;
+
+    let mut ports = Vec::new();
+    for container in Workload::of(&object).iter().flat_map(Workload::containers) {
+        ports.extend(container.ports());
+    }
+    for server in roles.servers().filter(|server| server.id.workload == key) {
+        ports.push(server.port);
+        ports.extend(server.tls.as_ref().map(|tls| tls.port));
+    }
+    let exporters = roles.exporters.iter().filter(|exporter| exporter.id.workload == key);
+    ports.extend(exporters.map(|exporter| exporter.port));
+    Ok(ports)
 }
 
 fn parse_connection(row: &[String]) -> StepResult<ExpectedConnection> {
@@ -261,11 +291,12 @@ fn parse_connection(row: &[String]) -> StepResult<ExpectedConnection> {
         return Err(Failure::broken("a row has four cells"));
     };
     let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
-    Ok(ExpectedConnection {
-        from: PolicyPeer::parse(namespace, label)?,
-        port,
-        allowed: allowed == "yes",
-    })
+    let allowed = match allowed.as_str() {
+        "yes" => true,
+        "no" => false,
+        other => return Err(Failure::broken(format!("write yes or no in place of {other:?}"))),
+    };
+    Ok(ExpectedConnection { from: PolicyPeer::parse(namespace, label)?, port, allowed })
 }
 
 /// Tries each connection against every Redis pod. Fails if the policies block an allowed one, or

@@ -596,7 +596,7 @@ impl RequestAnswer {
 /// split one.
 pub(super) fn excerpt_for_message(text: &str, redactor: &Redactor) -> String {
     redactor.learn_from_output(text.as_bytes());
-    let mut text = redactor.text(text);
+    let mut text = redactor.text(text).replace("\r\n", "\n");
     if let Some((cut, _)) = text.char_indices().nth(MAX_SHOWN_CHARS) {
         text.replace_range(cut.., "…");
     }

@@ -154,6 +154,15 @@ fn is_current(world: &World, exchange: &Exchange) -> bool {
     earlier_steps.skip(exchange.step + 1).all(|step| step.ty == StepType::Then)
 }
 
+/// Whether the check limits the number of successes to no less than the `total` that a repeated
+/// request can give, as `is at most 20` does after `20 times`.
+fn allows_every_count(check: &StepCheck, repetition: &Repetition, total: usize) -> bool {
+    let CheckComparison::Range(None, Some(limit)) = &check.comparison else { return false };
+    check.subject == CheckSubject::Answers(AnswerSelection::Number)
+        && matches!(repetition, Repetition::Times(2..) | Repetition::AtOnce(2..))
+        && limit.text.parse().is_ok_and(|limit: usize| limit >= total)
+}
+
 /// Whether repeating the request would by itself make the check true in the end: `LPOP` empties a
 /// list, and `INCR` reaches any number.
 fn is_self_fulfilling(check: &StepCheck, answer: &RequestAnswer) -> bool {
@@ -219,6 +228,12 @@ impl WithinAttempts {
 impl Exchange {
     fn judge_answers(&mut self, check: &StepCheck, world: &World) -> StepResult<String> {
         self.require_answers()?;
+        if allows_every_count(check, &self.request.repetition, self.answers.len()) {
+            return Err(Failure::broken(format!(
+                "there are only {} answers, so this check cannot fail; lower its number",
+                self.answers.len()
+            )));
+        }
         // A request that is sent 5 times to 3 Redis has 5 rounds of 3 answers. "The first answer"
         // and "the last answer" each mean a whole round.
         let rounds = if let Repetition::Times(times) = self.request.repetition { times } else { 1 };

@@ -31,6 +31,7 @@ mod lines;
 mod logged_errors;
 mod message;
 mod object;
+pub(super) mod old_log;
 mod part;
 pub(super) mod placeholders;
 mod question;

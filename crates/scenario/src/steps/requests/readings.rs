@@ -9,6 +9,7 @@ use super::{
     addressee::{ReceivingInstances, await_receivers},
     answer::{AnswerKind, AnswerSource, AnswerStatus, RequestAnswer},
     object::{doubt_about_name, value_as_written},
+    old_log::{self, ONLY_BEFORE_THE_FAULT, container_log},
     spelling,
     typed::TypedValue,
 };
@@ -26,7 +27,7 @@ use crate::steps::{
 };
 use redis_conformance_base::text;
 use redis_conformance_manifest::{Object, Place, only_document};
-use redis_conformance_target::{ContainerRef, Target, TargetError};
+use redis_conformance_target::Target;
 use redis_conformance_traffic as traffic;
 use serde_json::{Value, json};
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
@@ -43,20 +44,16 @@ pub(super) async fn read(
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
     let may_be_absent = check.is_about_existence();
-    // `the log of Redis does not contain "error"` must also search the logs of earlier runs.
-    // Otherwise a restart would make it pass. Only a negated comparison has a positive form.
-    let is_negated = check.comparison.positive_form().is_some();
-    let needs_earlier_logs = is_negated;
 
     match reading {
         Reading::Object(name) => Ok(vec![read_object(world, name, may_be_absent)?]),
         Reading::Container => Ok(vec![answer_for_object(&world.stage.redis_object()?)]),
         Reading::File(name) => Ok(vec![read_file(world, name, may_be_absent).await?]),
         Reading::Log(Addressee::Workload(name)) => {
-            Ok(vec![read_workload_log(world, name, needs_earlier_logs).await?])
+            Ok(vec![read_workload_log(world, name, check).await?])
         }
         Reading::Log(addressee) => {
-            read_redis_logs(world, addressee, needs_earlier_logs, timeout).await
+            read_redis_logs(world, addressee, check, timeout).await
         }
         Reading::Setting(name, addressee) => {
             read_setting(world, &name.to_lowercase(), addressee, timeout).await
@@ -100,7 +97,7 @@ async fn read_setting(
 async fn read_redis_logs(
     world: &mut World,
     addressee: &Addressee,
-    needs_earlier_logs: bool,
+    check: &StepCheck,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
     let ReceivingInstances { instances, missing_message } =
@@ -109,12 +106,30 @@ async fn read_redis_logs(
     let mut answers = Vec::new();
     for instance in &instances {
         let logs_of_runs =
-            if needs_earlier_logs { followed_logs(world, instance).await? } else { Vec::new() };
-        let current_log = read_redis_log(world, instance, logs_of_runs.len()).await?;
+            if is_denial(check) { followed_logs(world, instance).await? } else { Vec::new() };
+        let mut current_log = read_redis_log(world, instance, logs_of_runs.len()).await?;
+        let container = &instance.container;
+        if let Some(newer) = old_log::newer_part(world, check, container, None, &current_log.text) {
+            current_log = answer_for_newer_lines(&current_log.source, newer);
+        }
         answers.push(prepend_earlier_runs(current_log, &logs_of_runs));
     }
     answers.extend(missing_message.as_deref().map(answer_for_missing_receivers));
     Ok(answers)
+}
+
+/// Whether the check says that a log lacks something. It must then search the logs of earlier runs
+/// too, or a restart would make it pass. Only a negated comparison has a positive form.
+fn is_denial(check: &StepCheck) -> bool {
+    check.comparison.positive_form().is_some()
+}
+
+/// Returns a log without its lines from before the faults, in which the check has found its text.
+fn answer_for_newer_lines(source: &AnswerSource, text: &str) -> RequestAnswer {
+    RequestAnswer {
+        incomplete_reason: Some(ONLY_BEFORE_THE_FAULT.into()),
+        ..source.text_answer(AnswerStatus::Result, text)
+    }
 }
 
 /// Returns the answer that reports the Redis instances that should be running and are not.
@@ -368,7 +383,7 @@ async fn live_or_written_setting(
 async fn read_workload_log(
     world: &mut World,
     name: &str,
-    needs_earlier_logs: bool,
+    check: &StepCheck,
 ) -> StepResult<RequestAnswer> {
     let manifests = world.stage.set()?;
     let (workload, container) = names::workload(&manifests, name)?;
@@ -376,8 +391,14 @@ async fn read_workload_log(
 
     let target = world.stage.target().await?;
     let mut text = String::new();
+    let mut lacks_old_lines = false;
     for pod in &pods {
-        text += &container_log(target.as_ref(), &container_in(pod, container)).await?;
+        let container = container_in(pod, container);
+        let log = container_log(target.as_ref(), &container).await?;
+        let uid = pod["metadata"]["uid"].as_str();
+        let newer = old_log::newer_part(world, check, &container, uid, &log);
+        lacks_old_lines |= newer.is_some();
+        text += newer.unwrap_or(&log);
     }
 
     let source = AnswerSource {
@@ -385,23 +406,11 @@ async fn read_workload_log(
         place: Some(workload.object.place.clone()),
         kind: AnswerKind::Log,
     };
+    if lacks_old_lines {
+        return Ok(answer_for_newer_lines(&source, &text));
+    }
     let logs_of_runs = earlier_logs::for_workload(world, &workload.object.key(), |run| {
-        needs_earlier_logs && run.container == container
+        is_denial(check) && run.container == container
     });
     Ok(prepend_earlier_runs(source.text_answer(AnswerStatus::Result, &text), &logs_of_runs))
-}
-
-/// Returns the log of a container, preceded by its log from before the last restart, if any.
-async fn container_log(target: &dyn Target, container: &ContainerRef) -> StepResult<String> {
-    // The values for the flag of `Target::logs` that asks for the previous run.
-    const PREVIOUS_RUN: bool = true;
-    const CURRENT_RUN: bool = false;
-
-    let previous = match target.logs(container, PREVIOUS_RUN).await {
-        // The container has not restarted.
-        Err(TargetError::Missing(_)) => Vec::new(),
-        result => result?,
-    };
-    let current = target.logs(container, CURRENT_RUN).await?;
-    Ok(String::from_utf8_lossy(&[previous, current].concat()).into_owned())
 }

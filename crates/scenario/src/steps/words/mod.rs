@@ -565,6 +565,11 @@ impl StepCheck {
         if is_count && !compares_numbers {
             return Err("this is a number; write such as: is at least 1".into());
         }
+        let takes_any_count =
+            matches!(&self.comparison, CheckComparison::Range(Some(low), None) if low.text == "0");
+        if is_count && takes_any_count {
+            return Err("every count is at least 0, so this check cannot fail; raise it".into());
+        }
         Ok(())
     }
 
