@@ -155,6 +155,16 @@ fn a_program_in_place_of_an_application_is_named() {
         .is(0, &["with a program in place of shop:1"]);
 }
 
+#[test]
+fn no_tick_names_an_application_that_got_no_request() {
+    let manifests = compose("redis:7.0", "")
+        + "  shop: {image: 'shop:1', command: '600', stop_grace_period: 0s}\n";
+    let steps = "Given Redis runs\nAnd the workload \"shop\" is ready\nAnd clients keep writing keys\nWhen Redis is killed\nThen the outage lasts at most 60 seconds";
+    let answer = verify(&manifests, steps, "images: {'shop:1': /bin/sleep}");
+    answer.passes();
+    assert!(!answer.output.contains("with a program in place of"), "{}", answer.output);
+}
+
 #[rstest]
 #[case::its_command("entrypoint: [/app/serve, '600']", "in place of the command \"/app/serve\"")]
 #[case::a_field("command: '600', runtime: runsc", "ignoring `runtime` of shop")]

@@ -11,7 +11,7 @@ use super::{
     earlier_logs,
     faults::watch,
     inspect,
-    requests::placeholders,
+    requests::{old_log, placeholders},
     rust_steps,
 };
 use cucumber::{
@@ -123,7 +123,7 @@ impl BoundStep {
         // A later check may need the log of a container that this step ends, so start to collect it
         // now.
         Box::pin(earlier_logs::follow(world)).await?;
-        Box::pin(super::requests::old_log::save(world)).await?;
+        Box::pin(old_log::save(world)).await?;
         let context = self.context_with_kept_values(world)?;
 
         let call = async |world: &mut World| (self.function.call)(world, context).await;

@@ -160,7 +160,7 @@ fn allows_every_count(check: &StepCheck, repetition: &Repetition, total: usize) 
     let CheckComparison::Range(None, Some(limit)) = &check.comparison else { return false };
     check.subject == CheckSubject::Answers(AnswerSelection::Number)
         && matches!(repetition, Repetition::Times(2..) | Repetition::AtOnce(2..))
-        && limit.text.parse().is_ok_and(|limit: usize| limit >= total)
+        && limit.text.parse::<usize>().is_ok_and(|limit| limit >= total)
 }
 
 /// Whether repeating the request would by itself make the check true in the end: `LPOP` empties a

@@ -9,7 +9,8 @@ use super::{
     addressee::{ReceivingInstances, await_receivers},
     answer::{AnswerKind, AnswerSource, AnswerStatus, RequestAnswer},
     object::{doubt_about_name, value_as_written},
-    old_log::{self, ONLY_BEFORE_THE_FAULT, container_log},
+    old_log,
+    old_log::{ONLY_BEFORE_THE_FAULT, container_log},
     spelling,
     typed::TypedValue,
 };
@@ -52,9 +53,7 @@ pub(super) async fn read(
         Reading::Log(Addressee::Workload(name)) => {
             Ok(vec![read_workload_log(world, name, check).await?])
         }
-        Reading::Log(addressee) => {
-            read_redis_logs(world, addressee, check, timeout).await
-        }
+        Reading::Log(addressee) => read_redis_logs(world, addressee, check, timeout).await,
         Reading::Setting(name, addressee) => {
             read_setting(world, &name.to_lowercase(), addressee, timeout).await
         }

@@ -15,6 +15,7 @@ use crate::steps::{
     Circumstance, Failure, StepResult, needs_applications,
     stage::{ScenarioStage, tools, workload::RedisUnderTest},
 };
+use cucumber::gherkin::Step;
 use redis_conformance_base::{
     assumption::{
         Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
@@ -29,6 +30,7 @@ use redis_conformance_manifest::{
     json::text,
     roles::{Server, Volume},
 };
+use redis_conformance_plan::spec::Property;
 use redis_conformance_rules::push_new;
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::Applied;
@@ -310,6 +312,14 @@ pub(crate) fn assumptions_for_applied(
         assumptions.extend(image_assumption(stage, applied, &container));
     }
     assumptions.extend(ignored_application_fields(applied, objects));
+    if leaves_applications_idle(stage) {
+        for assumption in &mut assumptions {
+            let is_about_application = assumption.topic == VerdictTopic::Applications;
+            if is_about_application && assumption.effect == VerdictEffect::Helps {
+                assumption.effect = VerdictEffect::None;
+            }
+        }
+    }
 
     // The remaining assumptions need a Redis under test.
     let Ok(manifests) = stage.set() else { return assumptions };
@@ -348,6 +358,23 @@ pub(crate) fn assumptions_for_applied(
     }
     assumptions.extend(image_volume_assumption(stage, applied, objects, &redis));
     assumptions
+}
+
+/// Whether the steps at most start and stop applications. None gets a request or any work then, and
+/// a tick that named one would read as if it had been tested.
+fn leaves_applications_idle(stage: &ScenarioStage) -> bool {
+    use Property::{ChecksListener, MayWrite, Names, RunsDocString, RunsRunbook, SendsRequest};
+    let may_give_work = |step: &Step| {
+        let is_active = [SendsRequest, MayWrite, ChecksListener, RunsRunbook, RunsDocString]
+            .iter()
+            .any(|property| property.applies_to(step));
+        let only_starts_or_stops = Names(1, "workload").applies_to(step);
+        is_active || (needs_applications(step) && !only_starts_or_stops)
+    };
+    let case = &stage.case;
+    !case.runs_applications()
+        && !stage.has_own_code()
+        && !case.scenario.steps.iter().any(may_give_work)
 }
 
 fn all_containers(objects: &[Object]) -> impl Iterator<Item = Container<'_>> {
