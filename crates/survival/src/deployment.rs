@@ -13,9 +13,10 @@ use super::{
 };
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
-use redis_conformance_manifest::{ObjectKey, roles};
-use redis_conformance_observation::view::{
-    HealthProblem, HealthView, Member, MemberState, Restarted, SentinelStatus,
+use redis_conformance_manifest::{ObjectKey, Roles, roles};
+use redis_conformance_observation::{
+    topology::HealthExpectations,
+    view::{HealthProblem, HealthView, Member, MemberState, Restarted, SentinelStatus},
 };
 use redis_conformance_target::{
     ContainerRef, Obstacle, Target, pod_belongs_to,
@@ -131,6 +132,10 @@ pub struct LiveDeployment {
     pub(super) outdated_pod_uids: BTreeSet<String>,
     /// The processes that faults have ended. The status of a pod may still show one as ready.
     pub(super) ended_by_faults: RefCell<Vec<Member>>,
+    /// The shape that the deployment has when it is healthy.
+    pub(crate) expected: HealthExpectations,
+    /// The result of the last poll.
+    latest_view: RefCell<HealthView>,
     /// The moment from which [`Self::now_ms`] counts.
     clock_start: Instant,
     /// The latest version of each pod that a poll has seen, by UID.
@@ -150,6 +155,8 @@ impl LiveDeployment {
             monitored_names: Vec::new(),
             outdated_pod_uids: BTreeSet::new(),
             ended_by_faults: RefCell::default(),
+            expected: HealthExpectations::default(),
+            latest_view: RefCell::default(),
             clock_start: Instant::now(),
             pods: RefCell::default(),
         }
@@ -173,6 +180,57 @@ impl LiveDeployment {
     /// Returns the current time on the clock that views and observations use.
     pub fn now_ms(&self) -> u64 {
         u64::try_from(self.clock_start.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the result of the last poll.
+    pub fn view(&self) -> HealthView {
+        self.latest_view.borrow().clone()
+    }
+
+    /// Stores the result of a poll, and returns the one before it.
+    pub(crate) fn replace_view(&self, view: HealthView) -> HealthView {
+        self.latest_view.replace(view)
+    }
+
+    /// Returns the Redis under test. It is the first of the servers.
+    pub(crate) fn server_under_test(&self) -> &DeployedServer {
+        &self.servers[0]
+    }
+
+    /// Returns the number of Sentinel pods that the workloads ask for if `are_sentinels` is set,
+    /// and otherwise the number of Redis pods.
+    pub fn expected_pods(&self, are_sentinels: bool) -> usize {
+        // `expected.pods` has one entry for each server, in the same order.
+        let servers = self.servers.iter().zip(&self.expected.pods);
+        servers
+            .filter(|(server, _)| server.is_sentinel == are_sentinels)
+            .map(|(_, (_workload, _container, pod_count))| pod_count)
+            .sum()
+    }
+
+    /// Describes how many Redis pods are ready, for example `1 of 3 ready`.
+    pub fn readiness(&self) -> String {
+        let ready =
+            self.view().redis().filter(|(member, _)| member.ready && !member.terminating).count();
+        let are_sentinels = false;
+        format!("{ready} of {} ready", self.expected_pods(are_sentinels))
+    }
+
+    /// Updates `self.expected`, the shape of the healthy deployment: how many pods each workload
+    /// asks for, and which workloads follow a replica. The count comes from the live object,
+    /// because an earlier step may have scaled it.
+    pub(crate) async fn update_expected_pods(&mut self, roles: &Roles) -> Result {
+        self.expected.chained_replicas = roles.chained_replicas();
+        self.expected.pods.clear();
+
+        for server in &self.servers {
+            let id = &server.role.id;
+            let live = self.target.get(&id.workload).await?.unwrap_or_default();
+            let replicas = live["spec"]["replicas"].as_u64();
+            let pods = replicas.and_then(|count| usize::try_from(count).ok()).unwrap_or(1);
+            self.expected.pods.push((id.workload.to_string(), id.name.clone(), pods));
+        }
+        Ok(())
     }
 
     /// Lists the pods, and asks every member for its state once.

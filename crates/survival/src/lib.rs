@@ -12,6 +12,7 @@ pub mod deployment;
 pub mod fault;
 pub mod injectors;
 pub mod login;
+pub mod recorder;
 pub mod run;
 
 mod deadline;

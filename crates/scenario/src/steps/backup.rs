@@ -158,7 +158,7 @@ pub(super) async fn replace_snapshots_after_deletion(world: &mut World) -> StepR
 /// Whether the container has a snapshot file. If that cannot be checked, the answer is `true`.
 async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepResult<bool> {
     let run = world.get_or_start_run().await?;
-    let path = run.observation.borrow().shards[0].snapshot_path();
+    let path = run.observation().shards[0].snapshot_path();
     let output = run.target().exec(container, &["sh", "-c", "test -e \"$0\"", &path], b"").await?;
     // `test` exits with 1 for a missing file. Any other error means that the check did not work.
     Ok(output.code != 1)

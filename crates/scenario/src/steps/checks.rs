@@ -121,7 +121,7 @@ async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
     // The rules can also explain what happened during the run, once Redis has acknowledged writes
     // and a fault has been injected.
     let run = world.engine.run.as_ref();
-    let has_fault = run.is_some_and(|run| run.observation.borrow().event.is_some());
+    let has_fault = run.is_some_and(|run| run.observation().event.is_some());
     let with_background_writes = false;
     let has_fault_and_writes =
         has_fault && run.is_some_and(|run| run.ledger(with_background_writes).acknowledged() > 0);

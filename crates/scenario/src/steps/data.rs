@@ -231,14 +231,14 @@ impl World {
     pub(super) async fn stop_clients_and_get_ledger(&mut self) -> StepResult<Ledger> {
         let run = self.get_or_start_run().await?;
         // The run's "own" clients are those that a step has started, and not those of an event.
-        if run.has_own_clients() && run.write_progress().is_some() {
+        if run.clients.redis.is_of_scenario() && run.clients.redis.progress().is_some() {
             // Let the clients reconnect first. If one were stopped while it waits for a connection,
             // its outage would seem never to have ended.
             run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
             run.stop_clients().await?;
         }
 
-        let with_background_writes = run.has_own_clients();
+        let with_background_writes = run.clients.redis.is_of_scenario();
         let ledger = run.ledger(with_background_writes);
         if ledger.acknowledged() == 0 {
             return Err(nothing_written());
@@ -270,14 +270,15 @@ impl World {
         run: &SurvivalRun,
     ) -> StepResult<(Ledger, Comparison)> {
         self.record_faults(run);
-        let (mut comparison, writes_during_faults) = run.read_back().await?;
+        let found = run.read_back().await?;
+        let mut comparison = found.before_faults;
 
         // `after` is the state in which the wait for recovery ended. If there was no such wait, the
         // current state is recorded in its place.
         let current_state = SettledState { view: run.view(), ..SettledState::default() };
-        let final_state = run.observation.borrow_mut().after.get_or_insert(current_state).clone();
+        let final_state = run.recorder.final_state_or(current_state);
         let has_unread_shard =
-            run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none());
+            run.observation().shards.iter().any(|shard| shard.read_back.is_none());
         if has_unread_shard {
             let message = format!("no master answers ({})", final_state.view);
             return Err(diagnose::unhealthy_failure(self, run, &message, final_state).await);
@@ -285,14 +286,14 @@ impl World {
 
         // The writes during the faults count here only if a step started the clients. Those of an
         // event's clients count only for the steps about events.
-        if run.has_own_clients() {
-            comparison.add(&writes_during_faults);
+        if run.clients.redis.is_of_scenario() {
+            comparison.add(&found.during_faults);
         }
         if comparison.acknowledged == 0 {
             return Err(nothing_written());
         }
 
-        let with_background_writes = run.has_own_clients();
+        let with_background_writes = run.clients.redis.is_of_scenario();
         let ledger = run.ledger(with_background_writes);
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         self.note_outage(run, &ledger, &comparison);
@@ -307,7 +308,7 @@ impl World {
         let faults = possible_faults_unix_ns(self);
         let wrote_across_fault =
             faults.last().is_some_and(|&fault| has_writes_around(&ledger, fault));
-        if !run.has_own_clients() || !wrote_across_fault {
+        if !run.clients.redis.is_of_scenario() || !wrote_across_fault {
             return Err(Failure::broken(
                 "this step needs a fault after: Given clients keep writing keys",
             ));
@@ -434,14 +435,14 @@ pub(super) fn record_flush(world: &mut World, database: Option<u32>) {
 /// Starts clients that write in the background until a later step stops them.
 pub async fn keep_writing(world: &mut World, data: ClientData) -> StepResult {
     let run = world.await_steady_run().await?;
-    run.keep_writing(data).await?;
+    run.clients.redis.keep_writing(&run, data).await?;
     world.data.background_writing_step = world.step_index;
     record_writing_step(world, data);
 
     // If the clients cannot write by their usual route, such as the Service, the run falls back to
     // the addresses of the pods. An application would not, so that problem must still fail the
     // step. It counts as `blocked`: the scenario never got to check its guarantee.
-    let mut state_before_faults = run.observation.borrow().before.clone();
+    let mut state_before_faults = run.observation().before.clone();
     state_before_faults.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
     world
         .ensure_settled(&run, "before any fault", state_before_faults)
@@ -541,8 +542,8 @@ fn record_shortened_pass(world: &mut World, run: &SurvivalRun, shortened: &Short
 
 /// Whether a pod that was a replica before the faults is now a master.
 fn has_failed_over(run: &SurvivalRun) -> bool {
-    let view_before_faults = run.observation.borrow().before.view.clone();
-    let masters = run.shard_masters();
+    let view_before_faults = run.observation().before.view.clone();
+    let masters = run.shards.masters();
     masters
         .iter()
         .any(|master| view_before_faults.replicas().any(|(replica, _)| replica.pod == master.pod))
@@ -697,7 +698,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
 
     // The first number counts lost writes from before the faults, of which none is allowed. The
     // second is the longest span of background writes that one fault has lost.
-    let (lost_before_faults, lost_ms) = run.observation.borrow().lost_count_and_period_ms();
+    let (lost_before_faults, lost_ms) = run.observation().lost_count_and_period_ms();
     let exceeds_bound = Duration::from_millis(lost_ms) > bound;
     // A phantom is a stored value that no client sent, or whose write was refused.
     let has_phantom_values = comparison.phantom > 0;
@@ -742,7 +743,7 @@ declare!(the_outage_lasts: IgnoresData);
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResult {
     let words::Duration(limit) = limit;
     let run = run_with_updated_records(world).await?;
-    let are_clients_writing = run.write_progress().is_some();
+    let are_clients_writing = run.clients.redis.progress().is_some();
     if are_clients_writing {
         await_delayed_refusal(world, &run).await?;
         let settled_state = run.await_masters(Some(limit.max(CLIENT_RECONNECT_TIMEOUT))).await?;

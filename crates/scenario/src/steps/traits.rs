@@ -55,7 +55,7 @@ impl RunTraits {
             view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
         let has_lasting_fault = run.has_lasting_fault();
 
-        let observation = run.observation.borrow();
+        let observation = run.observation();
         let Some(fault) = observation.faults.last() else {
             return Self { has_lasting_fault, down_after_ms, ..Self::default() };
         };

@@ -30,10 +30,10 @@ const SAMPLING_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
-    let persistence = run.observation.borrow().shards[0].persistence.clone();
+    let persistence = run.observation().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
     if persistence.volume.is_none() || !writes_files {
-        run.skip_event("Redis writes nothing to a volume".into());
+        run.recorder.skip_event("Redis writes nothing to a volume");
         return Ok(());
     }
 

@@ -24,7 +24,7 @@ pub(super) async fn crash_twice(run: &SurvivalRun) -> Result<bool> {
         return crash_master(run).await;
     }
 
-    run.observation.borrow_mut().faults_left_out = Some("the second crash".into());
+    run.recorder.edit().faults_left_out = Some("the second crash".into());
     Ok(false)
 }
 
@@ -48,7 +48,7 @@ async fn crash_master(run: &SurvivalRun) -> Result<bool> {
     if is_promoted {
         run.await_clients().await?;
     } else if !has_recorded_election(run) {
-        run.skip_event(format!(
+        run.recorder.skip_event(format!(
             "{} restarted before its timeout, and this target cannot keep it away",
             master.pod
         ));
@@ -60,7 +60,7 @@ async fn crash_master(run: &SurvivalRun) -> Result<bool> {
 
 /// Whether any fault so far has kept a master down for long enough to test an election.
 fn has_recorded_election(run: &SurvivalRun) -> bool {
-    run.observation.borrow().faults.iter().any(|fault| fault.election.is_some())
+    run.observation().faults.iter().any(|fault| fault.election.is_some())
 }
 
 /// Deletes a replica's pod if the crashed master came back as a master. Returns `false` if the
@@ -70,7 +70,7 @@ fn has_recorded_election(run: &SurvivalRun) -> bool {
 /// another pod is the master now. The second crash alone would reveal the defect only if the
 /// Sentinels happened not to promote the first master again.
 async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
-    let view_before_event = run.observation.borrow().before.view.clone();
+    let view_before_event = run.observation().before.view.clone();
     let view = run.view();
     let Some((replica, _)) =
         view.replicas().find(|(member, _)| had_same_process(&view_before_event, member))
@@ -92,7 +92,7 @@ async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
 
 /// Whether a process that started after `earlier_view` was a master in any recorded view.
 fn has_new_process_been_master(run: &SurvivalRun, earlier_view: &HealthView) -> bool {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let mut masters = observation.views.iter().flat_map(HealthView::masters);
     masters.any(|(master, _)| !had_same_process(earlier_view, master))
 }

@@ -15,7 +15,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let view_before = run.view();
     let Some((_peers, links)) = run.links_to_peers(&master) else {
-        run.skip_event(format!("all servers run in the pod {}", master.pod));
+        run.recorder.skip_event(format!("all servers run in the pod {}", master.pod));
         return Ok(());
     };
 

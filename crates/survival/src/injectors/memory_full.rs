@@ -26,7 +26,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let lowest_limit =
         [limits.maxmemory_bytes, limits.memory_limit_bytes].into_iter().flatten().min();
     let Some(full_bytes) = lowest_limit else {
-        run.skip_event(run.plan.set.words().fill(
+        run.recorder.skip_event(run.plan.set.words().fill(
             "it has neither maxmemory nor a memory limit, so it grows until its {node} is out of \
              memory",
         ));
@@ -86,7 +86,7 @@ async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> 
 
 /// Whether `maxmemory-policy` is one of the `volatile-*` policies, or is not known.
 fn may_have_volatile_policy(run: &SurvivalRun) -> bool {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let policy = observation.shards[0].config.get("maxmemory-policy");
     policy.is_none_or(|policy| policy.starts_with("volatile"))
 }
@@ -94,7 +94,7 @@ fn may_have_volatile_policy(run: &SurvivalRun) -> bool {
 /// Makes Redis save while keys are overwritten, and records whether the save failed. Does nothing
 /// if this Redis never saves.
 async fn save_under_load(run: &SurvivalRun, master: &Member) -> Result {
-    let persistence = run.observation.borrow().shards[0].persistence.clone();
+    let persistence = run.observation().shards[0].persistence.clone();
     // A replica that connects makes its master save too.
     let takes_snapshots = persistence.snapshots || run.view().replicas().next().is_some();
     let kind = if persistence.append_only {

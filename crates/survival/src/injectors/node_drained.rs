@@ -11,13 +11,13 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     match run.inject_fault(RedisFaultKind::DrainNode, &run.victims()).await {
         Ok(()) if is_daemon_set => {
-            run.skip_event("a drain leaves the pods of a DaemonSet running".into());
+            run.recorder.skip_event("a drain leaves the pods of a DaemonSet running");
         }
         Ok(()) => run.await_rescheduling().await?,
         Err(SurvivalError::Fault(error)) => match *error {
             // A pod cannot be evicted, for example because a disruption budget protects it.
             FaultError::Kept(reason) => {
-                run.skip_event(format!("its node cannot be drained: {reason}"));
+                run.recorder.skip_event(format!("its node cannot be drained: {reason}"));
             }
             other => return Err(other.into()),
         },

@@ -104,9 +104,8 @@ async fn await_worst_moment(
     master_disks: Vec<Receiver<Disk>>,
 ) -> Result<bool> {
     // Note how many writes are acknowledged now. Any later one cannot have been synced.
-    let expects_writes =
-        run.observation.borrow().shards.first().is_some_and(acknowledges_before_sync);
-    let write_progress = if expects_writes { run.write_progress() } else { None };
+    let expects_writes = run.observation().shards.first().is_some_and(acknowledges_before_sync);
+    let write_progress = if expects_writes { run.clients.redis.progress() } else { None };
     let progress_at_block = write_progress.as_ref().map(|write_progress| *write_progress.borrow());
 
     run.poll_during(await_next_sync(master_disks)).await?;

@@ -29,22 +29,20 @@ const MIN_GRACE_MS: u64 = 2000;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
-    let persistence = run.observation.borrow().shards[0].persistence.clone();
+    let persistence = run.observation().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
     // With a replica there is data to load even without files: a new pod gets it by replication.
     if !writes_files && run.view().replicas().next().is_none() {
-        run.skip_event(
-            "Redis writes nothing to disk, so a restart has nothing to save or load".into(),
-        );
+        run.recorder
+            .skip_event("Redis writes nothing to disk, so a restart has nothing to save or load");
         return Ok(());
     }
 
     let limits = run.record_memory_limits().await?;
     let Some(full_bytes) = run.data_size(&limits) else {
-        run.skip_event(
+        run.recorder.skip_event(
             "it has neither maxmemory nor a memory limit: name the size of your data with \
-             --data-size"
-                .into(),
+             --data-size",
         );
         return Ok(());
     };

@@ -12,7 +12,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let redis = &run.deployment.servers[0];
     let workload = &redis.role.id.workload;
     if !has_rollout(workload) {
-        run.skip_event(format!("a {} has no rollout", workload.kind));
+        run.recorder.skip_event(format!("a {} has no rollout", workload.kind));
         return Ok(());
     }
 
@@ -54,7 +54,7 @@ fn runs_redis(run: &SurvivalRun, workload: &ObjectKey) -> bool {
 /// Whether a pod of the workload had a problem before the event.
 fn was_down(run: &SurvivalRun, workload: &ObjectKey) -> bool {
     let name = workload.to_string();
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let problems = &observation.before.problems;
     problems.iter().any(|problem| problem.kind.is_pod_problem() && problem.workload == name)
 }
@@ -100,11 +100,11 @@ async fn restart(
         return Ok(true);
     };
     if stuck_rollout.all_old_pods_serve && stuck_rollout.lacks_node {
-        run.skip_event("no node can take the new pod, and the old pods keep serving".into());
+        run.recorder.skip_event("no node can take the new pod, and the old pods keep serving");
     } else if stuck_rollout.all_old_pods_serve {
-        run.observation.borrow_mut().old_pods_serve = true;
+        run.recorder.edit().old_pods_serve = true;
     }
-    run.observation.borrow_mut().stuck_rollout = Some(stuck_rollout.reason);
+    run.recorder.edit().stuck_rollout = Some(stuck_rollout.reason);
     Ok(false)
 }
 

@@ -3,7 +3,7 @@
 use crate::{Result, SurvivalError, run::SurvivalRun};
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    let new_plan = run.next_plan.take().ok_or_else(|| {
+    let new_plan = run.versions.take_next().ok_or_else(|| {
         SurvivalError::Undecided("this step needs: Given Redis runs with only what it needs".into())
     })?;
     run.add_sample_keys().await?;

@@ -91,7 +91,7 @@ impl SurvivalRun {
     /// if the Redis under test is not in cluster mode.
     pub(super) async fn form_cluster(&self, started: &SettledState) -> Result<bool> {
         let nodes = self.cluster_nodes(&started.view);
-        if !nodes.iter().any(|node| self.server_under_test().runs(node)) {
+        if !nodes.iter().any(|node| self.deployment.server_under_test().runs(node)) {
             return Ok(false);
         }
 
@@ -113,7 +113,7 @@ impl SurvivalRun {
     }
 
     fn record_origin(&self, origin: ClusterOrigin) {
-        let mut observation = self.observation.borrow_mut();
+        let mut observation = self.recorder.edit();
         match origin {
             ClusterOrigin::ByManifests(early_starts) => {
                 observation.early_starts.extend(early_starts);
@@ -186,7 +186,7 @@ impl SurvivalRun {
         // If the cluster is formed already, a set-up may still reset it. The nodes do not show
         // that, so wait for the set-ups themselves.
         if has_slots(&nodes) {
-            self.observation.borrow_mut().rerun_setups =
+            self.recorder.edit().rerun_setups =
                 setups.iter().map(|setup| setup.key().to_string()).collect();
             self.await_first_attempts(&setups).await?;
         }
@@ -290,12 +290,12 @@ impl SurvivalRun {
     fn cluster_nodes(&self, view: &HealthView) -> Vec<Member> {
         // A workload that is too small for a cluster is one part of a cluster of several workloads.
         // The first entry is that of the Redis under test.
-        let (_workload, _container, pod_count) = &self.expected.pods[0];
+        let (_workload, _container, pod_count) = &self.deployment.expected.pods[0];
         let spans_workloads = *pod_count < MIN_MASTERS;
 
         let mut nodes = Vec::new();
         for (member, redis) in view.redis() {
-            let belongs = spans_workloads || self.server_under_test().runs(member);
+            let belongs = spans_workloads || self.deployment.server_under_test().runs(member);
             if belongs && !redis.cluster.is_empty() {
                 nodes.push(member.clone());
             }

@@ -67,7 +67,9 @@ impl SurvivalRun {
     pub async fn command_stats(&self) -> Result<Option<CommandStats>> {
         let view = self.poll().await?;
         let are_sentinels = false;
-        if self.has_lasting_fault() || view.redis().count() < self.expected_pods(are_sentinels) {
+        if self.has_lasting_fault()
+            || view.redis().count() < self.deployment.expected_pods(are_sentinels)
+        {
             return Ok(None);
         }
         let Ok(info) = self.send_to_every_redis(&["INFO", "commandstats"]).await? else {

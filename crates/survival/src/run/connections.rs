@@ -149,7 +149,7 @@ impl SurvivalRun {
         });
         let attempts: Vec<ConnectionAttempt> =
             attempts.buffered(MAX_CONCURRENT).try_collect().await?;
-        self.observation.borrow_mut().connections.extend(attempts);
+        self.recorder.edit().connections.extend(attempts);
 
         for client in clients.values() {
             self.target().delete(&client.pod, Some(Duration::ZERO)).await?;
@@ -165,8 +165,7 @@ impl SurvivalRun {
         is_selected: fn(&AppConnection) -> bool,
     ) -> Result<Vec<SelectedConnection<'c>>> {
         let failed_indexes: Vec<usize> = self
-            .observation
-            .borrow()
+            .observation()
             .connections
             .iter()
             .filter(|attempt| attempt.result.fails())
@@ -281,7 +280,7 @@ impl SurvivalRun {
 
     /// Whether the deployment was unhealthy before the event, or has not recovered from it.
     fn has_recorded_problems(&self) -> bool {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         !observation.before.problems.is_empty()
             || observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
     }

@@ -81,14 +81,14 @@ impl SurvivalRun {
         self.target().capability(Capability::StorageClasses).await.map_err(explain_refusal)?;
 
         let client = &self.deployment.client;
-        let marker_key = format!("{}before-restart", self.shards.borrow()[0].prefix);
+        let marker_key = format!("{}before-restart", self.shards.get(0).prefix);
         let endpoint = self.deployment.endpoint(&self.master())?;
         client.command(&endpoint, &["SET", &marker_key, "1"]).await?;
 
         let members: Vec<Member> = self.view().redis().map(|(member, _)| member.clone()).collect();
         self.delete_data_files(&members).await?;
         // If the run watches whether applications reconnect, that check must know of the data loss.
-        if let Some(listening) = &mut self.observation.borrow_mut().listening {
+        if let Some(listening) = &mut self.recorder.edit().listening {
             listening.was_emptied = true;
         }
 
@@ -110,7 +110,7 @@ impl SurvivalRun {
     }
 
     async fn delete_data_files(&self, members: &[Member]) -> Result {
-        let shard = self.observation.borrow().shards[0].clone();
+        let shard = self.observation().shards[0].clone();
         let mut command = vec!["sh", "-c", REMOVE_SCRIPT, &shard.persistence.directory];
         command.extend(shard.data_files());
 

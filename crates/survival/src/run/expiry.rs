@@ -3,7 +3,7 @@
 
 use super::SurvivalRun;
 use crate::Result;
-use redis_conformance_traffic::{Endpoint, Limits};
+use redis_conformance_traffic::{Endpoint, Limits, Write};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -16,7 +16,7 @@ impl SurvivalRun {
     /// Returns the sampled key that expires first, with its time to live. `None` if none expires.
     pub async fn first_to_expire(&self) -> Result<Option<(String, Duration)>> {
         let mut expiring = Vec::new();
-        for (shard_index, master) in self.shard_masters().iter().enumerate() {
+        for (shard_index, master) in self.shards.masters().iter().enumerate() {
             for (database, keys) in self.written_keys(shard_index) {
                 let endpoint = self.deployment.endpoint(master)?.database(database);
                 expiring.extend(self.sample_ttls(&endpoint, &keys).await?);
@@ -50,12 +50,12 @@ impl SurvivalRun {
 
     /// Returns the keys of a shard's acknowledged writes, by database.
     fn written_keys(&self, shard_index: usize) -> BTreeMap<u32, BTreeSet<String>> {
-        let shard = &self.shards.borrow()[shard_index];
-        let writes = shard.writes_before.writes.iter().chain(&shard.writes_during.writes);
+        let mut ledger = self.data.ledger(shard_index);
+        ledger.extend(self.clients.redis.ledger(shard_index));
 
         let mut keys = BTreeMap::<u32, BTreeSet<String>>::new();
-        for write in writes.filter(|write| write.is_acknowledged()) {
-            keys.entry(write.db).or_default().insert(write.key.clone());
+        for write in ledger.writes.into_iter().filter(Write::is_acknowledged) {
+            keys.entry(write.db).or_default().insert(write.key);
         }
         keys
     }

@@ -29,24 +29,22 @@ impl SurvivalRun {
     /// Whether Sentinels or cluster nodes watch the master, and were healthy before the event.
     pub(crate) fn can_fail_over(&self) -> bool {
         // The failure timeout is 0 if nothing replaces a master.
-        self.timeouts.failure_detection_ms > 0
-            && self.observation.borrow().before.problems.is_empty()
+        self.timeouts.failure_detection_ms > 0 && self.observation().before.problems.is_empty()
     }
 
     /// Returns the master of the first shard. A shard is one master with the data that the run
     /// writes to it.
     pub fn master(&self) -> Member {
-        self.shards.borrow()[0].master.clone()
+        self.shards.get(0).master
     }
 
     /// Returns the members that an event hits: the masters of the workload under test, but only one
     /// master of a Cluster. If the workload has only replicas, returns one replica.
     pub fn victims(&self) -> Vec<Member> {
         let view = self.view();
-        let is_tested = |member: &Member| self.server_under_test().runs(member);
+        let is_tested = |member: &Member| self.deployment.server_under_test().runs(member);
 
-        let mut victims: Vec<Member> =
-            self.shards.borrow().iter().map(|shard| shard.master.clone()).collect();
+        let mut victims = self.shards.masters();
         victims.retain(is_tested);
 
         if victims.is_empty() {
@@ -76,20 +74,20 @@ impl SurvivalRun {
         };
 
         self.tracker.borrow_mut().begin_injected_fault();
-        let mut observation = self.observation.borrow_mut();
+        let mut observation = self.recorder.edit();
         observation.views.push(self.view());
         observation.faults.push(fault);
     }
 
     /// Returns a copy of the record of the latest fault, or an empty record if there is no fault.
     fn latest_fault_record(&self) -> InjectedFault {
-        self.observation.borrow().faults.last().cloned().unwrap_or_default()
+        self.observation().faults.last().cloned().unwrap_or_default()
     }
 
     /// Calls `update` with the record of the latest fault, and returns its result. If there is no
     /// fault, returns the default value instead.
     pub fn update_fault<T: Default>(&self, update: impl FnOnce(&mut InjectedFault) -> T) -> T {
-        self.observation.borrow_mut().faults.last_mut().map_or_default(update)
+        self.recorder.edit().faults.last_mut().map_or_default(update)
     }
 
     /// Sends SIGKILL to the containers of all these members at once.
@@ -156,7 +154,7 @@ impl SurvivalRun {
         let is_promoted = election.as_ref().is_some_and(|election| election.promoted.is_some());
         let are_clients_still_failing = match &election {
             Some(election) if !is_promoted => {
-                self.client_problem(&election.view, began_ms).is_some()
+                self.clients.redis.problem(self, &election.view, began_ms).is_some()
             }
             _ => false,
         };
@@ -210,7 +208,7 @@ impl SurvivalRun {
     /// Returns the last view that was recorded before the latest fault began.
     fn view_at_latest_fault(&self) -> HealthView {
         let fault = self.latest_fault_record();
-        self.observation.borrow().view_before(&fault).cloned().unwrap_or_default()
+        self.observation().view_before(&fault).cloned().unwrap_or_default()
     }
 
     /// Waits after an election until clients write to the new master. If they do not, it records
@@ -223,7 +221,7 @@ impl SurvivalRun {
         let until_ms = began_ms + switch_ms + self.timeouts.probes_ms;
 
         let watching = self.watch(async |view| {
-            let problem = self.client_problem(view, began_ms);
+            let problem = self.clients.redis.problem(self, view, began_ms);
             if problem.is_some() && view.at_ms < until_ms {
                 return Ok(self.keep_waiting("clients to write to the new master", until_ms));
             }
@@ -274,7 +272,7 @@ impl SurvivalRun {
     /// Waits until the Redis under test has as many scheduled pods as before the fault, not
     /// counting the pods that the fault hit. Returns whether it has.
     async fn await_other_nodes(&self, fault: &InjectedFault, before: &HealthView) -> Result<bool> {
-        let server = self.server_under_test();
+        let server = self.deployment.server_under_test();
         let old_members: Vec<&Member> =
             before.members.iter().filter(|member| server.runs(member)).collect();
         let hit_uids: Vec<&String> = old_members

@@ -127,7 +127,7 @@ fn is_already_saving(reply: &str) -> bool {
 
 impl SurvivalRun {
     fn fill_prefix(&self) -> String {
-        self.shards.borrow()[0].prefix.clone()
+        self.shards.get(0).prefix
     }
 
     /// Returns the name of the key at `index` of a batch, with `{}` for the number of the batch.
@@ -146,7 +146,7 @@ impl SurvivalRun {
             |batches: u64| usize::try_from(batches * KEYS_PER_BATCH).unwrap_or(usize::MAX);
         let old_batches = self.filled_batches.replace(batches);
 
-        let shard = &mut self.observation.borrow_mut().shards[0];
+        let shard = &mut self.recorder.edit().shards[0];
         shard.acknowledged = shard.acknowledged + keys_in(batches) - keys_in(old_batches);
     }
 

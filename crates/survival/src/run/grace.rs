@@ -130,8 +130,7 @@ impl SurvivalRun {
         *sightings = present;
 
         // The grace period matters only for an event in which Redis gets SIGTERM.
-        let is_graceful =
-            self.observation.borrow().event.is_some_and(|event| event.spec().graceful);
+        let is_graceful = self.observation().event.is_some_and(|event| event.spec().graceful);
         if !is_graceful {
             return;
         }

@@ -234,24 +234,6 @@ fn seconds_until_ready(container: &Container) -> u64 {
 }
 
 impl SurvivalRun {
-    /// Updates `self.expected`, the shape of the healthy deployment: how many pods each workload
-    /// asks for, and which workloads follow a replica. The count comes from the live object,
-    /// because an earlier step may have scaled it.
-    pub(super) async fn update_expected_pods(&mut self) -> Result {
-        self.expected.chained_replicas = self.plan.roles.chained_replicas();
-        self.expected.of_compose = self.observation.borrow().of_compose;
-        self.expected.pods.clear();
-
-        for server in &self.deployment.servers {
-            let id = &server.role.id;
-            let live = self.deployment.target.get(&id.workload).await?.unwrap_or_default();
-            let replicas = live["spec"]["replicas"].as_u64();
-            let pods = replicas.and_then(|count| usize::try_from(count).ok()).unwrap_or(1);
-            self.expected.pods.push((id.workload.to_string(), id.name.clone(), pods));
-        }
-        Ok(())
-    }
-
     /// Returns the workload, container and image of each Sentinel, replica and proxy whose image is
     /// not available.
     pub(super) fn containers_without_image(&self) -> Vec<(String, String, String)> {
@@ -313,7 +295,7 @@ impl SurvivalRun {
         });
         if let Some(index) = substitute {
             servers.swap(0, index);
-            self.observation.get_mut().workload = servers[0].role.id.workload.to_string();
+            self.recorder.edit().workload = servers[0].role.id.workload.to_string();
         }
     }
 
@@ -322,7 +304,7 @@ impl SurvivalRun {
         // With an operator, all candidates come from one custom resource. They belong together and
         // have one master, even if the operator has not linked them yet.
         if self.plan.operator_resource().is_some() {
-            self.expected.masters = Some(1);
+            self.deployment.expected.masters = Some(1);
             return Ok(());
         }
 
@@ -405,7 +387,7 @@ impl SurvivalRun {
         }
 
         self.deployment.servers = group;
-        self.latest_view.replace(view);
+        self.deployment.replace_view(view);
     }
 }
 

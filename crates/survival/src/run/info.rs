@@ -73,7 +73,7 @@ impl InfoReply {
 impl SurvivalRun {
     /// Reads or changes the event's measurements.
     pub(crate) fn update_capacity<T>(&self, update: impl FnOnce(&mut Capacity) -> T) -> T {
-        update(self.observation.borrow_mut().capacity.get_or_insert_default())
+        update(self.recorder.edit().capacity.get_or_insert_default())
     }
 
     /// Returns the member's `INFO`, or `None` if it does not answer.
@@ -109,7 +109,7 @@ impl SurvivalRun {
             memory_limit_bytes: container_limit.filter(|bytes| *bytes > 0),
             ..Capacity::default()
         };
-        self.observation.borrow_mut().capacity = Some(limits.clone());
+        self.recorder.edit().capacity = Some(limits.clone());
         Ok(limits)
     }
 

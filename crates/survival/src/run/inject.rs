@@ -168,7 +168,7 @@ impl SurvivalRun {
                 }
                 // Those pods are gone or terminating, for example after an earlier fault. Take any
                 // other pod of the Redis under test.
-                running.find(|member| self.server_under_test().runs(member))
+                running.find(|member| self.deployment.server_under_test().runs(member))
             }
             Victim::Master => {
                 view.masters().map(|(member, _)| member).find(|member| member.uid == master.uid)
@@ -200,7 +200,7 @@ impl SurvivalRun {
         self.logs.follow(&self.deployment, &view, before_event).await;
         self.start_recording_roles(&view).await?;
 
-        let mut observation = self.observation.borrow_mut();
+        let mut observation = self.recorder.edit();
         // The result of an earlier wait for recovery is out of date once a new fault begins.
         observation.after = None;
         if let Some(event) = equivalent_event {
@@ -514,7 +514,7 @@ impl SurvivalRun {
             self.heal_one_fault(&victims, fault).await?;
         }
         // The deployment may now recover, so the result of an earlier wait for that is out of date.
-        self.observation.borrow_mut().after = None;
+        self.recorder.edit().after = None;
         Ok(())
     }
 
@@ -550,7 +550,7 @@ impl SurvivalRun {
 
     /// Returns the masters that faults have hit, each as it was before its fault.
     pub fn old_masters(&self) -> Vec<Member> {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         let mut old_masters = Vec::new();
         for fault in &observation.faults {
             if fault.pods.contains(&fault.master)

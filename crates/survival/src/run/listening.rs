@@ -257,7 +257,7 @@ fn why_not_running(pod: &Value) -> Option<String> {
 impl SurvivalRun {
     /// Before the first fault, waits until each workload listens steadily or is past its deadline.
     pub async fn await_listeners(&self, workloads: Vec<ListeningWorkload>) -> Result {
-        let of_compose = self.observation.borrow().of_compose;
+        let of_compose = self.observation().of_compose;
         let mut listening = ListeningRecord { workloads, of_compose, ..ListeningRecord::default() };
         let began_ms = self.deployment.now_ms();
 
@@ -285,7 +285,7 @@ impl SurvivalRun {
     /// After Redis has recovered, waits until each workload listens again. Without a `limit`, its
     /// probes and restarts extend the time.
     pub async fn await_listeners_again(&self, limit: Option<Duration>) -> Result {
-        let mut listening = self.observation.borrow().listening.clone().unwrap_or_default();
+        let mut listening = self.observation().listening.clone().unwrap_or_default();
         let began_ms = self.deployment.now_ms();
         for listener in &mut listening.workloads {
             listener.after.clear();
@@ -293,7 +293,7 @@ impl SurvivalRun {
 
         // A worker needs longer after a node is lost, because only a timeout or a keepalive ends
         // its old connection.
-        let is_node_lost = self.observation.borrow().event == Some(Event::NodeLost);
+        let is_node_lost = self.observation().event == Some(Event::NodeLost);
         let wait_ms = if is_node_lost { 2 * LISTEN_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
         // A worker must listen for `STEADY_MS` before that counts, so each deadline allows for it.
@@ -447,7 +447,7 @@ impl SurvivalRun {
             }
         }
 
-        self.observation.borrow_mut().listening = Some(listening);
+        self.recorder.edit().listening = Some(listening);
         Ok(())
     }
 

@@ -6,10 +6,11 @@
 
 mod apply;
 mod budget;
-mod clients;
+pub mod clients;
 mod cluster;
 mod command_stats;
 mod connections;
+mod data;
 mod downtime;
 mod expiry;
 mod faults;
@@ -37,33 +38,32 @@ mod stall;
 mod stop;
 pub mod tracker;
 mod upgrade;
-mod writer;
 
 use self::{
-    inject::LastingFault, logs::FollowedLogs, route::LiveRoute, shards::LiveShard, stall::Heartbeat,
+    clients::Clients, inject::LastingFault, logs::FollowedLogs, route::LiveRoute, shards::Shards,
+    stall::Heartbeat,
 };
 use super::{
     Result, SurvivalError,
     deadline::{Timeouts, WaitProgress},
-    deployment::{DeployedServer, LiveDeployment},
+    deployment::LiveDeployment,
+    recorder::Recorder,
 };
 pub use budget::full_data_size;
 pub use cluster::cluster_has_replicas;
 pub use command_stats::CommandStats;
+pub use data::{ClientData, WRITES_BEFORE_EVENT};
 pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
 pub use group::{peers, why_event_cannot_happen};
 pub use inject::{RedisFaultKind, Victim, ping_from};
 use redis_conformance_base::{redact::Redactor, wait, wait::Poll};
-use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles,
-};
+use redis_conformance_manifest::{ManifestSet, Object, Roles, applications::RedisUsage, roles};
 use redis_conformance_observation::{
     check::check,
     events::{Event, EventNeeds},
     observation::{EarlyStart, EventObservation, SettledState},
     result::{Severity, Symptom, SymptomKind},
-    topology::HealthExpectations,
     view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
 use redis_conformance_plan::config_file::Config;
@@ -72,11 +72,11 @@ use redis_conformance_traffic as traffic;
 use redis_conformance_traffic::{Client, Comparison, Observing};
 pub use scenario::WaitGoal;
 pub use setup::cluster_setups;
-pub use shards::{ClientData, WRITES_BEFORE_EVENT};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     path::PathBuf,
+    rc::Rc,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
@@ -142,23 +142,15 @@ pub type SharedInterventions = Arc<tokio::sync::Mutex<Interventions>>;
 pub struct SurvivalRun {
     pub plan: SurvivalPlan,
     pub deployment: LiveDeployment,
-    pub observation: RefCell<EventObservation>,
-    /// The manifests that the event `upgrade` applies. After the upgrade, this holds the manifests
-    /// that it rolls back to.
-    pub next_plan: RefCell<Option<SurvivalPlan>>,
-    /// The run that continues after an upgrade.
-    pub successor: RefCell<Option<Box<Self>>>,
+    pub shards: Shards,
+    data: data::WrittenData,
+    pub clients: Clients,
+    pub recorder: Recorder,
+    pub versions: upgrade::Versions,
     pub(super) timeouts: Timeouts,
     /// The time that `LiveDeployment::now_ms` counts from.
     pub clock_origin: SystemTime,
-    /// The shape that the deployment has when it is healthy.
-    expected: HealthExpectations,
-    shards: RefCell<Vec<LiveShard>>,
-    /// The way by which the clients reach the master. `None` while no client writes.
-    route: RefCell<Option<LiveRoute>>,
-    /// The data that clients write, if a scenario has started them. If `None`, an event starts its
-    /// own clients.
-    scenario_data: Cell<Option<ClientData>>,
+
     /// The faults that are not healed, each with its victims.
     lasting_faults: RefCell<Vec<(Vec<Member>, LastingFault)>>,
     /// Times the recovery from the latest fault.
@@ -168,10 +160,7 @@ pub struct SurvivalRun {
     role_recording: RefCell<Option<Observing>>,
     /// The recorded roles, once that recording has been stopped.
     recorded_roles: RefCell<Option<traffic::Observation>>,
-    /// The result of the last poll.
-    latest_view: RefCell<HealthView>,
-    /// Numbers the writers, so that each has keys of its own.
-    started_writers: Cell<usize>,
+
     /// The batches of keys that filling has left in the first shard.
     filled_batches: Cell<u64>,
     /// This run's share of `--data-budget`, which limits how much data the runs write.
@@ -186,35 +175,31 @@ pub struct SurvivalRun {
 }
 
 impl SurvivalRun {
-    fn new(plan: SurvivalPlan, deployment: LiveDeployment) -> Self {
+    fn new(plan: SurvivalPlan, mut deployment: LiveDeployment) -> Self {
+        let of_compose = plan.set.objects.iter().any(Object::is_of_compose);
+        deployment.expected.of_compose = of_compose;
         Self {
             timeouts: group::timeouts(&plan, deployment.target.as_ref()),
             deployment,
-            observation: RefCell::new(EventObservation {
+            recorder: Recorder::new(EventObservation {
                 workload: plan.redis.server.id.workload.to_string(),
-                of_compose: plan
-                    .set
-                    .objects
-                    .iter()
-                    .any(redis_conformance_manifest::Object::is_of_compose),
+                of_compose,
                 pulled: plan.applied.pulled.clone(),
                 operator: plan.operator_resource().map(|key| key.to_string()),
                 ..EventObservation::default()
             }),
             plan,
-            next_plan: RefCell::default(),
-            successor: RefCell::default(),
+            versions: upgrade::Versions::default(),
             clock_origin: SystemTime::now(),
-            expected: HealthExpectations::default(),
-            shards: RefCell::default(),
-            route: RefCell::default(),
-            scenario_data: Cell::default(),
+
+            shards: Shards::default(),
+            data: data::WrittenData::default(),
+            clients: Clients::default(),
             lasting_faults: RefCell::default(),
             tracker: RefCell::default(),
             role_recording: RefCell::default(),
             recorded_roles: RefCell::default(),
-            latest_view: RefCell::default(),
-            started_writers: Cell::default(),
+
             filled_batches: Cell::default(),
             budget_share: RefCell::default(),
             cluster_formed_at_ms: Cell::default(),
@@ -236,7 +221,7 @@ impl SurvivalRun {
         let deployment = LiveDeployment::new(target, client, group::servers(&plan));
         let mut run = Self::new(plan, deployment);
         let mut progress = WaitProgress::at_start(&run.timeouts).with_time_limit(limit);
-        run.update_expected_pods().await?;
+        run.deployment.update_expected_pods(&run.plan.roles).await?;
 
         // The `limit` applies only to this first wait, for the pods to become ready.
         if limit.is_some() {
@@ -268,10 +253,10 @@ impl SurvivalRun {
         // The running servers show which of them belong together. That may change the list of
         // servers, so the expected pods are read again.
         run.drop_unrelated()?;
-        run.observation.get_mut().outside_cluster = run.nodes_outside_cluster();
+        run.recorder.edit().outside_cluster = run.nodes_outside_cluster();
         run.switch_to_cluster_master();
-        run.update_expected_pods().await?;
-        run.expected.has_unready_replicas_by_design = run.view().has_only_master_ready();
+        run.deployment.update_expected_pods(&run.plan.roles).await?;
+        run.deployment.expected.has_unready_replicas_by_design = run.view().has_only_master_ready();
 
         // Save the time that the Sentinels would need to discover the replicas.
         if run.view().topology() == RedisTopology::Sentinel {
@@ -290,30 +275,25 @@ impl SurvivalRun {
             run.record_initial_state(killed);
             return Ok(run);
         }
-        run.expected.masters = Some(before.view.masters().count());
+        run.deployment.expected.masters = Some(before.view.masters().count());
         run.add_shards(&before.view).await?;
 
-        run.observation.get_mut().open_logins =
-            Box::pin(open_logins::find(&run, &before.view)).await?;
-        run.observation.get_mut().left_out = run.containers_without_image();
+        let open_logins = Box::pin(open_logins::find(&run, &before.view)).await?;
+        run.recorder.edit().open_logins = open_logins;
+        run.recorder.edit().left_out = run.containers_without_image();
         run.record_initial_state(before);
         Ok(run)
     }
 
     fn record_initial_state(&mut self, before: SettledState) {
-        let observation = self.observation.get_mut();
+        let mut observation = self.recorder.edit();
         observation.topology = before.view.topology();
         observation.before = before;
     }
 
-    /// Returns the Redis under test. It is the first of the deployment's servers.
-    fn server_under_test(&self) -> &DeployedServer {
-        &self.deployment.servers[0]
-    }
-
     /// Whether a master accepts writes. Without one, only [`Self::finish`] is left to do.
     pub fn is_writable(&self) -> bool {
-        !self.shards.borrow().is_empty()
+        !self.shards.is_empty()
     }
 
     /// Starts the clients, and injects the event by calling `inject_faults`. That function also
@@ -326,9 +306,9 @@ impl SurvivalRun {
         inject_faults: FaultInjector,
         is_alone: bool,
     ) -> Result {
-        self.observation.borrow_mut().set_event(event);
+        self.recorder.edit().set_event(event);
         if let Some(reason) = self.reason_to_skip(event) {
-            self.skip_event(reason);
+            self.recorder.skip_event(reason);
             return Ok(());
         }
 
@@ -364,7 +344,7 @@ impl SurvivalRun {
             return Some("the Sentinels' image is not available".into());
         }
 
-        let EventObservation { topology, before, workload, .. } = &*self.observation.borrow();
+        let EventObservation { topology, before, workload, .. } = &*self.observation();
         if !before.problems.is_empty() {
             return Some("the deployment is not healthy to begin with".into());
         }
@@ -381,37 +361,32 @@ impl SurvivalRun {
         None
     }
 
-    /// Records that the event cannot happen to this deployment.
-    pub(super) fn skip_event(&self, reason: String) {
-        self.observation.borrow_mut().skipped = Some(reason);
-    }
-
     pub fn has_faults(&self) -> bool {
-        !self.observation.borrow().faults.is_empty()
+        !self.observation().faults.is_empty()
     }
 
     /// Waits for recovery, reads the data back and completes the observation. Returns the lost
     /// writes.
     pub async fn finish(&self) -> Result<Comparison> {
-        let was_injected = self.has_faults() && self.observation.borrow().skipped.is_none();
+        let was_injected = self.has_faults() && self.observation().skipped.is_none();
         if !was_injected {
             self.collect_evidence().await?;
             return Ok(Comparison::default());
         }
 
-        if self.observation.borrow().old_pods_serve {
+        if self.observation().old_pods_serve {
             // A stuck rollout has stopped no old pod, so there is no recovery to wait for.
             let unchanged = SettledState { view: self.view(), problems: Vec::new(), waited_ms: 0 };
-            self.observation.borrow_mut().after = Some(unchanged);
+            self.recorder.edit().after = Some(unchanged);
         } else {
             self.await_recovery().await?;
         }
         // If the run skipped the delays of probes, record when clients would really have been back.
-        self.observation.borrow_mut().skipped_until_ms = self.real_time_reconnect_ms();
+        self.recorder.edit().skipped_until_ms = self.real_time_reconnect_ms();
 
-        let (lost_before_faults, lost_during_faults) = self.read_back().await?;
-        let mut lost = lost_during_faults;
-        lost.add(&lost_before_faults);
+        let found = self.read_back().await?;
+        let mut lost = found.during_faults;
+        lost.add(&found.before_faults);
 
         self.collect_evidence().await?;
         Ok(lost)
@@ -451,7 +426,7 @@ impl SurvivalRun {
         }
 
         let stall = self.evidence_of_stall();
-        let mut observation = self.observation.borrow_mut();
+        let mut observation = self.recorder.edit();
         observation.logs = logs;
         observation.warnings = warnings;
         observation.stall = stall;
@@ -463,7 +438,7 @@ impl SurvivalRun {
     pub async fn await_recovery_and_find_error(&self) -> Result<Option<Symptom>> {
         self.await_healthy_again(self.timeouts.failure_detection_ms).await?;
 
-        let symptoms = check(&self.observation.borrow()).symptoms;
+        let symptoms = check(&self.observation()).symptoms;
         let mut errors = symptoms.into_iter().filter(|symptom| symptom.severity == Severity::Error);
         Ok(errors.find(|symptom| {
             matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. })
@@ -478,7 +453,7 @@ impl SurvivalRun {
             return Some(stall);
         }
 
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         if let Some(capacity) = &observation.capacity
             && let Some(sync_ms) = capacity.slowest_sync_ms
             && sync_ms >= SLOW_SYNC_MS
@@ -509,14 +484,14 @@ impl SurvivalRun {
         if recovered {
             self.sample_services(&after.view).await?;
         }
-        self.observation.borrow_mut().after = Some(after);
+        self.recorder.edit().after = Some(after);
         Ok(recovered)
     }
 
     /// Returns whether the deployment has recovered, if an earlier wait has settled that for good.
     /// Returns `None` if a wait is needed.
     fn known_recovery_result(&self) -> Option<bool> {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         let recovered = observation.after.as_ref()?.problems.is_empty();
         // A failed recovery is final. An earlier success is checked again, except after an upgrade,
         // which has waited for its own recovery.
@@ -536,7 +511,7 @@ impl SurvivalRun {
 
     /// Whether the deployment did not have this problem before the event.
     fn is_new_problem(&self, problem: &HealthProblem) -> bool {
-        let old_problems = &self.observation.borrow().before.problems;
+        let old_problems = &self.observation().before.problems;
         if !old_problems.iter().any(|old| is_same_problem(old, problem)) {
             return true;
         }
@@ -547,9 +522,11 @@ impl SurvivalRun {
         // Some pod of the workload had this problem before. Suppose that the replica `redis-1`
         // never started. That must not hide that the master `redis-0` does not come back after the
         // event.
-        let is_master = self.shards.borrow().iter().any(|shard| {
-            shard.master.pod == problem.pod && shard.master.container == problem.container
-        });
+        let is_master = self
+            .shards
+            .masters()
+            .iter()
+            .any(|master| master.pod == problem.pod && master.container == problem.container);
         let was_down =
             old_problems.iter().any(|old| old.kind.is_pod_problem() && old.pod == problem.pod);
         is_master && !was_down
@@ -557,7 +534,7 @@ impl SurvivalRun {
 
     /// Starts to track the progress after a fault.
     pub(super) fn new_wait_progress(&self) -> WaitProgress {
-        WaitProgress::after_fault(&self.latest_view.borrow(), self.deployment.now_ms())
+        WaitProgress::after_fault(&self.view(), self.deployment.now_ms())
     }
 
     /// Polls until the problems that `is_relevant` selects are gone and the roles have not changed
@@ -583,11 +560,12 @@ impl SurvivalRun {
 
         self.watch(async |view| {
             progress.record(view);
-            let mut problems = view.problems(&self.expected);
+            let mut problems = view.problems(&self.deployment.expected);
             problems.retain(is_relevant);
             if problems.is_empty() {
-                let client_problem =
-                    self.selection_problem(view).or_else(|| self.client_problem(view, began_ms));
+                let client_problem = self
+                    .selection_problem(view)
+                    .or_else(|| self.clients.redis.problem(self, view, began_ms));
                 problems.extend(client_problem);
             }
 
@@ -630,8 +608,13 @@ impl SurvivalRun {
         &self,
         mut decide: impl AsyncFnMut(&HealthView) -> Result<Poll<T>>,
     ) -> Result<T> {
-        let pod_count: u64 =
-            self.expected.pods.iter().map(|(_workload, _container, pods)| *pods as u64).sum();
+        let pod_count: u64 = self
+            .deployment
+            .expected
+            .pods
+            .iter()
+            .map(|(_workload, _container, pods)| *pods as u64)
+            .sum();
         let shortest_interval = Duration::from_millis(POLL_MS_PER_POD * pod_count);
         wait::poll(shortest_interval, async || decide(&self.poll().await?).await).await
     }
@@ -658,9 +641,21 @@ impl SurvivalRun {
         }
     }
 
+    /// Returns what the run has recorded so far. Later records do not change this snapshot.
+    pub fn observation(&self) -> Rc<EventObservation> {
+        self.recorder.snapshot()
+    }
+
+    /// Converts a time on the clients' clock to milliseconds since the run began.
+    pub fn at_ms(&self, unix_ns: u64) -> u64 {
+        let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(unix_ns);
+        let since_start = time.duration_since(self.clock_origin).unwrap_or_default();
+        u64::try_from(since_start.as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// The result of the last poll.
     pub fn view(&self) -> HealthView {
-        self.latest_view.borrow().clone()
+        self.deployment.view()
     }
 
     /// Asks every member for its state once, records the result, and returns it.
@@ -676,13 +671,13 @@ impl SurvivalRun {
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
         // An operator moves a label so that its Service selects the master. Note which pods that
         // Service selects now.
-        if let Some(service) = self.routed_service_key()
+        if let Some(LiveRoute::Service(service)) = self.clients.redis.route()
             && self.plan.operator_resource().is_some()
         {
-            self.mark_selected(&service, &mut view).await?;
+            self.mark_selected(&service.key, &mut view).await?;
         }
 
-        let previous = self.latest_view.replace(view.clone());
+        let previous = self.deployment.replace_view(view.clone());
         if self.is_writable() {
             tracker::record_poll(self, &previous, &view, began);
         }
@@ -692,28 +687,22 @@ impl SurvivalRun {
             self.record_view_if_changed(&view);
         }
 
-        let are_clients_writing = || self.route.borrow().is_some();
-        if are_clients_writing() || self.has_faults() {
+        if self.clients.redis.route().is_some() || self.has_faults() {
             let before_event = !self.has_faults();
             self.logs.follow(&self.deployment, &view, before_event).await;
         }
-        if are_clients_writing() {
-            self.redirect_clients(&view).await?;
-        }
+        self.clients.redis.redirect(&self.deployment, &self.shards, &view).await?;
         Ok(view)
     }
 
-    /// Returns the Service that leads clients straight to Redis, or `None` if they use none.
-    fn routed_service_key(&self) -> Option<ObjectKey> {
-        match &*self.route.borrow() {
-            Some(LiveRoute::Service(service)) => Some(service.key.clone()),
-            _ => None,
-        }
+    /// Returns the current master of each shard, or `None` for a shard without one.
+    fn refresh_masters(&self, view: &HealthView) -> Vec<Option<Member>> {
+        self.shards.refresh(&self.deployment, &self.observation().before.view, view)
     }
 
     /// Adds the view to the observation, unless it shows the same roles as the last one there.
     fn record_view_if_changed(&self, view: &HealthView) {
-        let views = &mut self.observation.borrow_mut().views;
+        let views = &mut self.recorder.edit().views;
         if views.last().is_none_or(|last| role_summaries(last) != role_summaries(view)) {
             views.push(view.clone());
         }

@@ -130,7 +130,7 @@ impl SurvivalRun {
     /// writes alone do not show this, because a client keeps the connection that it has.
     pub(super) fn selection_problem(&self, view: &HealthView) -> Option<HealthProblem> {
         let member = view.wrongly_selected_member()?;
-        let route = self.observation.borrow().route.clone();
+        let route = self.observation().route.clone();
         let text = format!("{route} {}", member.describe_misselection());
         Some(HealthProblem::new(ProblemKind::ClientsFail, member, text))
     }

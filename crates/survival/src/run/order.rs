@@ -72,15 +72,16 @@ impl SurvivalRun {
 
         let target = Arc::clone(&self.deployment.target);
         let client = Arc::clone(&self.deployment.client);
-        let mut new_run = Box::pin(Self::start(self.plan.clone(), target, client, limit)).await?;
+        let new_run = Box::pin(Self::start(self.plan.clone(), target, client, limit)).await?;
 
         // The start order was the cause only for the workloads that work after their restart.
-        let observation = new_run.observation.get_mut();
+        let mut observation = new_run.recorder.edit();
         for early_start in restarted {
             if !fails_to_start(&early_start.workload, &observation.before.problems) {
                 observation.early_starts.push(early_start);
             }
         }
+        drop(observation);
         Ok(new_run)
     }
 
@@ -150,7 +151,7 @@ impl SurvivalRun {
 
     /// Whether the server crash-loops, or is a Sentinel without a master.
     fn has_failed(&self, server: &DeployedServer) -> bool {
-        let before = &self.observation.borrow().before;
+        let before = &self.observation().before;
         let crashes =
             before.view.members.iter().any(|member| {
                 server.runs(member) && matches!(member.state, MemberState::Crashing(_))

@@ -49,12 +49,12 @@ impl SurvivalRun {
         // Clients of Sentinels or of a Redis Cluster connect to pods directly. The exception is a
         // probe that passes only on the master, because its result changes with each failover.
         let clients_bypass_services =
-            matches!(*self.route.borrow(), Some(LiveRoute::Sentinels | LiveRoute::Cluster));
+            matches!(self.clients.redis.route(), Some(LiveRoute::Sentinels | LiveRoute::Cluster));
         Skip {
             probe_delays: is_only_redis && event.spec().needs == EventNeeds::Any,
             back_offs: false,
             repeated_probes: clients_bypass_services
-                && !self.expected.has_unready_replicas_by_design,
+                && !self.deployment.expected.has_unready_replicas_by_design,
         }
     }
 
@@ -65,7 +65,7 @@ impl SurvivalRun {
     /// Returns `None` if no such correction is needed: no delay was skipped, or the clients do not
     /// wait for the pod to be ready.
     pub(super) fn real_time_reconnect_ms(&self) -> Option<u64> {
-        let Some(LiveRoute::Service(service)) = &*self.route.borrow() else { return None };
+        let Some(LiveRoute::Service(service)) = self.clients.redis.route() else { return None };
         let service_object = self.plan.set.get(&service.key)?;
         if service_object.json["spec"]["publishNotReadyAddresses"] == true {
             return None;
@@ -98,7 +98,7 @@ impl SurvivalRun {
     pub(super) async fn hasten_discovery(&self) -> Result {
         let view = self.view();
         let is_discovering = view
-            .problems(&self.expected)
+            .problems(&self.deployment.expected)
             .iter()
             .any(|problem| problem.kind == ProblemKind::SentinelWithoutPeers);
         if !is_discovering || self.plan.config.real_time {
@@ -158,7 +158,7 @@ impl SurvivalRun {
         }
         progress.logs_read_ms = view.at_ms;
 
-        let problems = view.problems(&self.expected);
+        let problems = view.problems(&self.deployment.expected);
         for (replica, _) in view.replicas() {
             let is_unsynced = problems.iter().any(|problem| {
                 problem.kind == ProblemKind::ReplicaNotSynced && problem.pod == replica.pod

@@ -19,18 +19,18 @@ impl SurvivalRun {
     /// that can be tested.
     pub(crate) async fn restore_backup(&self) -> Result {
         let Some(restore) = &self.plan.usage.restore else {
-            self.skip_event("no init container or Job restores a backup".to_owned());
+            self.recorder.skip_event("no init container or Job restores a backup");
             return Ok(());
         };
         if restore.converts_snapshot {
             let restoring_container = &restore.container_title;
-            self.skip_event(format!(
+            self.recorder.skip_event(format!(
                 "{restoring_container} converts its backup, and the test has no backup to give it"
             ));
             return Ok(());
         }
         if self.view().members.len() > 1 {
-            self.skip_event("a restore is tested only for a single Redis".to_owned());
+            self.recorder.skip_event("a restore is tested only for a single Redis");
             return Ok(());
         }
 
@@ -45,7 +45,7 @@ impl SurvivalRun {
             ));
         }
         // Discard the measurements that the save has recorded.
-        self.observation.borrow_mut().capacity = None;
+        self.recorder.edit().capacity = None;
 
         self.keep_only_snapshot(&master, &restore.file).await?;
         self.inject_fault(RedisFaultKind::Kill, &[master]).await
@@ -53,7 +53,7 @@ impl SurvivalRun {
 
     /// Renames the snapshot to `restored_name`, and deletes the append-only files.
     async fn keep_only_snapshot(&self, master: &Member, restored_name: &str) -> Result {
-        let shard = self.observation.borrow().shards[0].clone();
+        let shard = self.observation().shards[0].clone();
         let data_dir = shard.persistence.directory.as_str();
         let [snapshot, aof_dir, aof_file] = shard.data_files();
         let command =

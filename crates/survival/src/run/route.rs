@@ -5,7 +5,10 @@
 //! credentials and TLS settings.
 
 use super::{SurvivalRun, shards::LiveShard};
-use crate::{Result, deployment::POLL_TIMEOUTS};
+use crate::{
+    Result,
+    deployment::{LiveDeployment, POLL_TIMEOUTS},
+};
 use k8s_openapi::api::core::v1::Pod;
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{
@@ -27,6 +30,7 @@ use serde_json::Value;
 const CONNECTIONS_PER_SAMPLE: usize = 20;
 
 /// The way in which the run's clients reach the master.
+#[derive(Clone)]
 pub(super) enum LiveRoute {
     /// A Service that leads only to the master.
     Service(ServicePort),
@@ -51,6 +55,56 @@ impl LiveRoute {
             Self::Pods => ClientRoute::Pods,
         }
     }
+
+    /// Returns where the shard's writer should connect, or `None` if it should keep its current
+    /// endpoint. `is_writing` says that its writes are acknowledged.
+    pub(super) fn endpoint(
+        &self,
+        deployment: &LiveDeployment,
+        shard: &LiveShard,
+        is_writing: bool,
+        view: &HealthView,
+    ) -> Result<Option<Endpoint>> {
+        let login = deployment.endpoint(&shard.master)?;
+        let uses_sentinels = match self {
+            Self::Pods => return Ok(Some(login)),
+            Self::Service(service) => return Ok(Some(via_service(&login, service))),
+            Self::Proxy(service) => {
+                // The client must not send `INFO`: some proxies close the connection at it, and
+                // others answer it themselves. Renaming a command to the empty name disables it.
+                let mut endpoint = via_service(&login, service);
+                endpoint.renamed.insert("INFO".into(), "".into());
+                return Ok(Some(endpoint));
+            }
+            Self::Sentinels => true,
+            Self::Cluster => false,
+        };
+
+        // The seeds are the servers that the client asks for the master: the Sentinels, or else the
+        // cluster nodes.
+        let seeds: Vec<Endpoint> = view
+            .members
+            .iter()
+            .filter(|member| member.is_sentinel == uses_sentinels && member.answers())
+            .map(|member| deployment.endpoint(member))
+            .collect::<Result<_>>()?;
+
+        // A client keeps a working connection, even to a master that has been replaced.
+        if seeds.is_empty() || is_writing {
+            return Ok(None);
+        }
+
+        let addresses: Vec<(String, u16)> =
+            seeds.iter().map(|seed| (seed.host.clone(), seed.port)).collect();
+        // The host stays empty, because the client looks the master up at each connection.
+        let login = login.at("", login.port);
+        Ok(Some(match &shard.sentinel_master_name {
+            Some(master_name) if uses_sentinels => {
+                login.via_sentinels(master_name, &seeds[0], addresses)
+            }
+            _ => login.via_cluster(addresses, &shard.prefix),
+        }))
+    }
 }
 
 impl SurvivalRun {
@@ -61,7 +115,7 @@ impl SurvivalRun {
     /// On the way it may also record whether the Services lead to replicas, and wait for the proxy
     /// to be ready.
     pub(super) async fn choose_route(&self, view: &HealthView) -> Result<LiveRoute> {
-        let started_healthy = self.observation.borrow().before.problems.is_empty();
+        let started_healthy = self.observation().before.problems.is_empty();
         let topology = view.topology();
         if topology == RedisTopology::Cluster {
             return Ok(LiveRoute::Cluster);
@@ -73,7 +127,7 @@ impl SurvivalRun {
         // A pod with a sidecar that cannot start never gets ready, so it is in no Service.
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
-        let has_single_master = self.expected.masters == Some(1);
+        let has_single_master = self.deployment.expected.masters == Some(1);
         if !has_single_master || has_blocked_sidecar {
             return Ok(fallback_route);
         }
@@ -115,8 +169,8 @@ impl SurvivalRun {
         servers.filter(|server| server.services.contains(service)).any(|server| {
             // Some manifests keep replicas out of the Service with a readiness probe that passes
             // only on the master.
-            let has_ready_replicas =
-                server.replicas != Some(1) && !self.expected.has_unready_replicas_by_design;
+            let has_ready_replicas = server.replicas != Some(1)
+                && !self.deployment.expected.has_unready_replicas_by_design;
             server.id.workload.to_string() != master.workload || has_ready_replicas
         })
     }
@@ -175,7 +229,7 @@ impl SurvivalRun {
     /// Returns the master of the poll before the event. If there were several, it is the one that
     /// ranks highest.
     fn master_before_event(&self) -> Option<Member> {
-        self.observation.borrow().before.view.master(None).cloned()
+        self.observation().before.view.master(None).cloned()
     }
 
     /// Returns the Services that led to the first master before the event, at the port that our
@@ -284,7 +338,7 @@ impl SurvivalRun {
             let login = self.deployment.endpoint(master)?;
             let endpoints = self.endpoints_to_sample(service, &login, view);
             let read_only = self.count_read_only(&endpoints, &absent_key).await?;
-            self.observation.borrow_mut().services.push(ServiceSample {
+            self.recorder.edit().services.push(ServiceSample {
                 service: service.key.name.clone(),
                 application,
                 after_fault,
@@ -338,56 +392,6 @@ impl SurvivalRun {
             }
         }
         Ok(read_only_count)
-    }
-
-    /// Returns where the shard's client should connect, or `None` if it should keep its current
-    /// endpoint.
-    pub(super) fn next_client_endpoint(
-        &self,
-        shard: &LiveShard,
-        view: &HealthView,
-    ) -> Result<Option<Endpoint>> {
-        let login = self.deployment.endpoint(&shard.master)?;
-        let uses_sentinels = match &*self.route.borrow() {
-            // No client is writing.
-            None => return Ok(None),
-            Some(LiveRoute::Pods) => return Ok(Some(login)),
-            Some(LiveRoute::Service(service)) => return Ok(Some(via_service(&login, service))),
-            Some(LiveRoute::Proxy(service)) => {
-                // The client must not send `INFO`: some proxies close the connection at it, and
-                // others answer it themselves. Renaming a command to the empty name disables it.
-                let mut endpoint = via_service(&login, service);
-                endpoint.renamed.insert("INFO".into(), "".into());
-                return Ok(Some(endpoint));
-            }
-            Some(LiveRoute::Sentinels) => true,
-            Some(LiveRoute::Cluster) => false,
-        };
-
-        // The seeds are the servers that the client asks for the master: the Sentinels, or else the
-        // cluster nodes.
-        let seeds: Vec<Endpoint> = view
-            .members
-            .iter()
-            .filter(|member| member.is_sentinel == uses_sentinels && member.answers())
-            .map(|member| self.deployment.endpoint(member))
-            .collect::<Result<_>>()?;
-
-        // A client keeps a working connection, even to a master that has been replaced.
-        if seeds.is_empty() || shard.writer.is_writing() {
-            return Ok(None);
-        }
-
-        let addresses: Vec<(String, u16)> =
-            seeds.iter().map(|seed| (seed.host.clone(), seed.port)).collect();
-        // The host stays empty, because the client looks the master up at each connection.
-        let login = login.at("", login.port);
-        Ok(Some(match &shard.sentinel_master_name {
-            Some(master_name) if uses_sentinels => {
-                login.via_sentinels(master_name, &seeds[0], addresses)
-            }
-            _ => login.via_cluster(addresses, &shard.prefix),
-        }))
     }
 }
 

@@ -5,9 +5,9 @@
 //! Each shard gets its own sample keys.
 
 use super::SurvivalRun;
-use crate::Result;
+use crate::{Result, deployment::LiveDeployment};
 use redis_conformance_observation::view::Member;
-use redis_conformance_traffic::{Answer, Endpoint, Limits, Reply};
+use redis_conformance_traffic::{Answer, Client, Endpoint, Limits, Reply};
 use std::collections::BTreeSet;
 
 /// The most databases besides 0 that the clients write to. With more, each would get too few of the
@@ -62,6 +62,7 @@ const RECIPES: [SampleRecipe; 7] = [
 pub(super) struct SampleKey {
     /// The name of the key, without the shard's prefix.
     name: &'static str,
+    key: String,
     /// The command that reads the key.
     read: &'static str,
     /// The answer to that command right after the key was written.
@@ -85,82 +86,57 @@ fn command_words<'a>(command: &'a str, key: &'a str) -> Vec<&'a str> {
     command.split(' ').map(|word| if word == "KEY" { key } else { word }).collect()
 }
 
+/// Sends the commands of a recipe for one key.
+async fn send(
+    client: &Client,
+    endpoint: &Endpoint,
+    key: &str,
+    commands: &[&str],
+) -> Result<Vec<Reply>> {
+    let words: Vec<Vec<&str>> =
+        commands.iter().map(|command| command_words(command, key)).collect();
+    let commands: Vec<&[&str]> = words.iter().map(Vec::as_slice).collect();
+    Ok(client.commands(endpoint, &commands, Limits::PATIENT).await?)
+}
+
+/// Writes each sample key that the ACL and the version allow, under the `prefix` of a shard.
+pub(super) async fn write(
+    client: &Client,
+    endpoint: &Endpoint,
+    prefix: &str,
+) -> Result<Vec<SampleKey>> {
+    let mut written = Vec::new();
+    for SampleRecipe { name, writes, read } in RECIPES {
+        let key = format!("{prefix}{name}");
+        // The read comes last, and its answer is what the key must still give after the event.
+        let mut replies = send(client, endpoint, &key, &[writes, &[read]].concat()).await?;
+
+        let all_succeeded = replies.iter().all(|reply| matches!(reply.answer, Answer::Value(_)));
+        if all_succeeded && let Some(read_reply) = replies.pop() {
+            written.push(SampleKey { name, key, read, answer: read_reply.answer });
+        }
+    }
+    Ok(written)
+}
+
+/// Returns the names of the samples that this master no longer has.
+pub(super) async fn missing(
+    deployment: &LiveDeployment,
+    master: &Member,
+    samples: &[SampleKey],
+) -> Result<Vec<&'static str>> {
+    let mut missing = Vec::new();
+    for sample in samples {
+        let endpoint = deployment.endpoint(master)?;
+        let replies = send(&deployment.client, &endpoint, &sample.key, &[sample.read]).await?;
+        if !replies.iter().any(|reply| sample.is_confirmed_by(reply)) {
+            missing.push(sample.name);
+        }
+    }
+    Ok(missing)
+}
+
 impl SurvivalRun {
-    /// Sends commands for one sample key of a shard.
-    async fn send_sample_commands(
-        &self,
-        shard_index: usize,
-        endpoint: &Endpoint,
-        name: &str,
-        commands: &[&str],
-    ) -> Result<Vec<Reply>> {
-        let key = format!("{}{name}", self.shards.borrow()[shard_index].prefix);
-        let words: Vec<Vec<&str>> =
-            commands.iter().map(|command| command_words(command, &key)).collect();
-        let commands: Vec<&[&str]> = words.iter().map(Vec::as_slice).collect();
-        Ok(self.deployment.client.commands(endpoint, &commands, Limits::PATIENT).await?)
-    }
-
-    /// Writes each sample key that the ACL and the version allow, unless the shard already has its
-    /// samples. Returns how many keys were written.
-    pub(super) async fn write_samples(
-        &self,
-        shard_index: usize,
-        endpoint: &Endpoint,
-    ) -> Result<usize> {
-        if !self.shards.borrow()[shard_index].samples.is_empty() {
-            return Ok(0);
-        }
-
-        for SampleRecipe { name, writes, read } in RECIPES {
-            // The read comes last, and its answer is what the key must still give after the event.
-            let commands = [writes, &[read]].concat();
-            let mut replies =
-                self.send_sample_commands(shard_index, endpoint, name, &commands).await?;
-
-            let all_succeeded =
-                replies.iter().all(|reply| matches!(reply.answer, Answer::Value(_)));
-            if all_succeeded && let Some(read_reply) = replies.pop() {
-                let sample = SampleKey { name, read, answer: read_reply.answer };
-                self.shards.borrow_mut()[shard_index].samples.push(sample);
-            }
-        }
-        Ok(self.shards.borrow()[shard_index].samples.len())
-    }
-
-    /// Writes the sample keys to every master, and adds them to its acknowledged writes.
-    pub(crate) async fn add_sample_keys(&self) -> Result {
-        let view = self.view();
-        for (shard_index, master) in self.refresh_masters(&view).into_iter().enumerate() {
-            let Some(master) = master else { continue };
-            let endpoint = self.deployment.endpoint(&master)?;
-            let written = self.write_samples(shard_index, &endpoint).await?;
-            self.observation.borrow_mut().shards[shard_index].acknowledged += written;
-        }
-        Ok(())
-    }
-
-    /// Returns the names of the samples that this master no longer has.
-    pub(super) async fn missing_samples(
-        &self,
-        shard_index: usize,
-        master: &Member,
-    ) -> Result<Vec<&'static str>> {
-        let samples = self.shards.borrow()[shard_index].samples.clone();
-
-        let mut missing = Vec::new();
-        for sample in samples {
-            let endpoint = self.deployment.endpoint(master)?;
-            let replies = self
-                .send_sample_commands(shard_index, &endpoint, sample.name, &[sample.read])
-                .await?;
-            if !replies.iter().any(|reply| sample.is_confirmed_by(reply)) {
-                missing.push(sample.name);
-            }
-        }
-        Ok(missing)
-    }
-
     /// Returns the databases other than 0 that the applications of the manifests use. Each is tried
     /// with `SELECT`, and is left out if Redis refuses that.
     pub(super) async fn other_databases(&self, endpoint: &Endpoint) -> Result<Vec<u32>> {

@@ -51,7 +51,7 @@ impl SurvivalRun {
         if let Some(client) = client {
             self.deployment.client = client;
         }
-        self.update_expected_pods().await?;
+        self.deployment.update_expected_pods(&self.plan.roles).await?;
 
         // The first poll of a server finds out which credentials it accepts. That is the only
         // purpose of this poll.
@@ -113,7 +113,7 @@ impl SurvivalRun {
     pub async fn await_steady_state(&self) -> Result<SettledState> {
         let settled = self.await_goal(WaitGoal::Agreed, None).await?;
         if settled.problems.is_empty() {
-            self.observation.borrow_mut().before = settled.clone();
+            self.recorder.edit().before = settled.clone();
         }
         Ok(settled)
     }
@@ -124,27 +124,27 @@ impl SurvivalRun {
     /// A lasting fault is not healed here, so the run does not wait for a recovery from it.
     pub async fn conclude(&self, reads_back: bool) -> Result {
         // Under a lasting fault, the data can only be read if a master serves right now.
-        if reads_back && self.has_lasting_fault() && self.observation.borrow().after.is_none() {
+        if reads_back && self.has_lasting_fault() && self.observation().after.is_none() {
             let after = self.await_masters(Some(NEXT_WRITE_TIMEOUT)).await?;
             if after.problems.is_empty() {
-                self.observation.borrow_mut().after = Some(after);
+                self.recorder.edit().after = Some(after);
                 self.read_back().await?;
             }
         }
 
         // An upgrade has already waited for its own recovery.
-        if self.has_lasting_fault() || self.observation.borrow().is_upgrade() {
+        if self.has_lasting_fault() || self.observation().is_upgrade() {
             return self.collect_evidence().await;
         }
 
         // If a step has already waited for the recovery in vain, its result stands.
         if self.has_faults() && !self.has_failed_to_recover() {
             let after = self.await_goal(WaitGoal::Recovered, None).await?;
-            self.observation.borrow_mut().after = Some(after);
+            self.recorder.edit().after = Some(after);
         }
 
         let view = self.poll().await?;
-        if view.problems(&self.expected).is_empty() {
+        if view.problems(&self.deployment.expected).is_empty() {
             self.sample_services(&view).await?;
         }
         if reads_back && self.has_faults() {
@@ -155,32 +155,8 @@ impl SurvivalRun {
 
     /// Whether an earlier wait for recovery ended with problems.
     fn has_failed_to_recover(&self) -> bool {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
-    }
-
-    /// Returns the last known master of each shard.
-    pub fn shard_masters(&self) -> Vec<Member> {
-        self.shards.borrow().iter().map(|shard| shard.master.clone()).collect()
-    }
-
-    /// Returns the number of Sentinel pods that the workloads ask for if `are_sentinels` is set,
-    /// and otherwise the number of Redis pods.
-    pub fn expected_pods(&self, are_sentinels: bool) -> usize {
-        // `expected.pods` has one entry for each server, in the same order.
-        let servers = self.deployment.servers.iter().zip(&self.expected.pods);
-        servers
-            .filter(|(server, _)| server.is_sentinel == are_sentinels)
-            .map(|(_, (_workload, _container, pod_count))| pod_count)
-            .sum()
-    }
-
-    /// Describes how many Redis pods are ready, for example `1 of 3 ready`.
-    pub fn readiness(&self) -> String {
-        let ready =
-            self.view().redis().filter(|(member, _)| member.ready && !member.terminating).count();
-        let are_sentinels = false;
-        format!("{ready} of {} ready", self.expected_pods(are_sentinels))
     }
 
     /// Records how a wait ended, and returns the symptoms for the rules. A server that is down
@@ -188,7 +164,7 @@ impl SurvivalRun {
     pub fn record_problems(&self, mut settled: SettledState) -> Vec<Symptom> {
         // `settled.problems` has only the problems that the wait was about, so take all from its
         // last poll. A poll does not show failing clients, so those are carried over.
-        let mut problems = settled.view.problems(&self.expected);
+        let mut problems = settled.view.problems(&self.deployment.expected);
         let client_problems =
             settled.problems.iter().filter(|problem| problem.kind == ProblemKind::ClientsFail);
         problems.extend(client_problems.cloned());
@@ -211,9 +187,9 @@ impl SurvivalRun {
 
         settled.problems = problems;
         if self.has_faults() {
-            self.observation.borrow_mut().after = Some(settled);
+            self.recorder.edit().after = Some(settled);
         } else {
-            self.observation.borrow_mut().before = settled;
+            self.recorder.edit().before = settled;
         }
         symptoms
     }
@@ -222,8 +198,8 @@ impl SurvivalRun {
     /// `None` if there was no replica, or if the old master is back.
     pub fn record_failed_election(&self) -> Option<Symptom> {
         let view = self.view();
-        let last_fault_index = self.observation.borrow().faults.len().checked_sub(1)?;
-        let had_replica = self.observation.borrow().before.view.replicas().next().is_some();
+        let last_fault_index = self.observation().faults.len().checked_sub(1)?;
+        let had_replica = self.observation().before.view.replicas().next().is_some();
         if !had_replica {
             return None;
         }
@@ -251,7 +227,7 @@ impl SurvivalRun {
 
     /// Returns the time since a poll first saw the first shard's current master as a master.
     pub fn time_since_promotion(&self) -> Duration {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         let master = self.master();
         let shows_as_master =
             |view: &&HealthView| view.masters().any(|(member, _)| member.uid == master.uid);
@@ -272,7 +248,7 @@ impl SurvivalRun {
     /// Returns how long the last fault that hit this pod has kept its Redis from the peers. A Redis
     /// that ends gracefully answers for a while after its fault, and that time does not count.
     pub fn downtime_of(&self, pod: &str) -> Option<Duration> {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         let fault =
             observation.faults.iter().rfind(|fault| fault.pods.iter().any(|hit| hit == pod))?;
         let is_silent = |view: &&HealthView| view.redis().all(|(member, _)| member.pod != pod);
@@ -285,7 +261,7 @@ impl SurvivalRun {
     /// Whether a Sentinel has been in TILT mode since the first fault. In that mode it takes no
     /// part in a failover.
     pub fn saw_tilt(&self) -> bool {
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         observation.views.iter().flat_map(HealthView::sentinels).any(|(_, sentinel)| sentinel.tilt)
     }
 
@@ -320,7 +296,7 @@ impl SurvivalRun {
     /// `since_ms` was not acknowledged.
     fn master_or_client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
         if self.all_masters_serve(&self.refresh_masters(view)) {
-            return self.client_problem(view, since_ms);
+            return self.clients.redis.problem(self, view, since_ms);
         }
         let text = format!("no master has taken over: {view}");
         let no_particular_member = Member::default();
@@ -400,7 +376,7 @@ impl SurvivalRun {
             };
             if member.is_sentinel {
                 server.name = format!("Sentinel of {}", member.pod);
-                server.sentinel_of = self.shards.borrow()[0].sentinel_master_name.clone();
+                server.sentinel_of = self.shards.get(0).sentinel_master_name;
             }
             servers.push(server);
         }

@@ -1,31 +1,18 @@
-//! Finds the shards of a deployment, writes test data to them, and reads the data back.
-//!
-//! For each shard, the run records the settings and data files of the master, the writes before the
-//! event, and how many of them are left afterwards.
-//!
-//! A [`Workload`] here is what a client writes, a [`Place`] is a database with a key pattern, and a
-//! [`Ledger`] lists each write with its outcome. Samples are a few extra keys of other types than
-//! strings.
+//! Finds the shards of a deployment, records the settings of their masters, and follows each master
+//! through failovers and replacements.
 
-use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
-use crate::{Result, SurvivalError, replies};
-use redis_conformance_base::{
-    redact::names::{CREDENTIALS, names_secret_of_kind},
-    wait::Poll,
-};
+use super::{SurvivalRun, operator};
+use crate::{Result, SurvivalError, deployment::LiveDeployment, replies};
+use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
 use redis_conformance_manifest::{Object, ObjectKey};
 use redis_conformance_observation::{
-    observation::{ReadBack, ShardRecord},
+    observation::ShardRecord,
     persistence::PersistenceSetup,
-    view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
+    view::{HealthView, Member, RedisStatus},
 };
-use redis_conformance_traffic::{
-    Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write, slot_of,
-};
-use std::collections::{BTreeMap, BTreeSet};
+use redis_conformance_traffic::{Endpoint, slot_of};
+use std::{cell::RefCell, collections::BTreeMap};
 
-/// The number of writes that each master acknowledges before the event.
-pub const WRITES_BEFORE_EVENT: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
 const TIMING_SETTINGS: [&str; 5] = [
     "appendfsync",
@@ -38,43 +25,9 @@ const DEFAULT_CLUSTER_NODE_TIMEOUT_MS: u64 = 15_000;
 const DEFAULT_REPL_TIMEOUT_SECONDS: u64 = 60;
 /// The number of hash tags that are tried to find a key in the slots of a master.
 const MAX_HASH_TAGS: u32 = 1_000_000;
-const MAX_LISTED_FILES: usize = 100;
-
-/// The type and the keys of the data that clients write.
-#[derive(Clone, Copy, Debug)]
-pub struct ClientData {
-    pub kind: WorkloadKind,
-    /// Pairs of database and key prefix. If there are none, the run chooses keys in database 0.
-    pub keys: &'static [(u32, &'static str)],
-}
-
-impl ClientData {
-    /// Plain strings, under keys that the run chooses.
-    pub const STRINGS: Self = Self { kind: WorkloadKind::Strings, keys: &[] };
-    /// Strings and streams in turn, under keys that the run chooses.
-    pub const MIXED: Self = Self { kind: WorkloadKind::Mixed, keys: &[] };
-
-    /// Returns a workload that writes this data to the shard. `infix` keeps the keys of several
-    /// clients apart.
-    ///
-    /// A key consists of the shard's prefix, the prefix from `keys`, `infix` and a number. Prefixes
-    /// from `keys` go without the shard's prefix, unless the shard allows only keys that have it.
-    pub(super) fn workload(self, shard: &LiveShard, infix: &str) -> Workload {
-        let needs_shard_prefix = shard.is_restricted || self.keys.is_empty();
-        let prefix = if needs_shard_prefix { shard.prefix.as_str() } else { "" };
-        let keys = if self.keys.is_empty() { &[(0, "")] } else { self.keys };
-        // Each pattern ends with `{}`, which the client replaces with a number.
-        let places = keys
-            .iter()
-            .map(|(database, key_start)| {
-                Place::new(*database, format!("{prefix}{key_start}{infix}{{}}"))
-            })
-            .collect();
-        Workload { places, kind: self.kind, ..Workload::default() }
-    }
-}
 
 /// The state of one shard while the run lasts.
+#[derive(Clone)]
 pub(super) struct LiveShard {
     /// The last known master.
     pub(super) master: Member,
@@ -86,16 +39,108 @@ pub(super) struct LiveShard {
     pub(super) prefix: String,
     /// Whether an ACL or the slots of a cluster allow only keys with that prefix.
     pub(super) is_restricted: bool,
-    /// The writes made before the event.
-    pub(super) writes_before: Ledger,
-    /// The writes made during the event, by the clients that have stopped.
-    pub(super) writes_during: Ledger,
-    /// The acknowledgement times of the writes in `writes_during` that the last read-back did not
-    /// find.
-    pub(super) lost_unix_ns: BTreeSet<u64>,
-    pub(super) samples: Vec<SampleKey>,
-    /// The clients that write to the shard.
-    pub(super) writer: ShardWriter,
+}
+
+/// The shards of a deployment. A shard is one master with the data that the run writes to it.
+#[derive(Default)]
+pub struct Shards(RefCell<Vec<LiveShard>>);
+
+impl Shards {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    pub(super) fn get(&self, index: usize) -> LiveShard {
+        self.0.borrow()[index].clone()
+    }
+
+    pub(super) fn all(&self) -> Vec<LiveShard> {
+        self.0.borrow().clone()
+    }
+
+    /// Returns the last known master of each shard.
+    pub fn masters(&self) -> Vec<Member> {
+        self.0.borrow().iter().map(|shard| shard.master.clone()).collect()
+    }
+
+    /// Returns the current master of each shard, or `None` for a shard without one. Also stores
+    /// each master that it finds in its shard, as the last known one. `before` is the view from
+    /// before the event.
+    pub(super) fn refresh(
+        &self,
+        deployment: &LiveDeployment,
+        before: &HealthView,
+        view: &HealthView,
+    ) -> Vec<Option<Member>> {
+        let mut shards = self.0.borrow_mut();
+        // A pod that existed before the event, or that is another shard's master, cannot be the
+        // replacement of a master that is gone.
+        let mut known_pods: Vec<String> =
+            before.members.iter().map(|member| member.pod.clone()).collect();
+        known_pods.extend(shards.iter().map(|shard| shard.master.pod.clone()));
+
+        let mut masters = Vec::new();
+        for shard in &mut *shards {
+            let master = find_shard_master(deployment, view, shard, &known_pods);
+            if let Some(master) = master {
+                known_pods.push(master.pod.clone());
+                shard.master = master.clone();
+            }
+            masters.push(master.cloned());
+        }
+        masters
+    }
+
+    /// Replaces these shards with those from before an upgrade, which know the keys of the earlier
+    /// writes.
+    ///
+    /// An upgrade may change the name under which Sentinels monitor the master. A shard whose name
+    /// no longer exists gets that of the first of these shards.
+    pub(super) fn inherit(&mut self, previous: &Self) {
+        let found = self.0.replace(previous.0.take());
+        for shard in self.0.get_mut() {
+            if found.iter().all(|new| new.sentinel_master_name != shard.sentinel_master_name) {
+                shard.sentinel_master_name =
+                    found.first().and_then(|new| new.sentinel_master_name.clone());
+            }
+        }
+    }
+}
+
+/// Finds the current master of one shard. If the pod of its last master is gone, the master is
+/// a pod that has replaced it. None of the `known_pods` counts as such a replacement.
+fn find_shard_master<'v>(
+    deployment: &LiveDeployment,
+    view: &'v HealthView,
+    shard: &LiveShard,
+    known_pods: &[String],
+) -> Option<&'v Member> {
+    // In a Cluster the slot identifies the master, and a single master needs no identifying.
+    if shard.slot.is_some() || deployment.expected.masters == Some(1) {
+        return view.master(shard.slot);
+    }
+
+    let has_several_sentinel_masters = deployment.monitored_names.len() > 1;
+    if has_several_sentinel_masters
+        && let Some(name) = &shard.sentinel_master_name
+        && let Some(master) = master_named_by_sentinels(view, name)
+    {
+        return Some(master);
+    }
+
+    let old_master = &shard.master;
+    let mut masters = view.masters().map(|(member, _)| member);
+    if view.members.iter().any(|member| member.pod == old_master.pod) {
+        return masters.find(|member| member.pod == old_master.pod);
+    }
+
+    // The pod is gone: a Deployment, for example, replaces its pods under new names. Look for a
+    // new pod of the same workload, or of any workload if an upgrade has renamed that one.
+    let is_workload_renamed =
+        view.members.iter().all(|member| member.workload != old_master.workload);
+    masters
+        .filter(|member| is_workload_renamed || member.workload == old_master.workload)
+        .find(|member| !known_pods.contains(&member.pod))
 }
 
 impl SurvivalRun {
@@ -126,8 +171,8 @@ impl SurvivalRun {
             self.timeouts.repl_timeout_ms =
                 repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
 
-            self.shards.get_mut().push(live_shard);
-            self.observation.get_mut().shards.push(record);
+            self.shards.0.get_mut().push(live_shard);
+            self.recorder.edit().shards.push(record);
         }
         Ok(())
     }
@@ -171,11 +216,6 @@ impl SurvivalRun {
             slot,
             prefix,
             is_restricted: slot.is_some() || !acl_prefix.is_empty(),
-            writes_before: Ledger::default(),
-            writes_during: Ledger::default(),
-            lost_unix_ns: BTreeSet::new(),
-            samples: Vec::new(),
-            writer: ShardWriter::default(),
         })
     }
 
@@ -289,334 +329,6 @@ impl SurvivalRun {
         }
         Ok(Some(persistence.directory))
     }
-
-    /// Lists the files in a shard's data directory. Returns `None` if the container has no shell.
-    async fn list_data_files(&self, shard_index: usize, member: &Member) -> Option<Vec<String>> {
-        let directory = self.observation.borrow().shards[shard_index].persistence.directory.clone();
-        let script = r#"cd "$0" || exit; for f in * */*.aof* */*.rdb; do if [ -f "$f" ]; then echo "$f"; fi; done"#;
-        let container = self.deployment.container(member);
-        let output = self
-            .deployment
-            .target
-            .exec(&container, &["sh", "-c", script, &directory], b"")
-            .await
-            .inspect_err(|error| tracing::debug!(%error, "the data files cannot be listed"))
-            .ok()?;
-        if output.code != 0 {
-            return None;
-        }
-
-        let listing = String::from_utf8_lossy(&output.stdout);
-        Some(listing.lines().take(MAX_LISTED_FILES).map(Into::into).collect())
-    }
-
-    /// Returns the current master of each shard, or `None` for a shard without one. Also stores
-    /// each master that it finds in its shard, as the last known one.
-    pub(super) fn refresh_masters(&self, view: &HealthView) -> Vec<Option<Member>> {
-        let mut shards = self.shards.borrow_mut();
-        let observation = self.observation.borrow();
-        // A pod that existed before the event, or that is another shard's master, cannot be the
-        // replacement of a master that is gone.
-        let mut known_pods: Vec<String> =
-            observation.before.view.members.iter().map(|member| member.pod.clone()).collect();
-        known_pods.extend(shards.iter().map(|shard| shard.master.pod.clone()));
-
-        let mut masters = Vec::new();
-        for shard in &mut *shards {
-            let master = self.find_shard_master(view, shard, &known_pods);
-            if let Some(master) = master {
-                known_pods.push(master.pod.clone());
-                shard.master = master.clone();
-            }
-            masters.push(master.cloned());
-        }
-        masters
-    }
-
-    /// Finds the current master of one shard. If the pod of its last master is gone, the master is
-    /// a pod that has replaced it. None of the `known_pods` counts as such a replacement.
-    fn find_shard_master<'v>(
-        &self,
-        view: &'v HealthView,
-        shard: &LiveShard,
-        known_pods: &[String],
-    ) -> Option<&'v Member> {
-        // In a Cluster the slot identifies the master, and a single master needs no identifying.
-        if shard.slot.is_some() || self.expected.masters == Some(1) {
-            return view.master(shard.slot);
-        }
-
-        let has_several_sentinel_masters = self.deployment.monitored_names.len() > 1;
-        if has_several_sentinel_masters
-            && let Some(name) = &shard.sentinel_master_name
-            && let Some(master) = master_named_by_sentinels(view, name)
-        {
-            return Some(master);
-        }
-
-        let old_master = &shard.master;
-        let mut masters = view.masters().map(|(member, _)| member);
-        if view.members.iter().any(|member| member.pod == old_master.pod) {
-            return masters.find(|member| member.pod == old_master.pod);
-        }
-
-        // The pod is gone: a Deployment, for example, replaces its pods under new names. Look for a
-        // new pod of the same workload, or of any workload if an upgrade has renamed that one.
-        let is_workload_renamed =
-            view.members.iter().all(|member| member.workload != old_master.workload);
-        masters
-            .filter(|member| is_workload_renamed || member.workload == old_master.workload)
-            .find(|member| !known_pods.contains(&member.pod))
-    }
-
-    /// Makes `count` writes to each master, and waits until its replicas and its append-only file
-    /// have them.
-    ///
-    /// With `like_applications`, some of the writes have other types, a time to live, or another
-    /// database that an application names.
-    pub async fn write(&self, data: ClientData, count: u64, like_applications: bool) -> Result {
-        let masters = self.refresh_masters(&self.poll().await?);
-        for (shard_index, master) in masters.into_iter().enumerate() {
-            let master = master.unwrap_or_else(|| self.shards.borrow()[shard_index].master.clone());
-            let endpoint = self.deployment.endpoint(&master)?;
-
-            let mut workload = self.workload_with_unused_keys(shard_index, data);
-            let mut sample_count = 0;
-            if like_applications {
-                sample_count = self.write_samples(shard_index, &endpoint).await?;
-                let first_place = workload.places[0].clone();
-                for db in self.other_databases(&endpoint).await? {
-                    workload.places.push(Place { db, ..first_place.clone() });
-                }
-            }
-
-            // The samples count towards the number of writes.
-            let workload = workload.count(count - sample_count as u64);
-            let writing = self.deployment.client.write(&endpoint, workload).await?;
-            let new_writes = writing.finished().await?;
-            if let Some(outage) = new_writes.outage() {
-                let failed = outage.refused + outage.unknown;
-                return Err(SurvivalError::Untested(format!(
-                    "{failed} of {count} writes failed before anything was broken: {}",
-                    outage.reason
-                )));
-            }
-            self.await_writes_stored(&master, &endpoint).await?;
-
-            let files = self.list_data_files(shard_index, &master).await;
-            let record = &mut self.observation.borrow_mut().shards[shard_index];
-            record.acknowledged += sample_count + new_writes.acknowledged();
-            record.files_before = files;
-            self.shards.borrow_mut()[shard_index].writes_before.extend(new_writes);
-        }
-        Ok(())
-    }
-
-    /// Returns a workload that leaves the keys of earlier writes alone. Writes to the same keys
-    /// would hide the loss of the earlier ones.
-    fn workload_with_unused_keys(&self, shard_index: usize, data: ClientData) -> Workload {
-        let earlier_write_count = self.observation.borrow().shards[shard_index].acknowledged;
-        let shards = self.shards.borrow();
-        let shard = &shards[shard_index];
-
-        let mut workload = data.workload(shard, "");
-        let is_used = |place: &Place| {
-            shard.writes_before.writes.iter().any(|write| place.matches_key(&write.key))
-        };
-        // The count differs from call to call, so an infix such as `300+` gives fresh keys.
-        if earlier_write_count > 0 && workload.places.iter().any(is_used) {
-            workload = data.workload(shard, &format!("{earlier_write_count}+"));
-        }
-        Workload { limits: Limits::PATIENT, ..workload }
-    }
-
-    /// Waits until the master has passed its writes on to its append-only file and its replicas.
-    async fn await_writes_stored(&self, master: &Member, endpoint: &Endpoint) -> Result {
-        let until_ms = self.deployment.now_ms() + 2 * self.timeouts.margin_ms;
-        // The replicas must reach the offset that the master has at the first poll. Later offsets
-        // are ignored, so that the goal does not move.
-        let mut written_offset = None;
-
-        self.watch(async |view| {
-            let reply = self.deployment.client.command(endpoint, &["INFO", "persistence"]).await?;
-            let info = reply.text().unwrap_or_default();
-            let is_flushed =
-                replies::field(&info, "aof_buffer_length").is_none_or(|bytes| bytes == "0");
-
-            let polled_master = view.masters().find(|(member, _)| member.uid == master.uid);
-            if let Some((member, redis)) = polled_master {
-                let offset = *written_offset.get_or_insert(redis.offset);
-                if is_flushed && self.replicas_have_offset(view, member, offset) {
-                    return Ok(Poll::Ready(()));
-                }
-            }
-
-            if view.at_ms >= until_ms {
-                return Err(SurvivalError::Undecided(format!(
-                    "{} did not pass the writes on to its disk and replicas: {view}",
-                    master.pod
-                )));
-            }
-            Ok(self.keep_waiting(
-                "the writes to reach the replicas and the append-only file",
-                until_ms,
-            ))
-        })
-        .await
-    }
-
-    /// Whether each replica of the master has reached the offset or is under a lasting fault.
-    fn replicas_have_offset(&self, view: &HealthView, master: &Member, offset: u64) -> bool {
-        view.replicas_of(master).all(|(member, replica)| {
-            replica.offset >= offset || self.is_under_lasting_fault(member)
-        })
-    }
-
-    /// Compares the ledger with the data of this master.
-    async fn compare_on(&self, master: &Member, mut ledger: Ledger) -> Result<Comparison> {
-        if ledger.acknowledged() == 0 {
-            return Ok(Comparison::default());
-        }
-
-        // The ledger's workloads make a comparison scan all keys, to find writes that no client
-        // made. Some events fill Redis with keys; clearing the workloads then skips that scan.
-        if self.filled_keys() > 0 {
-            ledger.workloads.clear();
-        }
-        let endpoint = self.deployment.endpoint(master)?;
-        Ok(self.deployment.client.compare(&ledger, &endpoint).await?)
-    }
-
-    /// Reads back from this master the writes that were made to a shard before the event.
-    ///
-    /// The comparison covers only the ledger. The [`ReadBack`] also counts the samples and the keys
-    /// that filled Redis.
-    pub(super) async fn read_back_earlier_writes(
-        &self,
-        shard_index: usize,
-        master: &Member,
-    ) -> Result<(ReadBack, Comparison)> {
-        let ledger = self.shards.borrow()[shard_index].writes_before.clone();
-        let comparison = self.compare_on(master, ledger).await?;
-
-        let missing_samples = self.missing_samples(shard_index, master).await?;
-        let sample_count = self.shards.borrow()[shard_index].samples.len();
-        let mut total = Comparison {
-            acknowledged: sample_count,
-            kept: sample_count - missing_samples.len(),
-            lost: missing_samples.len(),
-            ..Comparison::default()
-        };
-        total.add(&comparison);
-
-        let mut summary = total.to_string();
-        if !missing_samples.is_empty() {
-            summary = format!("{summary}; also lost: {}", missing_samples.join(", "));
-        }
-        let mut read_back =
-            ReadBack { pod: master.pod.clone(), lost: total.lost + total.changed, summary };
-
-        // Only the first shard is ever filled.
-        if shard_index == 0 {
-            self.add_lost_fill_keys(master, &mut read_back).await?;
-        }
-        Ok((read_back, comparison))
-    }
-
-    /// Adds the keys that filled Redis and are now missing to the loss in `read_back`.
-    async fn add_lost_fill_keys(&self, master: &Member, read_back: &mut ReadBack) -> Result {
-        let missing = self.missing_keys(master).await?;
-        if missing == 0 {
-            return Ok(());
-        }
-
-        let loss =
-            format!("{missing} of the {} keys that filled Redis are lost", self.filled_keys());
-        read_back.summary = if read_back.lost == 0 {
-            loss
-        } else {
-            format!("{loss}; of the earlier writes: {}", read_back.summary)
-        };
-        read_back.lost += usize::try_from(missing).unwrap_or(usize::MAX);
-        Ok(())
-    }
-
-    /// Reads a shard back from this master and records the result. Returns the comparisons of the
-    /// writes before the event and of the writes during it.
-    async fn read_back_shard(
-        &self,
-        shard_index: usize,
-        master: &Member,
-        writes_during: &Ledger,
-    ) -> Result<(Comparison, Comparison)> {
-        let (read_back, before_event) = self.read_back_earlier_writes(shard_index, master).await?;
-        let during_event = self.compare_on(master, writes_during.clone()).await?;
-        let files = self.list_data_files(shard_index, master).await;
-
-        let record = &mut self.observation.borrow_mut().shards[shard_index];
-        record.read_back = Some(read_back);
-        record.files_after = files;
-        Ok((before_event, during_event))
-    }
-
-    /// Whether the master was OOM-killed earlier and is now down or restarted again. A Redis may
-    /// load its data just within the memory limit, and then be killed by the reads.
-    async fn is_out_of_memory_again(&self, master: &Member) -> Result<bool> {
-        if !self.observation.borrow().is_oom_killed() {
-            return Ok(false);
-        }
-
-        // A master that does not answer is down, and one with another run id has restarted.
-        let Some(info) = self.info(master).await? else { return Ok(true) };
-        Ok(master.run_id.as_ref().is_some_and(|run_id| !info.has_value("run_id", run_id)))
-    }
-
-    fn record_crash_during_read(&self, master: &Member) {
-        let text = format!("{} stops again while its data is read", master.pod);
-        let problem = HealthProblem::new(ProblemKind::Crash, master, text);
-        self.observation.borrow_mut().after.get_or_insert_default().problems.push(problem);
-    }
-
-    /// Stops the clients and reads all shards back. Returns the comparisons of the writes before
-    /// the faults and of the writes during them.
-    pub async fn read_back(&self) -> Result<(Comparison, Comparison)> {
-        self.stop_clients().await?;
-
-        let mut total_before = Comparison::default();
-        let mut total_during = Comparison::default();
-        for (shard_index, master) in self.refresh_masters(&self.view()).into_iter().enumerate() {
-            let writes_during = self.shards.borrow()[shard_index].writes_during.clone();
-            // Drop any earlier result, so that a shard which cannot be read now has none.
-            self.observation.borrow_mut().shards[shard_index].read_back = None;
-
-            let mut lost_unix_ns = Vec::new();
-            if let Some(master) = master
-                && !is_cluster_down(&master)
-            {
-                match self.read_back_shard(shard_index, &master, &writes_during).await {
-                    Ok((before_event, during_event)) => {
-                        total_during.add(&during_event);
-                        total_before.add(&before_event);
-                        lost_unix_ns = during_event.missed_unix_ns;
-                    }
-                    Err(_) if self.is_out_of_memory_again(&master).await? => {
-                        self.record_crash_during_read(&master);
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-
-            self.shards.borrow_mut()[shard_index].lost_unix_ns = lost_unix_ns.into_iter().collect();
-            // Only an event that takes Redis to a limit, such as `memory-full`, has this record.
-            if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
-                capacity.loading_replies +=
-                    writes_during.writes.iter().filter(|write| got_loading_error(write)).count();
-            }
-        }
-
-        self.record_writes();
-        Ok((total_before, total_during))
-    }
 }
 
 /// Appends a hash tag to the prefix, so that its keys fall into a slot of this cluster node.
@@ -648,13 +360,4 @@ fn master_named_by_sentinels<'v>(view: &'v HealthView, name: &str) -> Option<&'v
         .map(|(member, _)| member)
         .filter(is_named)
         .max_by_key(|member| view.votes(member))
-}
-
-fn is_cluster_down(master: &Member) -> bool {
-    let refusal = master.redis().and_then(|redis| redis.refuses.as_ref());
-    refusal.is_some_and(|reason| reason.starts_with("CLUSTERDOWN"))
-}
-
-fn got_loading_error(write: &Write) -> bool {
-    matches!(&write.fate, Fate::Refused { reason } if reason.starts_with("LOADING"))
 }

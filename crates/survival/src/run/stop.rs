@@ -176,7 +176,7 @@ impl SurvivalRun {
 
     /// Records that the scenario has asked for a start of this pod, which needs no restart policy.
     pub(super) fn record_requested_start(&self, pod: &str) {
-        let fault_count = self.observation.borrow().faults.len();
+        let fault_count = self.observation().faults.len();
         let mut tracker = self.tracker.borrow_mut();
         tracker.faults_before_start.insert(pod.to_owned(), fault_count);
         tracker.pods_left_stopped.remove(pod);
@@ -205,7 +205,7 @@ impl SurvivalRun {
     fn has_restarted_unrequested(&self, member: &Member) -> bool {
         let first_fault =
             self.tracker.borrow().faults_before_start.get(&member.pod).copied().unwrap_or(0);
-        let observation = self.observation.borrow();
+        let observation = self.observation();
         let faults = observation.faults.iter().skip(first_fault);
         faults
             .filter(|fault| fault.pods.contains(&member.pod))
@@ -222,8 +222,7 @@ impl SurvivalRun {
 
         // Only a power cut records how many unsynced bytes were dropped.
         let had_power_cut = self
-            .observation
-            .borrow()
+            .observation()
             .capacity
             .as_ref()
             .is_some_and(|capacity| capacity.dropped_bytes.is_some());

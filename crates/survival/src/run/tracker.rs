@@ -207,7 +207,7 @@ pub async fn await_effect(run: &SurvivalRun) -> Result {
 pub fn count_as_fault(run: &SurvivalRun) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
-    let mut observation = run.observation.borrow_mut();
+    let mut observation = run.recorder.edit();
 
     if action.fault_index.is_none() {
         action.fault_index = Some(observation.faults.len());
@@ -227,7 +227,7 @@ pub fn count_as_fault(run: &SurvivalRun) {
 /// polls show its victims, the fault counts as aimed at the master.
 fn push_fault(run: &SurvivalRun, action: &WatchedAction, observation: &mut EventObservation) {
     let EffectWatch { effect, before, .. } = &action.watch;
-    let slot = run.shards.borrow()[0].slot;
+    let slot = run.shards.get(0).slot;
     let master_pod = match before.master(slot) {
         Some(master) => master.pod.clone(),
         None => run.master().pod,
@@ -257,7 +257,7 @@ pub(super) fn record_poll(
     view: &HealthView,
     polled_at: Instant,
 ) {
-    let problems = view.problems(&run.expected);
+    let problems = view.problems(&run.deployment.expected);
     let meets = |goal| !problems.iter().any(|problem| run.blocks_goal(goal, problem));
     // A lasting fault such as a network partition does not show in the first polls.
     let is_healthy = meets(WaitGoal::Recovered) && !run.has_lasting_fault();

@@ -18,13 +18,36 @@ use redis_conformance_observation::{
     view::{HealthProblem, HealthView, Member, ProblemKind},
 };
 use serde_json::json;
-use std::{collections::BTreeSet, slice};
+use std::{cell::RefCell, collections::BTreeSet, mem, slice};
 
 /// Makes `settle` return as soon as the problems are gone, without a wait for steady roles.
 const NO_STEADY_WINDOW_MS: u64 = 0;
 
+/// The version of the manifests that comes after those of a run.
+#[derive(Default)]
+pub struct Versions {
+    /// The manifests that the event `upgrade` applies. After the upgrade, those that it rolls back to.
+    next_plan: RefCell<Option<SurvivalPlan>>,
+    successor: RefCell<Option<Box<SurvivalRun>>>,
+}
+
+impl Versions {
+    pub fn set_next(&self, plan: SurvivalPlan) {
+        self.next_plan.replace(Some(plan));
+    }
+
+    pub(crate) fn take_next(&self) -> Option<SurvivalPlan> {
+        self.next_plan.take()
+    }
+
+    /// Returns the run that continues after an upgrade, if there was one.
+    pub fn take_successor(&self) -> Option<Box<SurvivalRun>> {
+        self.successor.take()
+    }
+}
+
 impl SurvivalRun {
-    /// Rolls the plan out while clients write. Afterwards [`Self::successor`] holds the run of the
+    /// Rolls the plan out while clients write. Afterwards [`Versions`] holds the run of the
     /// new manifests, unless the API server refused the update.
     pub(crate) async fn upgrade(&self, mut plan: SurvivalPlan) -> Result {
         let update = self.apply(&mut plan).await?;
@@ -36,8 +59,8 @@ impl SurvivalRun {
         };
         // If no workload gets new pods, the API server has refused the update.
         if update.replaced.is_empty() {
-            self.observation.borrow_mut().upgrade = Some(upgrade);
-            self.skip_event("the API server refuses the update".into());
+            self.recorder.edit().upgrade = Some(upgrade);
+            self.recorder.skip_event("the API server refuses the update");
             return Ok(());
         }
         ensure_stand_ins_suffice(&self.plan, &plan)?;
@@ -51,9 +74,9 @@ impl SurvivalRun {
         new_run.inherit_observation(self, upgrade, after);
         new_run.logs = self.logs.take();
         // A rollback applies the old plan next.
-        new_run.next_plan.replace(Some(self.plan.clone()));
+        new_run.versions.set_next(self.plan.clone());
         new_run.tracker.get_mut().injected_at = self.tracker.borrow().injected_at;
-        self.successor.replace(Some(Box::new(new_run)));
+        self.versions.successor.replace(Some(Box::new(new_run)));
         Ok(())
     }
 
@@ -62,7 +85,7 @@ impl SurvivalRun {
     async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<SettledState> {
         // `self` is the run of the new manifests. For that run, `before` is the state in which its
         // pods settled, which is the state after the rollout.
-        let after_rollout = self.observation.get_mut().before.clone();
+        let after_rollout = self.observation().before.clone();
         let is_rolled_out = after_rollout.problems.is_empty();
         if is_rolled_out {
             self.await_new_jobs(&previous.plan).await?;
@@ -70,14 +93,14 @@ impl SurvivalRun {
 
         // `is_new_problem` compares with `before.problems`. Put the problems of the old manifests
         // there, so that they are not blamed on the upgrade.
-        let old_problems = previous.observation.borrow().before.problems.clone();
-        self.observation.get_mut().before.problems = old_problems;
+        let old_problems = previous.observation().before.problems.clone();
+        self.recorder.edit().before.problems = old_problems;
         if !is_rolled_out || self.refresh_masters(&after_rollout.view).iter().any(Option::is_none) {
             return Ok(after_rollout);
         }
 
         let route = self.choose_route(&after_rollout.view).await?;
-        self.route.replace(Some(route));
+        self.clients.redis.set_route(route);
         self.settle(&mut self.new_wait_progress(), self.steady_ms(), |problem| {
             self.is_new_problem(problem)
         })
@@ -91,7 +114,7 @@ impl SurvivalRun {
         view: &HealthView,
     ) -> Result<Vec<OpenLogin>> {
         let mut logins = Box::pin(open_logins::find(self, view)).await?;
-        for old in &previous.observation.borrow().open_logins {
+        for old in &previous.observation().open_logins {
             // An old attempt that got no answer does not show that the login was open before.
             let was_proven = old.unanswered.is_none();
             if was_proven {
@@ -110,8 +133,8 @@ impl SurvivalRun {
             || self.plan.applied.stand_ins.contains(&new_image);
         let left_out = self.containers_without_image();
 
-        let new_observation = self.observation.take();
-        let old_observation = previous.observation.take();
+        let new_observation = mem::take(&mut *self.recorder.edit());
+        let old_observation = mem::take(&mut *previous.recorder.edit());
 
         let ran_same_version = redis_version(&old_observation) == redis_version(&new_observation);
         if has_stand_in && old_image != new_image && ran_same_version {
@@ -121,7 +144,7 @@ impl SurvivalRun {
         upgrade.images = [old_image, new_image];
         upgrade.shards = new_observation.shards;
 
-        self.observation.replace(EventObservation {
+        *self.recorder.edit() = EventObservation {
             after: Some(after),
             upgrade: Some(upgrade),
             crashes: Vec::new(),
@@ -130,7 +153,7 @@ impl SurvivalRun {
             pulled: new_observation.pulled,
             left_out,
             ..old_observation
-        });
+        };
     }
 
     /// After an upgrade, applies the old manifests again and records how much data is left.
@@ -139,22 +162,22 @@ impl SurvivalRun {
     /// recorded and nothing is rolled back.
     pub async fn roll_back(&self, claim_deletion: Option<String>) -> Result {
         if claim_deletion.is_some() {
-            if let Some(upgrade) = &mut self.observation.borrow_mut().upgrade {
+            if let Some(upgrade) = &mut self.recorder.edit().upgrade {
                 upgrade.claim_deletion = claim_deletion;
             }
             return Ok(());
         }
 
-        // After an upgrade, `next_plan` holds the old manifests.
-        let Some(mut old_plan) = self.next_plan.take() else { return Ok(()) };
+        // After an upgrade, the next version is the old one.
+        let Some(mut old_plan) = self.versions.take_next() else { return Ok(()) };
 
         // Pods that a stuck rollout never replaced need no rollback.
         let is_stuck = self.view().members.iter().any(|member| self.runs_old_manifests(member));
-        if is_stuck || self.observation.borrow().upgrade.is_none() {
+        if is_stuck || self.observation().upgrade.is_none() {
             return Ok(());
         }
 
-        let views_before_rollback = self.observation.borrow().views.len();
+        let views_before_rollback = self.observation().views.len();
         let update = self.apply(&mut old_plan).await?;
         let rollback = if update.replaced.is_empty()
             && let Some(refused) = update.refused.first()
@@ -166,7 +189,7 @@ impl SurvivalRun {
             rolled_back.read_after_rollback().await?
         };
 
-        let mut observation = self.observation.borrow_mut();
+        let mut observation = self.recorder.edit();
         // The observation describes the upgrade, so the polls made during the rollback are dropped.
         observation.views.truncate(views_before_rollback);
         observation.upgrade.get_or_insert_default().rollback = Some(rollback);
@@ -176,7 +199,7 @@ impl SurvivalRun {
     /// Counts the writes from before the upgrade that are missing after the rollback. `self` is the
     /// run that the rollback has created, so its `before` is the state after the rollback.
     async fn read_after_rollback(&self) -> Result<Rollback> {
-        let settled = self.observation.borrow().before.clone();
+        let settled = self.observation().before.clone();
         let masters = self.refresh_masters(&settled.view);
         if let Some(problem) = settled.problems.first() {
             return Ok(Rollback { lost: 0, failure: Some(problem.text.clone()) });
@@ -209,21 +232,19 @@ impl SurvivalRun {
         let settled = self
             .poll_during(Box::pin(new_run.await_pod_replacement(self, &old_members, update)))
             .await?;
-        new_run.expected.masters = Some(settled.view.masters().count());
+        new_run.deployment.expected.masters = Some(settled.view.masters().count());
         new_run.add_shards(&settled.view).await?;
 
-        // Hand the shards over. Without a route, this run no longer redirects their clients.
-        self.route.take();
-        new_run.inherit_shards(self);
+        new_run.shards.inherit(&self.shards);
+        new_run.data = self.data.take();
+        new_run.clients = self.clients.take();
 
         // Each shard still names its old master, and this call stores the new one. It must come
         // before the observation's `before` is set below: a pod that is listed there is never taken
         // for the replacement of an old master.
         new_run.refresh_masters(&settled.view);
 
-        new_run.started_writers.set(self.started_writers.get());
-        new_run.scenario_data.set(self.scenario_data.get());
-        new_run.observation.get_mut().before = settled;
+        new_run.recorder.edit().before = settled;
         Ok(new_run)
     }
 
@@ -251,25 +272,9 @@ impl SurvivalRun {
         };
         new_run.timeouts.failure_detection_ms = self.timeouts.failure_detection_ms;
         new_run.timeouts.repl_timeout_ms = self.timeouts.repl_timeout_ms;
-        new_run.expected.has_unready_replicas_by_design =
-            self.expected.has_unready_replicas_by_design;
+        new_run.deployment.expected.has_unready_replicas_by_design =
+            self.deployment.expected.has_unready_replicas_by_design;
         new_run
-    }
-
-    /// Replaces the shards that this run has found with those of the `previous` run, which know the
-    /// earlier writes.
-    ///
-    /// An upgrade may change the name under which Sentinels monitor the master. A shard whose name
-    /// no longer exists gets that of the first shard that this run has found.
-    fn inherit_shards(&mut self, previous: &Self) {
-        let found_shards = self.shards.replace(previous.shards.take());
-        for shard in self.shards.get_mut() {
-            if found_shards.iter().all(|new| new.sentinel_master_name != shard.sentinel_master_name)
-            {
-                shard.sentinel_master_name =
-                    found_shards.first().and_then(|new| new.sentinel_master_name.clone());
-            }
-        }
     }
 
     /// Waits until the old pods of the `previous` run are gone and the new pods have settled. If
@@ -280,7 +285,7 @@ impl SurvivalRun {
         old_members: &[Member],
         update: &ManifestUpdate,
     ) -> Result<SettledState> {
-        self.update_expected_pods().await?;
+        self.deployment.update_expected_pods(&self.plan.roles).await?;
         let began_ms = self.deployment.now_ms();
         if let Some(failed) = self.roll_out_by_hand(previous, old_members, update).await? {
             return Ok(failed);
@@ -297,7 +302,7 @@ impl SurvivalRun {
             // still has. Any other cause ends the upgrade here.
             let waits_for_volume = stuck.reason.contains("Multi-Attach");
             if !waits_for_volume {
-                let mut problems = view.problems(&self.expected);
+                let mut problems = view.problems(&self.deployment.expected);
                 problems.retain(|problem| self.is_problem_of_new_pod(previous, problem));
                 if problems.is_empty()
                     && let Some(member) = remaining_old.first()
@@ -308,7 +313,7 @@ impl SurvivalRun {
             }
 
             // Record the stuck rollout, and free the volume so that the upgrade can go on.
-            self.observation.get_mut().stuck_rollout = Some(stuck.reason);
+            self.recorder.edit().stuck_rollout = Some(stuck.reason);
             self.release_volumes(previous, &remaining_old).await?;
         }
 
@@ -368,8 +373,9 @@ impl SurvivalRun {
         // Now that the pods are up, learn what healthy means for them: which servers belong to this
         // Redis, how many pods there are, and whether replicas are meant to stay unready.
         self.drop_unrelated()?;
-        self.update_expected_pods().await?;
-        self.expected.has_unready_replicas_by_design = self.view().has_only_master_ready();
+        self.deployment.update_expected_pods(&self.plan.roles).await?;
+        self.deployment.expected.has_unready_replicas_by_design =
+            self.view().has_only_master_ready();
         self.settle(&mut progress, NO_STEADY_WINDOW_MS, |problem| previous.is_new_problem(problem))
             .await
     }

@@ -104,7 +104,7 @@ async fn count_unsaved_changes(
         .text()
         .unwrap_or_default();
     // Clients that keep writing may reach any number of changes.
-    let are_clients_writing = run.write_progress().is_some();
+    let are_clients_writing = run.clients.redis.progress().is_some();
     if are_clients_writing {
         return Ok(u64::MAX);
     }

@@ -82,7 +82,7 @@ fn successor<'v>(
     view: &'v HealthView,
     old_master: &'v Member,
 ) -> Option<&'v Member> {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let fault = observation.faults.iter().rfind(|fault| fault.master == old_master.pod)?;
     let view_before_fault = observation.view_before(fault)?;
     let was_replica = |candidate: &Member| {
@@ -393,7 +393,7 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 /// For example, the master is killed, a replica takes over, and then a Sentinel is killed. A check
 /// for another master would pass because of the first fault, and say nothing about the last one.
 fn last_fault_missed_new_master(run: &SurvivalRun) -> bool {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let Some(fault) = observation.faults.last() else { return false };
     old_master(run).is_ok_and(|old| old.pod != fault.master)
 }
@@ -503,7 +503,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
-    let (lost_before_fault, _longest_loss_ms) = run.observation.borrow().lost_count_and_period_ms();
+    let (lost_before_fault, _longest_loss_ms) = run.observation().lost_count_and_period_ms();
     if lost_before_fault > 0 {
         let title =
             format!("{lost_before_fault} writes are lost that the replicas had before the fault");
@@ -543,7 +543,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
 fn old_master_run_ids(run: &SurvivalRun) -> BTreeSet<String> {
     let current_run_id = run.master().run_id;
     let old_masters = run.old_masters();
-    let observation = run.observation.borrow();
+    let observation = run.observation();
 
     let mut run_ids = BTreeSet::new();
     for (member, _) in observation.views.iter().flat_map(HealthView::masters) {
@@ -594,8 +594,8 @@ declare!(the_old_master_comes_back: ChecksWrites);
 /// must not be master in between.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> StepResult {
-    let is_cluster = run_with_updated_records(world).await?.observation.borrow().topology
-        == RedisTopology::Cluster;
+    let is_cluster =
+        run_with_updated_records(world).await?.observation().topology == RedisTopology::Cluster;
     if is_cluster {
         return Box::pin(await_rejoin_of_shard(world)).await;
     }
@@ -685,7 +685,7 @@ async fn delete_pod(run: &SurvivalRun, pod: &str) -> StepResult {
 /// Returns the longest time for which a master may acknowledge writes that no replica gets. It
 /// follows from `min-replicas-max-lag`.
 pub(super) fn max_unreplicated_time(run: &SurvivalRun) -> Duration {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let setting = observation.shards[0].config.get("min-replicas-max-lag");
     let max_lag = setting.and_then(|lag| lag.parse().ok()).unwrap_or(DEFAULT_MAX_LAG_SECONDS);
     Duration::from_secs(max_lag) + REPLICA_COUNT_DELAY + ELECTION_OVERHEAD

@@ -96,8 +96,8 @@ fn may_have_meant_restart(world: &World) -> bool {
 /// one.
 fn qualify_same_node(world: &mut World) -> StepResult {
     let Some(run) = world.engine.run.clone() else { return Ok(()) };
-    let masters = run.shard_masters();
-    let observation = run.observation.borrow();
+    let masters = run.shards.masters();
+    let observation = run.observation();
     let mut shards = observation.shards.iter().zip(&masters);
     if !shards.any(|(shard, master)| found_data_on_node(&observation, shard, master)) {
         return Ok(());
@@ -244,9 +244,9 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
         return false;
     }
 
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let before = &observation.before.view;
-    for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
+    for (shard, master) in observation.shards.iter().zip(run.shards.masters()) {
         // Such a master is a former replica, or one that the fault spared. It has its data in
         // memory.
         let ran_on_another_node = before
@@ -266,9 +266,9 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
 fn relies_on_replica(run: &SurvivalRun) -> bool {
     let event = event_of(run);
     let view = run.view();
-    let observation = run.observation.borrow();
+    let observation = run.observation();
 
-    for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
+    for (shard, master) in observation.shards.iter().zip(run.shards.masters()) {
         let Some(old) = old_master_of(&observation, shard) else { continue };
         let has_same_process = view.members.iter().any(|member| {
             !member.is_sentinel && member.uid == old.uid && member.restarts == old.restarts
@@ -295,7 +295,7 @@ fn old_master_of<'o>(observation: &'o EventObservation, shard: &ShardRecord) -> 
 /// as a killed container if a master's pod is still the same, and otherwise as a deleted pod.
 fn event_of(run: &SurvivalRun) -> Event {
     let view = run.view();
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let mut old_masters =
         observation.shards.iter().filter_map(|shard| old_master_of(&observation, shard));
     let has_same_pod = old_masters.any(|old| view.members.iter().any(|now| now.uid == old.uid));
@@ -314,7 +314,7 @@ pub(in crate::steps) fn qualify_total_loss(world: &mut World) {
     }
 
     let event = event_of(&run);
-    if run.observation.borrow().shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
+    if run.observation().shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
         let reason = "the fault came before a save rule took a snapshot; older writes would \
                       survive on the volume";
         add_caveat(world, "only before the first snapshot", reason);

@@ -56,7 +56,7 @@ struct MasterWatch<'r> {
 
 impl<'r> MasterWatch<'r> {
     fn new(world: &World, run: &'r SurvivalRun) -> StepResult<Self> {
-        let observation = run.observation.borrow();
+        let observation = run.observation();
         let initial_view = &observation.before.view;
         if initial_view.replicas().next().is_none() {
             return Err(Failure::skipped("there is no replica that could become master"));
@@ -100,7 +100,7 @@ impl<'r> MasterWatch<'r> {
         }
 
         let detection_time = self.run.failure_detection_time();
-        let topology = self.run.observation.borrow().topology;
+        let topology = self.run.observation().topology;
         let Some(setting) = detection_setting(topology) else { return Ok(()) };
         let needed = time_to_replace_master(topology, detection_time);
         let down_for = self.run.downtime_of(master).unwrap_or(watched);
@@ -150,7 +150,7 @@ impl<'r> MasterWatch<'r> {
         }
 
         let voters = view.members.iter().filter(|member| self.should_answer(member)).count();
-        let votes = self.run.observation.borrow().votes_for_pod(master, view);
+        let votes = self.run.observation().votes_for_pod(master, view);
         (voters > 0 && votes <= voters / 2)
             .then(|| format!("{master} was master, and most Sentinels do not name it"))
     }

@@ -31,7 +31,7 @@ pub(super) fn last_victim(run: &SurvivalRun) -> StepResult<Member> {
 }
 
 fn find_last_victim(run: &SurvivalRun) -> Option<Member> {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let fault = observation.faults.last()?;
     let members = &observation.view_before(fault)?.members;
     members.iter().find(|member| !member.is_sentinel && fault.pods.contains(&member.pod)).cloned()

@@ -288,9 +288,9 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
 
         // Each Redis pod that the fault hit gets the whole time. The fault may have hit Sentinel
         // pods too, so the count is capped at the number of Redis pods.
-        let pods_hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
+        let pods_hit = run.observation().faults.last().map_or(1, |fault| fault.pods.len());
         let are_sentinels = false;
-        let redis_pod_count = run.expected_pods(are_sentinels);
+        let redis_pod_count = run.deployment.expected_pods(are_sentinels);
         let restart_count = pods_hit.min(redis_pod_count).max(1);
         limit *= u32::try_from(restart_count).unwrap_or(1);
 

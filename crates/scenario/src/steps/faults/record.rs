@@ -275,7 +275,7 @@ pub(super) fn current(world: &mut World) -> &mut FaultRecord {
 impl World {
     /// Adds to the records what the run has seen since the last call.
     pub(in crate::steps) fn record_faults(&mut self, run: &SurvivalRun) {
-        let observation = run.observation.borrow();
+        let observation = run.observation();
         let already_recorded = std::mem::replace(
             &mut self.fault_timeline.recorded_fault_count,
             observation.faults.len(),

@@ -274,7 +274,7 @@ fn may_lack_replicas(run: &SurvivalRun) -> bool {
         return false;
     }
 
-    let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
+    let setting = run.observation().shards[0].config.get("min-replicas-to-write").cloned();
     let required_replicas: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
 
     // Packet loss between the pods is a fault without a single victim. It may affect any replica.

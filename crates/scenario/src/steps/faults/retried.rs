@@ -117,7 +117,7 @@ fn caveat_at_end(world: &World, service: &ServiceWithoutPolicy) -> Option<Assump
     // The set-up of a Redis Cluster is expected to fail when `up` runs it on a formed cluster, so
     // only its crashes before that count.
     let run = world.engine.run.as_ref();
-    if run.is_some_and(|run| run.observation.borrow().rerun_setups.contains(&key.to_string())) {
+    if run.is_some_and(|run| run.observation().rerun_setups.contains(&key.to_string())) {
         return early_caveat;
     }
     restart_caveat(world, service).or(early_caveat)
@@ -128,7 +128,7 @@ fn may_have_helped(world: &World, service: &ServiceWithoutPolicy) -> bool {
     match service.purpose {
         // If the run had to form the cluster, no attempt of the set-up has worked.
         ServicePurpose::ClusterSetup => {
-            world.engine.run.as_ref().is_none_or(|run| !run.observation.borrow().formed_cluster)
+            world.engine.run.as_ref().is_none_or(|run| !run.observation().formed_cluster)
         }
         // A script that fails at its end may still have changed Redis.
         ServicePurpose::RedisScript => true,

@@ -26,7 +26,7 @@ async fn redis_is_rolled_out(world: &mut World) -> StepResult {
     let injection_result = inject_event(world, Event::Rollout).await;
 
     // A stuck rollout is reported before any failure of the injection.
-    let stuck_reason = world.get_or_start_run().await?.observation.borrow().stuck_rollout.clone();
+    let stuck_reason = world.get_or_start_run().await?.observation().stuck_rollout.clone();
     if let Some(reason) = stuck_reason {
         let strategy_place = world.stage.redis_object()?.place_of("/spec/strategy");
         let message = format!("the rollout does not finish: {reason}");
@@ -59,7 +59,7 @@ async fn never_did_two_redis_serve(world: &mut World) -> StepResult {
 
 /// Returns the evidence that two Redis served at the same time, from the polls or from their logs.
 fn find_overlap(run: &SurvivalRun) -> Option<String> {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     if let Some(view) = observation.views.iter().find(|view| view.redis().count() > 1) {
         return Some(view.to_string());
     }

@@ -178,7 +178,7 @@ fn selects(manifests: &ManifestSet, service: &Object, workload: &Workload<'_>) -
 /// address with the login.
 pub(super) async fn open_master_port(world: &mut World) -> StepResult<MasterPort> {
     let is_redis_cluster =
-        world.get_or_start_run().await?.observation.borrow().topology == RedisTopology::Cluster;
+        world.get_or_start_run().await?.observation().topology == RedisTopology::Cluster;
     if is_redis_cluster {
         let remedy =
             "send it commands with steps, or test it through the Service of an application";
@@ -319,7 +319,7 @@ async fn route_to_master(run: &SurvivalRun, route: &watch::Sender<RelayRoute>) -
 
     // `expected_pods` counts either the pods of the Sentinels or those of Redis.
     let count_sentinels = false;
-    let is_single_redis = run.expected_pods(count_sentinels) == 1;
+    let is_single_redis = run.deployment.expected_pods(count_sentinels) == 1;
 
     let endpoint = match through_sentinels(run, &master_pod) {
         Some(endpoint) => endpoint,
@@ -335,13 +335,13 @@ async fn route_to_master(run: &SurvivalRun, route: &watch::Sender<RelayRoute>) -
 /// Sentinel for it that is not under an unhealed fault.
 fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
     // A view is the state of all Redis and Sentinel servers at one poll.
-    let view_before_faults = run.observation.borrow().before.view.clone();
+    let view_before_faults = run.observation().before.view.clone();
     let view_now = run.view();
     // Sentinels know a master under a name, such as `mymaster`. Find it in the entry (`monitor`)
     // that a Sentinel had for the master before any fault.
     let any_cluster_slot = None;
     let original_master = view_before_faults.master(any_cluster_slot)?;
-    if run.shard_masters().len() != 1 {
+    if run.shards.masters().len() != 1 {
         return None;
     }
     let (_, monitor) =

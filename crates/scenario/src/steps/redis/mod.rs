@@ -496,7 +496,7 @@ async fn previous_log(world: &mut World) -> StepResult<String> {
     // If a fault has replaced the pod, the log of the old one is gone. A pod has a previous log
     // only after its container has restarted.
     let is_new_pod =
-        run.observation.borrow().before.view.members.iter().all(|original| original.uid != uid);
+        run.observation().before.view.members.iter().all(|original| original.uid != uid);
     if is_new_pod && restarts(&pod, &container.container) == 0 {
         return Err(Failure::skipped(
             "the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis \

@@ -40,13 +40,13 @@ const OFFSET_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Returns how many Redis pods the manifests ask for.
 fn expected_redis_pods(run: &SurvivalRun) -> usize {
     let are_sentinels = false;
-    run.expected_pods(are_sentinels)
+    run.deployment.expected_pods(are_sentinels)
 }
 
 /// Returns how many Sentinel pods the manifests ask for.
 fn expected_sentinel_pods(run: &SurvivalRun) -> usize {
     let are_sentinels = true;
-    run.expected_pods(are_sentinels)
+    run.deployment.expected_pods(are_sentinels)
 }
 
 /// Returns the first Sentinel's report about the master, from before any fault. Steps about
@@ -66,7 +66,7 @@ pub(in crate::steps) async fn require_monitored_master(
         return Err(missing_image(not_started, "redis-sentinel"));
     }
 
-    let before_faults = run.observation.borrow().before.clone();
+    let before_faults = run.observation().before.clone();
     if let Some((_, monitor)) = before_faults.view.monitors().next() {
         return Ok(monitor.clone());
     }

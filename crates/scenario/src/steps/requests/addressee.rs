@@ -133,7 +133,7 @@ fn addressed_members(
 /// Returns the last known master of each shard. One that has become a replica since is left out,
 /// and so counts as missing.
 fn master_members(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
-    let shard_masters = run.shard_masters();
+    let shard_masters = run.shards.masters();
     let mut running = Vec::new();
     for master in &shard_masters {
         running.extend(running_members(view, |member| {
@@ -163,7 +163,7 @@ impl ServerProgram {
     /// Returns how many pods with this program the manifests ask for.
     fn expected_pods(self, run: &SurvivalRun) -> usize {
         let are_sentinels = self == Self::Sentinel;
-        run.expected_pods(are_sentinels)
+        run.deployment.expected_pods(are_sentinels)
     }
 }
 
@@ -197,7 +197,7 @@ fn members_without_lasting_fault(
 fn replica_members(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let AddressedMembers { mut running, expected, .. } =
         members_without_lasting_fault(run, view, ServerProgram::Redis);
-    let masters = run.shard_masters();
+    let masters = run.shards.masters();
     if ServerProgram::Redis.expected_pods(run) <= masters.len() {
         return Err(Failure::skipped(
             "there is no replica: each Redis of this deployment is a master",
@@ -244,7 +244,7 @@ fn running_members(view: &HealthView, matches: impl Fn(&Member) -> bool) -> Vec<
 
 /// Counts the matching members among those that existed before any fault.
 fn count_before_faults(run: &SurvivalRun, matches: impl Fn(&Member) -> bool) -> usize {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     observation.before.view.members.iter().filter(|member| matches(member)).count()
 }
 
@@ -393,7 +393,7 @@ async fn backend_endpoint(
     let run = find_or_start_run_for_server(world, matches).await?;
     await_restart(&run, timeout).await?;
 
-    let members = run.observation.borrow().before.view.members.clone();
+    let members = run.observation().before.view.members.clone();
     for member in &members {
         if run.deployment.server(member).is_ok_and(|server| matches(&server.role)) {
             return Ok(run.deployment.endpoint(member)?);

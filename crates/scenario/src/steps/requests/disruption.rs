@@ -111,7 +111,7 @@ fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) 
 fn has_single_redis(world: &World) -> bool {
     let Some(run) = &world.engine.run else { return false };
     let are_sentinels = false;
-    let redis_pods = run.expected_pods(are_sentinels);
+    let redis_pods = run.deployment.expected_pods(are_sentinels);
     run.plan.roles.servers().count() == 1 && redis_pods == 1
 }
 

@@ -282,8 +282,7 @@ async fn qualify_complete_restore(world: &mut World) -> StepResult {
     let run = world.get_or_start_run().await?;
     let has_flushed = world.premises.commands_may_flush;
     let lost_later_writes = run
-        .observation
-        .borrow()
+        .observation()
         .shards
         .iter()
         .all(|shard| shows_replaced_data(&shard.writes, has_flushed));

@@ -35,10 +35,10 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
         world.ensure_settled(&run, "Redis has no master", settled_state).await?;
     }
 
-    let earlier_attempt_count = run.observation.borrow().connections.len();
+    let earlier_attempt_count = run.observation().connections.len();
     Box::pin(run.try_connections()).await?;
 
-    let observation = run.observation.borrow().clone();
+    let observation = run.observation();
     let plan = &run.plan;
     let index = ObjectIndex::new(&plan.set);
     let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);

@@ -142,14 +142,14 @@ pub(in crate::steps) async fn lost_writes_failure(
     run: &SurvivalRun,
     message: String,
 ) -> Failure {
-    let mut symptoms = check(&run.observation.borrow()).symptoms;
+    let mut symptoms = check(&run.observation()).symptoms;
     symptoms.retain(|symptom| symptom.kind.is_loss());
     // When a single Redis is replaced, the old and the new pod may both be masters for a moment,
     // and a loss is then put down to that. But if writes from before the fault are gone too, the
     // stored data was lost, so the symptom is corrected.
     for symptom in &mut symptoms {
         if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
-            && has_lost_writes_from_before_fault(&run.observation.borrow(), shard)
+            && has_lost_writes_from_before_fault(&run.observation(), shard)
         {
             symptom.kind = SymptomKind::Lost { shard };
         }
@@ -173,7 +173,7 @@ pub(in crate::steps) async fn causes_of_lost_keys(world: &World) -> StepResult<V
     }
 
     let view = run.poll().await?;
-    let Some(read_back) = lost_keys(&run.observation.borrow(), &view) else {
+    let Some(read_back) = lost_keys(&run.observation(), &view) else {
         return Ok(Vec::new());
     };
     run.collect_evidence().await?;
@@ -181,7 +181,7 @@ pub(in crate::steps) async fn causes_of_lost_keys(world: &World) -> StepResult<V
     // The rules expect a read-back, which says how many of the engine's own writes are lost. There
     // is none here, so a copy of the observation gets one that is made from the number of keys.
     // `lost_keys` has made sure that there is only one shard.
-    let mut observation = run.observation.borrow().clone();
+    let mut observation = (*run.observation()).clone();
     let symptom = Symptom {
         kind: SymptomKind::Lost { shard: 0 },
         severity: Severity::Error,
@@ -276,7 +276,7 @@ pub(in crate::steps) async fn explain_missing_promotion(
     run: &SurvivalRun,
     failure: Failure,
 ) -> Failure {
-    let had_replicas = has_replicas_at_start(&run.observation.borrow());
+    let had_replicas = has_replicas_at_start(&run.observation());
     let failure = if had_replicas {
         failure
     } else {
@@ -314,8 +314,8 @@ async fn try_findings(
 ) -> StepResult<Failure> {
     run.collect_evidence().await?;
     let crash = judge::record_crash_causes(world, run).await?;
-    let observation = run.observation.borrow().clone();
-    world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+    let observation = run.observation();
+    world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
 
     let is_unhealthy = symptoms.iter().any(|symptom| {
         matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_))

@@ -37,7 +37,7 @@ const LAYOUT_REQUESTS: [&str; 10] = [
 /// Records the interventions of the run's start as assumptions, and reports the errors that made
 /// them necessary.
 pub(in crate::steps) async fn record(world: &mut World, run: &SurvivalRun) {
-    let observation = run.observation.borrow().clone();
+    let observation = run.observation();
     let case = &world.stage.case;
 
     let stand_in_assumptions = settings_of_later_versions(world, run);

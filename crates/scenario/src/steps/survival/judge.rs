@@ -200,7 +200,7 @@ pub(in crate::steps) async fn record_crash_causes(
         } else {
             format!("; its log: {}", cause.last_words.join(" / "))
         };
-        run.observation.borrow_mut().crashes.push(CrashRecord {
+        run.recorder.add_crash(CrashRecord {
             pod: member.pod,
             container: member.container,
             text: format!("{}{log}", cause.text),
@@ -229,7 +229,7 @@ async fn finish_observation(
     world.engine.last_comparison = Some(comparison);
 
     // `after` is the state at the end of the wait for recovery, if there was such a wait.
-    if run.observation.borrow().after.is_some() {
+    if run.observation().after.is_some() {
         record_crash_causes(world, run).await?;
     }
 
@@ -239,8 +239,8 @@ async fn finish_observation(
         world.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
     }
 
-    let observation = run.observation.borrow().clone();
-    world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+    let observation = run.observation();
+    world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
 
     let event_verdict = check(&observation);
     if let Some(reason) = &event_verdict.undecided {
@@ -257,12 +257,12 @@ async fn finish_observation(
     if event_verdict.recovered == Some(true) {
         world.record_redis_recovery();
     }
-    Ok((observation, event_verdict))
+    Ok(((*observation).clone(), event_verdict))
 }
 
 /// Whether the wait for recovery has ended without problems.
 fn ended_healthy(run: &SurvivalRun) -> bool {
-    run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty())
+    run.observation().after.as_ref().is_some_and(|after| after.problems.is_empty())
 }
 
 /// Ends the faults that still last, waits for recovery, and returns all findings for the faults so
@@ -345,7 +345,7 @@ pub(super) fn require_promised_data(world: &World, run: &SurvivalRun) -> StepRes
     let plan = deploy::plan_with_usage(world, run)?;
     let index = ObjectIndex::new(&plan.set);
     let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     if rules::forbids_loss(&facts, &observation) {
         return Ok(());
     }

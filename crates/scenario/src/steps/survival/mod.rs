@@ -134,7 +134,7 @@ async fn inject_faults(world: &mut World, event: Event, faults: FaultInjector) -
 
     // An event may be impossible, such as a failover without replicas. The table of `verify PATH`
     // just says so in its row. But a user's guarantee must not pass without its event.
-    match &run.observation.borrow().skipped {
+    match &run.observation().skipped {
         Some(reason) if !is_in_event_table => {
             Err(Failure::skipped(format!("{event} cannot happen: {reason}")))
         }
@@ -198,10 +198,10 @@ async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
     }
 
     let run = world.engine.run.clone().ok_or_else(|| Failure::broken(NEEDS_WRITES))?;
-    if run.observation.borrow().shards.iter().all(|shard| shard.acknowledged == 0) {
+    if run.observation().shards.iter().all(|shard| shard.acknowledged == 0) {
         return Err(Failure::broken(NEEDS_WRITES));
     }
-    if run.observation.borrow().event.is_none() {
+    if run.observation().event.is_none() {
         return Err(Failure::broken("no earlier step ended Redis"));
     }
 
@@ -222,16 +222,16 @@ declare!(no_write_is_lost: ChecksWrites);
 /// its settings allow it to lose.
 #[then("no write that was acknowledged before or during the event is lost")]
 async fn no_write_is_lost(world: &mut World) -> StepResult {
-    let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());
+    let run = world.engine.run.clone().filter(|run| run.observation().event.is_some());
     let run = run.ok_or_else(|| {
         Failure::broken("this step needs an event: When \"power-cut\" happens to it")
     })?;
     // Judging reads the writes back. An earlier step may have done that already.
-    if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
+    if run.observation().shards.iter().all(|shard| shard.read_back.is_none()) {
         judge::judge(world, &run).await?;
     }
 
-    let event_verdict = redis_conformance_observation::check::check(&run.observation.borrow());
+    let event_verdict = redis_conformance_observation::check::check(&run.observation());
     match describe_loss(&event_verdict) {
         Some(loss) => Err(diagnose::lost_writes_failure(world, &run, loss).await),
         // All writes are kept. The report still mentions code that could delete keys in bulk later.

@@ -210,14 +210,14 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> Ste
     admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
 
     // The event `upgrade` applies this plan.
-    run.next_plan.replace(Some(deploy::plan(world)?));
+    run.versions.set_next(deploy::plan(world)?);
     Ok(())
 }
 
 /// Returns the run that continues after an event. An upgrade leaves a successor, which becomes the
 /// scenario's run. After any other event it is `run` itself.
 pub(super) fn run_after_event(world: &mut World, run: Rc<SurvivalRun>) -> Rc<SurvivalRun> {
-    let Some(successor) = run.successor.take() else { return run };
+    let Some(successor) = run.versions.take_successor() else { return run };
     world.stage.record_applied(&successor.plan.applied, &successor.plan.objects);
     Rc::clone(world.engine.run.insert(Rc::from(successor)))
 }

@@ -41,7 +41,7 @@ pub(crate) async fn conclude_and_collect_warnings(world: &mut World) -> StepResu
     Box::pin(run.conclude(reads_writes_back)).await?;
     // This adds the reasons for any crashes to the observation, where the rules read them.
     judge::record_crash_causes(world, &run).await?;
-    let mut observation = run.observation.borrow().clone();
+    let mut observation = (*run.observation()).clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
 
     let mut symptoms = find_symptoms(&mut observation, allows_loss);
@@ -128,7 +128,7 @@ pub(crate) async fn check_writes(
 
     // An event reads its writes back itself, and a second reading would replace a loss that is
     // already known.
-    let outcome_so_far = judge_writes(run.observation.borrow().clone(), &remaining);
+    let outcome_so_far = judge_writes((*run.observation()).clone(), &remaining);
     let has_known_loss = matches!(
         outcome_so_far,
         WritesOutcome::Lost(_) | WritesOutcome::Unknown(Doubt::UnjudgedLoss)
@@ -139,7 +139,7 @@ pub(crate) async fn check_writes(
 
     let reads_writes_back = true;
     let read_back = Box::pin(run.conclude(reads_writes_back)).await;
-    let outcome = judge_writes(run.observation.borrow().clone(), &remaining);
+    let outcome = judge_writes((*run.observation()).clone(), &remaining);
     if outcome == WritesOutcome::Kept
         && let Err(error) = read_back
     {

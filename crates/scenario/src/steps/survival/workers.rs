@@ -186,7 +186,7 @@ pub async fn watch_listeners(world: &mut World) -> StepResult {
     if keys.is_empty() {
         return Ok(());
     }
-    let is_recorded = world.get_or_start_run().await?.observation.borrow().listening.is_some();
+    let is_recorded = world.get_or_start_run().await?.observation().listening.is_some();
     if is_recorded {
         return Ok(());
     }
@@ -210,7 +210,7 @@ async fn await_recovery_and_listeners(
     run: &SurvivalRun,
     limit: Option<Duration>,
 ) -> StepResult {
-    if run.observation.borrow().listening.is_none()
+    if run.observation().listening.is_none()
         || world.fault_timeline.last_fault_or_healing().is_none()
     {
         return Err(Failure::broken(
@@ -239,7 +239,7 @@ async fn await_recovery_and_listeners(
 /// Judges whether the watched workloads listen again, and reports the results. `only` limits this
 /// to one workload.
 fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey>) -> StepResult {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
 
     let plan = &run.plan;
@@ -343,7 +343,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
     }
 
     let run = world.get_or_start_run().await?;
-    if let Some(problem) = run.observation.borrow().before.problems.first() {
+    if let Some(problem) = run.observation().before.problems.first() {
         return Err(Failure::skipped(format!(
             "Redis is not healthy before the fault: {}",
             problem.text
@@ -376,8 +376,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
         fault::uncordon_node(run.target(), node).await?;
     }
 
-    let is_testable =
-        run.observation.borrow().listening.as_ref().is_some_and(has_testable_listener);
+    let is_testable = run.observation().listening.as_ref().is_some_and(has_testable_listener);
     // If no worker can be tested, judge them at once, which reports the reasons.
     if is_testable { Ok(()) } else { judge_listeners(world, &run, None) }
 }
@@ -414,7 +413,7 @@ async fn the_workload_listens_again(
     let run = world.get_or_start_run().await?;
     let key = listener_named(world, &name)?;
 
-    let is_watched = find_listener(run.observation.borrow().listening.as_ref(), &key).is_some();
+    let is_watched = find_listener(run.observation().listening.as_ref(), &key).is_some();
     let has_had_fault = world.fault_timeline.last_fault_or_healing().is_some();
     // The first fault records how a workload listens only if it sees this step ahead. If the user's
     // Rust code adds this step after the fault has run, there is nothing to compare with.
@@ -438,7 +437,7 @@ fn find_listener<'l>(
 /// which no other application is configured. For example, a worker that listens in database 1 gets
 /// no job from a producer that writes to database 0.
 fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) -> StepResult {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
 
     let worker = world.stage.set()?.get(key).map_or_default(Object::report_name);
@@ -485,7 +484,7 @@ async fn every_worker_listens_again(world: &mut World) -> StepResult {
 }
 
 fn has_promoted_replica(run: &SurvivalRun) -> bool {
-    let observation = run.observation.borrow();
+    let observation = run.observation();
     let mut elections = observation.faults.iter().filter_map(|fault| fault.election.as_ref());
     elections.any(|election| election.promoted.is_some())
 }

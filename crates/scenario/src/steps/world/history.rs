@@ -155,7 +155,7 @@ fn outages_of_faults(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -
     let mut outages = Vec::new();
     for (index, &fault_ms) in faults_ms.iter().enumerate() {
         let next_fault_ms = faults_ms.get(index + 1).copied().unwrap_or(u64::MAX);
-        let measured = run.observation.borrow().outage(&(fault_ms..next_fault_ms));
+        let measured = run.observation().outage(&(fault_ms..next_fault_ms));
         let Some(measured) = measured else { continue };
 
         if measured.down_ms > 0 || measured.is_ongoing {
@@ -174,7 +174,7 @@ fn outages_of_faults(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -
 pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
     world.engine.outages = outages_of_run(world, run);
 
-    let Some(probe_due_ms) = run.observation.borrow().skipped_until_ms else { return };
+    let Some(probe_due_ms) = run.observation().skipped_until_ms else { return };
     let probe_due = from_run_ms(world, run, probe_due_ms);
     let mut events = world.fault_timeline.events.iter_mut();
     let early_ready = events.rfind(|event| event.kind == EventKind::Ready && event.at < probe_due);

@@ -148,7 +148,13 @@ impl World {
     /// Returns the progress of the clients that keep writing; `None` if there are none.
     #[must_use]
     pub fn clients(&self) -> Option<watch::Receiver<Progress>> {
-        self.engine.run.as_ref().filter(|run| run.has_own_clients())?.write_progress()
+        self.engine
+            .run
+            .as_ref()
+            .filter(|run| run.clients.redis.is_of_scenario())?
+            .clients
+            .redis
+            .progress()
     }
 
     /// Stops the scenario's own code and clients, and collects evidence from the target.

@@ -224,7 +224,11 @@ impl World {
         if run.has_faults() {
             run.poll().await?;
         }
-        run.shard_masters().iter().map(|master| ServerInstance::from_member(&run, master)).collect()
+        run.shards
+            .masters()
+            .iter()
+            .map(|master| ServerInstance::from_member(&run, master))
+            .collect()
     }
 
     /// Returns the master of the first shard, for a check that cannot ask the other masters. The
@@ -301,8 +305,14 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
             return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
         }
     } else if !run.is_writable() {
-        let start_state = run.observation.borrow().before.clone();
-        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), start_state).await);
+        let start_state = run.observation().before.clone();
+        return Err(diagnose::unhealthy_failure(
+            world,
+            &run,
+            &run.deployment.readiness(),
+            start_state,
+        )
+        .await);
     }
 
     world.engine.run = Some(Rc::clone(&run));
@@ -336,7 +346,13 @@ async fn await_ready(world: &mut World, timeout: Option<Duration>) -> StepResult
     };
     let final_state = run.await_goal(WaitGoal::Ready, Some(time_left())).await?;
     if !final_state.problems.is_empty() {
-        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), final_state).await);
+        return Err(diagnose::unhealthy_failure(
+            world,
+            &run,
+            &run.deployment.readiness(),
+            final_state,
+        )
+        .await);
     }
 
     await_sidecars(world, &run).await?;
@@ -393,7 +409,7 @@ async fn running_instances(
         member.is_sentinel == are_sentinels && is_running
     });
 
-    let expected = run.expected_pods(are_sentinels);
+    let expected = run.deployment.expected_pods(are_sentinels);
     if members.len() != expected {
         let kind = if are_sentinels { "Sentinels" } else { "Redis" };
         return Err(Failure::broken(format!("{} of {expected} {kind} are running", members.len())));
