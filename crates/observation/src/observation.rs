@@ -118,6 +118,9 @@ pub struct EventObservation {
     /// Kubernetes events of type `Warning`, and `Killing` events.
     pub warnings: Vec<Warning>,
     pub crashes: Vec<CrashRecord>,
+    /// The probes that fail because their server refuses their login.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused_probes: Vec<RefusedProbe>,
     /// Sentinels, replicas and proxies that did not run: workload, container and the image that is
     /// not available.
     pub left_out: Vec<(String, String, String)>,
@@ -629,6 +632,15 @@ impl Warning {
             .into_iter()
             .find(|probe| self.message.contains(&format!(" {container} failed {probe} probe")))
     }
+}
+
+/// A probe that cannot pass, because it does not log in to its server.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RefusedProbe {
+    pub pod: String,
+    pub container: String,
+    /// The field of the container, such as `startupProbe`.
+    pub field: String,
 }
 
 /// A container that cannot start, with the line of the manifests that its log points to.

@@ -63,6 +63,9 @@ pub struct Member {
     /// The name of another container of the pod that cannot start. If there are several, this names
     /// one that crashes rather than one whose image is missing.
     pub blocked_sidecar: Option<String>,
+    /// The running init container that this container waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaited_init_container: Option<String>,
     /// Whether the master Service selects this pod. That is the Service through which a Kubernetes
     /// operator sends clients to the current master. `None` if clients use no such Service.
     #[serde(skip_serializing_if = "Option::is_none")]

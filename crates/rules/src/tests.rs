@@ -291,6 +291,8 @@ fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
 #[case("sigterm-not-delivered", LOST, json!({"/logs/0/lines": ["7:M Ready to accept connections"]}))]
 #[case("grace-period-too-short", LOST, json!({"/logs/0/lines": ["Received SIGTERM"]}))]
 #[case("out-of-memory", problem(Kind::NotReady), json!({"REDIS/last_exit": ["OOMKilled", 137]}))]
+#[case("container-does-not-start", problem(Kind::NotReady), json!({"REDIS/awaited_init_container": "wait"}))]
+#[case("probe-cannot-log-in", problem(Kind::NotReady), json!({"/refused_probes": [{"pod": "b", "container": "redis", "field": "startupProbe"}]}))]
 #[case("pod-not-created", problem(Kind::MissingPod), json!({"/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]
 #[case("pod-not-created", SymptomKind::StuckRollout,
     json!({"REDIS/uid": "a", "/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]

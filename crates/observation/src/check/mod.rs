@@ -112,18 +112,10 @@ impl EventVerdict {
         view: &HealthView,
         problem: &HealthProblem,
     ) {
-        let tested_members: Vec<&Member> = view
-            .members
-            .iter()
-            .filter(|member| !member.is_sentinel && member.workload == observation.workload)
-            .collect();
-        let is_down = tested_members
-            .iter()
-            .filter(|member| member.pod == problem.pod && member.container == problem.container)
-            .any(|member| !member.answers() || !member.ready);
-        let never_had_pods = tested_members.is_empty() && observation.faults.is_empty();
+        let never_had_pods =
+            observation.tested_members(view).next().is_none() && observation.faults.is_empty();
 
-        if problem.kind.is_pod_problem() && is_down {
+        if observation.is_tested_redis_down(view, problem) {
             self.worsen_fate(&problem.pod, Fate::NeverStarts);
         } else if problem.kind == ProblemKind::MissingPod && never_had_pods {
             // There is no pod to list the fate under, so the workload's name takes its place.
@@ -436,6 +428,28 @@ fn stall_may_explain(observation: &EventObservation, symptom: &Symptom) -> bool 
 }
 
 impl EventObservation {
+    /// Whether a pod of the tested Redis did not start, by a fault of the manifests. No event can
+    /// change that result.
+    pub fn never_came_up(&self) -> bool {
+        self.before.problems.iter().any(|problem| {
+            self.is_tested_redis_down(&self.before.view, problem)
+                && startup_severity(self, problem) == Severity::Error
+        })
+    }
+
+    /// Returns the members that run the tested Redis.
+    fn tested_members<'v>(&self, view: &'v HealthView) -> impl Iterator<Item = &'v Member> {
+        view.members.iter().filter(|member| !member.is_sentinel && member.workload == self.workload)
+    }
+
+    fn is_tested_redis_down(&self, view: &HealthView, problem: &HealthProblem) -> bool {
+        problem.kind.is_pod_problem()
+            && self
+                .tested_members(view)
+                .filter(|member| member.pod == problem.pod && member.container == problem.container)
+                .any(|member| !member.answers() || !member.ready)
+    }
+
     /// Whether the problem is a replica that cannot sync because the master refuses its login.
     fn is_refused_replica(&self, problem: &HealthProblem) -> bool {
         problem.kind == ProblemKind::ReplicaNotSynced

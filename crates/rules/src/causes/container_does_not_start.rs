@@ -1,4 +1,4 @@
-//! Rule: a container crash-loops or cannot run.
+//! Rule: a container crash-loops or cannot run, or an init container never finishes.
 //!
 //! This is the general rule for a crash. The rules for particular crashes are tried before it, and
 //! use the functions here to read the log.
@@ -49,8 +49,35 @@ pub(crate) fn confirm_line_ends(context: &SymptomContext<'_>) -> Option<Explanat
     Some(context.explain(&crash.text).at(script.place).fix(line_ends::CRLF_ADVICE))
 }
 
-/// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    explain_crash(context).or_else(|| explain_endless_init_container(context))
+}
+
+/// Explains a server that does not start because an init container keeps running, with the end of
+/// that container's log.
+fn explain_endless_init_container(context: &SymptomContext<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::NotReady])?;
+    let member = context.affected_member()?;
+    let name = member.awaited_init_container.as_ref()?;
+
+    let workload = context.facts.workload(context.server())?;
+    let init_container = workload.containers().find(|container| container.name() == name.as_str());
+    let mut logs = context.observation.logs.iter();
+    let log = logs.rfind(|log| log.pod == member.pod && log.container == *name);
+
+    let effect = if context.is_before_event() { "never starts" } else { "does not start again" };
+    let why = format!("{} {effect}: its init container {name} does not finish", member.pod);
+    Some(
+        context
+            .explain(why)
+            .at(init_container.map(|container| workload.object.place_of(&container.pointer)))
+            .quote(log.and_then(|log| log.lines.last()).map(String::as_str))
+            .fix("Check the host, port and login of what this init container waits for."),
+    )
+}
+
+/// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
+fn explain_crash(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash])?;
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
 

@@ -1,7 +1,8 @@
 //! Rule: a probe or a Compose healthcheck does not have the password of Redis.
 
-use crate::{CauseRule, ManifestFacts, explanation::Explanation};
+use crate::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation};
 use redis_conformance_manifest::roles::ScriptCommand;
+use redis_conformance_observation::view::ProblemKind;
 
 pub(super) const RULE: CauseRule = CauseRule {
     id: "probe-cannot-log-in",
@@ -11,6 +12,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Give it the password of Redis in `REDISCLI_AUTH`, and let it pass only on `PONG`: \
           `redis-cli ping | grep -q PONG`.",
     predict,
+    confirm,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
     bad_and_good_example: Some([
         "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
@@ -20,6 +22,20 @@ pub(super) const RULE: CauseRule = CauseRule {
     ]),
     ..CauseRule::FALLBACK
 };
+
+/// Explains a server that is not ready or is restarted, if it has refused one of its probes.
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let problem = context.problem_of(&[ProblemKind::NotReady, ProblemKind::Crash])?;
+    let mut probes = context.observation.refused_probes.iter();
+    let probe =
+        probes.find(|probe| probe.pod == problem.pod && probe.container == problem.container)?;
+
+    let why = format!(
+        "the {} never passes: it does not log in with the right password, so the server refuses it",
+        probe.field
+    );
+    Some(context.explain(why).at(context.place_of_field(&probe.field)))
+}
 
 /// Reports the first probe that cannot log in. A Redis with ACL users is not checked.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
@@ -40,7 +56,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 /// Explains why the probe cannot log in. `password` is `None` if the manifests do not show it.
 fn explain(facts: &ManifestFacts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
     let needs_pong = facts.needs_pong(probe)?;
-    let wrong_login = describe_wrong_login(facts, probe, password)?;
+    let wrong_login = describe_wrong_login(facts, probe, password, needs_pong)?;
 
     let name = if facts.redis_workload()?.is_of_compose() { "healthcheck" } else { probe };
     let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
@@ -58,6 +74,7 @@ fn describe_wrong_login(
     facts: &ManifestFacts<'_>,
     probe: &str,
     password: Option<&str>,
+    needs_pong: bool,
 ) -> Option<String> {
     let server = &facts.redis.server;
     let commands = facts.probe_commands(probe);
@@ -83,15 +100,13 @@ fn describe_wrong_login(
     }
 
     // A probe without a password still shows that the process runs, and is common. It is harmless
-    // unless another Compose service waits for it.
+    // unless it keeps a pod from being ready, or another Compose service waits for it.
     let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
-    if !has_auth_variable
-        && facts.platform(server).orders_starts
-        && facts.redis_workload()?.compose()?.is_awaited()
-    {
-        return Some("no password".to_owned());
-    }
-    None
+    let does_harm = match facts.redis_workload()?.compose() {
+        Some(service) => service.is_awaited(),
+        None => needs_pong,
+    };
+    (does_harm && !has_auth_variable).then(|| "no password".to_owned())
 }
 
 /// Whether a command has the password, an unknown value, a URL with a login, or another way to log
