@@ -1,0 +1,83 @@
+//! Finds a probe that fails because Redis refuses its login, so that a run need not wait until the
+//! kubelet gives up.
+//!
+//! A probe often hides the reply, as in `redis-cli ping | grep PONG`. So the run executes it, and
+//! asks Redis whether it has refused a login meanwhile.
+
+use super::SurvivalRun;
+use crate::{Result, deadline::WaitProgress};
+use k8s_openapi::api::core::v1::Probe;
+use redis_conformance_observation::{
+    observation::RefusedProbe,
+    view::{HealthView, Member},
+};
+use redis_conformance_target::status::{ContainerStatus, container_spec};
+use serde::Deserialize as _;
+use std::time::Duration;
+
+/// How long a wait must be without progress before the probes are tried, and tried again.
+const TRIAL_INTERVAL_MS: u64 = 2000;
+/// Another client may be refused during one attempt.
+const ATTEMPTS: usize = 2;
+
+/// Tries the probe that keeps each running Redis from being ready. A refusal is final once it has
+/// outlasted the margin, in which a Job may still create the probe's user.
+pub(super) async fn try_blocking_probes(
+    run: &SurvivalRun,
+    progress: &mut WaitProgress,
+    view: &HealthView,
+) -> Result {
+    if view.at_ms < progress.last_milestone_ms.max(progress.probes_tried_ms) + TRIAL_INTERVAL_MS {
+        return Ok(());
+    }
+    progress.probes_tried_ms = view.at_ms;
+
+    for (member, _) in view.redis().filter(|(member, _)| !member.ready && !member.terminating) {
+        let pod = run.deployment.pod(member);
+        let status = ContainerStatus::for_container(&pod.json, &member.container);
+        let field = if status.started { "readinessProbe" } else { "startupProbe" };
+        let key = (member.uid.clone(), member.container.clone(), field);
+        if status.ready || progress.admitted_probes.contains(&key) {
+            continue;
+        }
+
+        if !try_probe(run, member, field).await? {
+            progress.admitted_probes.insert(key);
+        } else if view.at_ms > progress.last_milestone_ms + run.timeouts.margin_ms {
+            progress.has_refused_probe = true;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether Redis refuses the probe in this field of its container, and records that.
+pub(super) async fn try_probe(run: &SurvivalRun, member: &Member, field: &str) -> Result<bool> {
+    let pod = run.deployment.pod(member);
+    let spec = container_spec(&pod.json, &member.container).map(|container| &container[field]);
+    let Some(spec) = spec.filter(|spec| spec["exec"].is_object()) else { return Ok(false) };
+    let is_refused = is_refused(run, member, &Probe::deserialize(spec)?).await?;
+
+    let probe = RefusedProbe {
+        pod: member.pod.clone(),
+        container: member.container.clone(),
+        field: field.to_owned(),
+    };
+    let probes = &mut run.recorder.edit().refused_probes;
+    probes.retain(|other| *other != probe);
+    probes.extend(is_refused.then_some(probe));
+    Ok(is_refused)
+}
+
+async fn is_refused(run: &SurvivalRun, member: &Member, probe: &Probe) -> Result<bool> {
+    for _ in 0..ATTEMPTS {
+        let Some(before) = run.info(member).await? else { return Ok(false) };
+        let code = run.exit_code_of_probe(member, probe, Duration::ZERO).await?;
+        let Some(after) = run.info(member).await? else { return Ok(false) };
+
+        let has_failed = code.is_some_and(|code| code != 0);
+        if !has_failed || after.refused_logins() <= before.refused_logins() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
