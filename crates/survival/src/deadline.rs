@@ -20,7 +20,7 @@ use std::{
 const DISCOVERY_MS: u64 = 12_000;
 /// How long a master waits before it starts to sync a replica: the default
 /// `repl-diskless-sync-delay`.
-const FIRST_SYNC_MS: u64 = 5000;
+pub(super) const FIRST_SYNC_MS: u64 = 5000;
 /// How long Sentinels may take to leave TILT mode, in which they start no failover.
 const TILT_MS: u64 = 90_000;
 /// CoreDNS caches a missing name for 30 s.
@@ -194,6 +194,12 @@ pub(super) struct WaitProgress {
     pub(super) refused_replicas: BTreeSet<String>,
     /// When the replicas' logs were last searched for refused logins.
     pub(super) logs_read_ms: u64,
+    /// When the run last tried the probes of the servers that are not ready.
+    pub(super) probes_tried_ms: u64,
+    /// The probes that Redis did not refuse, each by the uid of its pod, its container and its field.
+    pub(super) admitted_probes: BTreeSet<(String, String, &'static str)>,
+    /// Whether a pod cannot become ready, because Redis keeps refusing its probe.
+    pub(super) has_refused_probe: bool,
     /// The end of the wait, if a scenario sets it.
     pub(super) fixed_deadline_ms: Option<u64>,
 }
@@ -342,7 +348,7 @@ impl WaitProgress {
         if self.fixed_deadline_ms.is_some() && self.cannot_recover(view, problems, timeouts) {
             return None;
         }
-        if self.is_flapping() {
+        if self.is_flapping() || self.has_refused_probe {
             return None;
         }
 

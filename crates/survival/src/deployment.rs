@@ -532,6 +532,9 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
         ready: is_pod_ready || only_sidecars_are_unready || serves_although_unhealthy,
         is_unhealthy: serves_although_unhealthy,
         blocked_sidecar: blocked_sidecar.map(str::to_owned),
+        awaited_init_container: ContainerStatus::blocking_start_of(&pod.json, &id.name)
+            .find(ContainerStatus::is_running)
+            .map(|init| init.name.to_owned()),
         terminating: metadata.deletion_timestamp.is_some(),
         restarts: restarts_of_prerequisites(&pod.json, &id.name) + container.restarts,
         last_exit: container.last_exit.map(|exit| (exit.reason.to_owned(), exit.code)),

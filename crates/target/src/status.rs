@@ -75,7 +75,7 @@ pub struct ContainerStatus<'p> {
     pub id: &'p str,
     pub ready: bool,
     /// Whether the startup probe has passed.
-    pub(crate) started: bool,
+    pub started: bool,
     pub restarts: u64,
     pub state: ContainerState<'p>,
     /// How the previous run ended.

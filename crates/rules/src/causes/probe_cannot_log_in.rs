@@ -104,7 +104,9 @@ fn describe_wrong_login(
     let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
     let does_harm = match facts.redis_workload()?.compose() {
         Some(service) => service.is_awaited(),
-        None => needs_pong,
+        None => {
+            needs_pong && !commands.iter().any(|command| command.words.join(" ").contains("NOAUTH"))
+        }
     };
     (does_harm && !has_auth_variable).then(|| "no password".to_owned())
 }

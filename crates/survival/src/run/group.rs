@@ -9,7 +9,10 @@
 
 use super::{SurvivalPlan, SurvivalRun, probes::field_or};
 use crate::{
-    Result, SurvivalError, deadline::Timeouts, deployment::DeployedServer, login::ServerAccess,
+    Result, SurvivalError,
+    deadline::{FIRST_SYNC_MS, Timeouts},
+    deployment::DeployedServer,
+    login::ServerAccess,
     own_services::OwnServices,
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
@@ -414,6 +417,36 @@ fn runs_master(server: &DeployedServer, view: &HealthView) -> bool {
 fn is_linked(server: &DeployedServer, group: &[Rc<DeployedServer>], view: &HealthView) -> bool {
     group.iter().any(|other| {
         depends_on(server, other, view) || (!other.is_sentinel && depends_on(other, server, view))
+    })
+}
+
+/// Waits for the first sync of each replica whose master the manifests do not show, as with
+/// `host.docker.internal` and a published port. Only that sync shows where the replica belongs.
+pub(super) async fn await_first_links(run: &SurvivalRun) -> Result {
+    if unlinked_replica(run, &run.view()).is_none() {
+        return Ok(());
+    }
+
+    let until_ms = run.deployment.now_ms() + FIRST_SYNC_MS + run.timeouts.margin_ms;
+    run.watch(async |view| {
+        Ok(match unlinked_replica(run, view) {
+            Some(replica) if view.at_ms < until_ms => {
+                run.keep_waiting(format!("{} to sync with its master", replica.pod), until_ms)
+            }
+            _ => Poll::Ready(()),
+        })
+    })
+    .await
+}
+
+/// Returns a replica that has no link yet, and whose master may be one of those that run.
+fn unlinked_replica<'v>(run: &SurvivalRun, view: &'v HealthView) -> Option<&'v Member> {
+    view.masters().next()?;
+    let servers = &run.deployment.servers;
+    let mut unlinked =
+        view.replicas().filter(|(_, redis)| !redis.link_up).map(|(member, _)| member);
+    unlinked.find(|member| {
+        servers.iter().any(|server| server.runs(member) && is_orphan(server, servers, view))
     })
 }
 

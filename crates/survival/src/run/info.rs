@@ -58,6 +58,16 @@ impl InfoReply {
         keys.unwrap_or(0)
     }
 
+    /// Returns how many commands were refused for lack of a valid login. It is 0 before Redis 6.2.
+    pub(super) fn refused_logins(&self) -> u64 {
+        // The line reads `errorstat_NOAUTH:count=3`.
+        ["errorstat_NOAUTH", "errorstat_WRONGPASS"]
+            .into_iter()
+            .filter_map(|name| replies::field(&self.0, name)?.strip_prefix("count="))
+            .filter_map(|count| count.parse::<u64>().ok())
+            .sum()
+    }
+
     /// Returns the memory that counts against `maxmemory`.
     pub(super) fn data_bytes(&self) -> u64 {
         self.number("used_memory").saturating_sub(self.number("mem_not_counted_for_evict"))

@@ -6,6 +6,7 @@
 use super::{
     SurvivalRun,
     probes::{self, COMMAND_NOT_FOUND, exec_command},
+    refused_probes,
 };
 use crate::Result;
 use futures::future::try_join_all;
@@ -101,7 +102,10 @@ impl SurvivalRun {
                             || !self.plan.applied.stand_ins.contains(image)
                     })
                 }
-                _ => true,
+                _ => {
+                    refused_probes::try_probe(self, member, "livenessProbe").await?;
+                    true
+                }
             }
         };
         // A probe that hangs uses up its timeout in every round.

@@ -27,6 +27,7 @@ mod operator;
 mod order;
 mod pace;
 mod probes;
+mod refused_probes;
 mod restore;
 mod rollout;
 mod route;
@@ -252,6 +253,7 @@ impl SurvivalRun {
 
         // The running servers show which of them belong together. That may change the list of
         // servers, so the expected pods are read again.
+        Box::pin(group::await_first_links(&run)).await?;
         run.drop_unrelated()?;
         run.recorder.edit().outside_cluster = run.nodes_outside_cluster();
         run.switch_to_cluster_master();
@@ -583,6 +585,9 @@ impl SurvivalRun {
 
             // Keep waiting while a problem may still go away.
             self.record_refused_logins(progress, view).await;
+            if problems.iter().any(|problem| problem.kind == ProblemKind::NotReady) {
+                Box::pin(refused_probes::try_blocking_probes(self, progress, view)).await?;
+            }
             if let Some((awaited, until_ms)) = progress.next_wait(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
                 return Ok(self.keep_waiting(awaited, until_ms));

@@ -299,10 +299,14 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
         // This records why containers do not start, for the findings. It fails only if a stand-in
         // is to blame, and not the manifests.
         judge::record_crash_causes(world, &run).await?;
-        if !run.is_writable() {
+        // An upgrade may be what repairs the old manifests.
+        let event = world.stage.case.tagged_event().filter(|event| !event.changes_manifests());
+        if !run.is_writable() || (event.is_some() && run.observation().never_came_up()) {
             // This fails with the findings that explain the failed start, if there are any.
             Box::pin(judge::judge(world, &run)).await?;
-            return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
+            let lack =
+                if run.is_writable() { "a pod does not start" } else { "no master accepts writes" };
+            return Err(Failure::broken(format!("{lack}: {}", run.view())));
         }
     } else if !run.is_writable() {
         let start_state = run.observation().before.clone();
