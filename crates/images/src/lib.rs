@@ -72,8 +72,6 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 const REAL_SERVER: &str = "../share/redis-server";
 /// Like [`REAL_SERVER`], for `redis-sentinel`.
 const REAL_SENTINEL: &str = "../share/redis-sentinel";
-/// The Redis version from which Valkey was forked.
-const VALKEY_FORK_VERSION: &str = "7.2";
 
 /// The files and settings that a container starts with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -228,9 +226,7 @@ impl Programs {
     /// Whether a configured program is taken for a Redis or Valkey server. Such a program also runs
     /// outside any pod, where it is asked for its version and its settings.
     pub fn is_server(program: &Path) -> bool {
-        program
-            .file_name()
-            .is_some_and(|name| name == redis::SERVER_FILE_NAME || name == "valkey-server")
+        redis::SERVER_FILE_NAMES.iter().any(|name| program.ends_with(name))
     }
 
     /// Enables real images, which come from this machine's Docker and from registries.
@@ -296,14 +292,15 @@ impl Programs {
         self.puller.as_ref()?.result_for(image)
     }
 
-    /// Returns the version (`7.0.15`) and path of each installed Redis server.
+    /// Returns the version (`7.0.15`) and path of each server that may stand in for Redis.
     ///
     /// # Errors
     /// If there is none. The error says how to install one.
     pub fn redis_servers(&self) -> Result<Vec<(&str, &Path)>, Unsupported> {
         let servers =
             self.redis.as_ref().map_err(|reason| image_unavailable("redis", reason.clone()))?;
-        Ok(servers.iter().map(|redis| (redis.version.as_str(), redis.server.as_path())).collect())
+        let servers = redis::for_redis_image(servers).into_iter();
+        Ok(servers.map(|redis| (redis.version.as_str(), redis.server.as_path())).collect())
     }
 
     /// Whether the image is the official Redis image, from any registry.
@@ -402,9 +399,12 @@ impl Programs {
         }
 
         let tag = reference.tag.as_deref().unwrap_or_default();
-        // Redis 8 is not the same as `valkey:8`, although the numbers match. So a Valkey tag is
-        // compared only with a server that the user has configured for it.
-        let is_same_product = if Self::is_redis(image) { !redis.is_fork() } else { is_configured };
+        // Redis 8 is not the same as `valkey:8`, although the numbers match.
+        let is_same_product = if Self::is_redis(image) {
+            !redis.is_fork()
+        } else {
+            redis.is_fork() || is_configured
+        };
         let is_same_version = is_same_product && redis.matches_tag(tag);
         if is_same_version && !pull_failed {
             return None;
@@ -431,16 +431,11 @@ impl Programs {
             return configured.redis.as_ref().map(Result::as_ref);
         }
 
-        let wanted_version = if reference::is_official_redis(image) {
-            image.tag.as_deref().unwrap_or_default()
-        } else if reference::is_valkey(image) {
-            VALKEY_FORK_VERSION
-        } else {
+        if !image.is_official() {
             return None;
-        };
-
+        }
         match &self.redis {
-            Ok(servers) => redis::choose(servers, wanted_version, self.needed_version).map(Ok),
+            Ok(servers) => redis::choose_for_image(servers, image, self.needed_version).map(Ok),
             Err(reason) => Some(Err(reason)),
         }
     }
@@ -732,7 +727,7 @@ mod tests {
             programs().with("valkey/valkey:8", &server).image("valkey/valkey:8").expect("stands");
         assert_eq!(
             (image.command, image.directories[Path::new("/data")]),
-            (vec!["valkey-server".to_owned()], (0o755, 999, 999))
+            (vec!["valkey-server".to_owned()], (0o1777, 999, 999))
         );
         assert!(
             image.programs.contains_key("valkey-server") && image.programs[REAL_SERVER] == server
@@ -818,6 +813,19 @@ mod tests {
             remark("busybox")
                 .is_some_and(|remark| remark.contains("the shell and the tools of this machine"))
         );
+    }
+
+    #[rstest]
+    #[case("valkey/valkey:9.0", true)]
+    #[case("redis:7", true)]
+    #[case::the_image_lacks_it_too("redis:7.2", false)]
+    fn an_option_that_only_the_image_has_explains_a_failure(
+        #[case] image: &str,
+        #[case] explains: bool,
+    ) {
+        let probe = serde_json::json!("redis-cli -t 2 ping 2>/dev/null");
+        let assumption = programs().lacking_cli_option(|| vec![image.to_owned()], &probe);
+        assert_eq!(assumption.is_some_and(|it| it.explains_failure()), explains);
     }
 
     #[test]

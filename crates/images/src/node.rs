@@ -13,7 +13,7 @@ pub const NODE_IMAGE: &str = "redis-conformance-node";
 
 /// The programs that a run starts besides Redis and PostgreSQL. The image gets those that are
 /// installed on this machine.
-pub const NODE_PROGRAMS: [&str; 9] = [
+pub const NODE_PROGRAMS: [&str; 10] = [
     "bash",
     "helm",
     "kubectl",
@@ -23,6 +23,7 @@ pub const NODE_PROGRAMS: [&str; 9] = [
     "openssl",
     "prometheus-redis-exporter",
     "promtool",
+    "tini",
 ];
 
 const OPENSSL_CONFIG_PATH: &str = "/usr/lib/ssl/openssl.cnf";

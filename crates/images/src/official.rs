@@ -19,11 +19,18 @@ use std::{
 const ALPINE_GROUP: u32 = 1000;
 const DEBIAN_GROUP: u32 = 999;
 
+/// The first process of a container of the Valkey image.
+const TINI: &str = "tini";
+
+fn group_of(tag: &str) -> u32 {
+    if tag.contains("alpine") { ALPINE_GROUP } else { DEBIAN_GROUP }
+}
+
 /// Builds the stand-in for the Redis image with this tag: its entry point, a server without
 /// protected mode, and `/data`.
 pub(super) fn redis_stand_in(redis: &RedisServer, own_program: &Path, tag: &str) -> Image {
     let is_alpine = tag.contains("alpine");
-    let group = if is_alpine { ALPINE_GROUP } else { DEBIAN_GROUP };
+    let group = group_of(tag);
 
     let mut image = Image {
         programs: redis_programs(redis, own_program),
@@ -107,6 +114,18 @@ pub(super) fn valkey_stand_in(
     add_valkey_program_names(&mut image);
     add_valkey_user(&mut image);
     image.command = vec!["valkey-server".into()];
+
+    if reference.has_open_data_directory() {
+        for directory in ["/data", "/run/valkey"] {
+            image.directories.insert(directory.into(), (0o1777, REDIS_UID, group_of(tag)));
+        }
+    }
+    if reference.starts_with_tini()
+        && let Ok(tini) = which::which(TINI)
+    {
+        image.programs.insert(TINI.to_owned(), tini);
+        image.entrypoint = [TINI, "--", entrypoint::NAME].map(str::to_owned).into();
+    }
 
     // Valkey's entry point still drops root the old way, and its tags are not Redis versions.
     image.files.remove(Path::new(entrypoint::SINCE_8_MARKER));

@@ -1,8 +1,12 @@
-//! Finds the Redis servers that are installed on this machine, and chooses one for an image tag.
+//! Finds the Redis and Valkey servers that are installed on this machine, and chooses one for an
+//! image.
 //!
-//! The chosen server runs in place of the Redis image when that image is not available.
+//! The chosen server runs in place of the image when that is not available.
 
-use redis_conformance_base::products;
+use redis_conformance_base::{
+    image::{ImageFamily, ImageRef},
+    products,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -11,9 +15,10 @@ use std::{
 };
 
 const REDIS: &str = "Redis";
-/// The file name of a Redis server.
-pub(super) const SERVER_FILE_NAME: &str = "redis-server";
-/// The folder for versions other than the distribution's, as in `redis-8.8/bin/redis-server`.
+const VALKEY: &str = "Valkey";
+pub(super) const SERVER_FILE_NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+/// The folder for versions other than the distribution's, as in `redis-8.8/bin/redis-server` and
+/// `valkey-9.1/bin/valkey-server`.
 const EXTRA_VERSIONS_FOLDER: &str = "/usr/local/lib";
 /// Programs of the official image that are the server binary under another name.
 const SERVER_ALIASES: [&str; 2] = ["redis-check-aof", "redis-check-rdb"];
@@ -96,6 +101,11 @@ impl RedisServer {
         self.product != REDIS
     }
 
+    /// Returns the version of Redis whose options the server has.
+    pub(super) fn redis_version(&self) -> &str {
+        if self.product == VALKEY { redis_nearest_to_valkey(&self.version) } else { &self.version }
+    }
+
     /// Whether the server refuses to start with this setting. Blocks for a few milliseconds.
     pub(super) fn refuses(&self, setting: &str, value: &str) -> bool {
         // The port is invalid on purpose. A server that accepts the setting then exits because of
@@ -115,8 +125,10 @@ impl RedisServer {
 /// Returns the paths of all installed servers, without those that lead to the same file.
 fn installed_server_paths() -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = Vec::new();
-    if let Ok(in_path) = which::which_all(SERVER_FILE_NAME) {
-        paths.extend(in_path);
+    for name in SERVER_FILE_NAMES {
+        if let Ok(in_path) = which::which_all(name) {
+            paths.extend(in_path);
+        }
     }
     paths.extend(extra_version_paths());
 
@@ -131,18 +143,18 @@ fn installed_server_paths() -> Vec<PathBuf> {
 /// Returns the servers in [`EXTRA_VERSIONS_FOLDER`], sorted by folder name.
 fn extra_version_paths() -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(EXTRA_VERSIONS_FOLDER) else { return Vec::new() };
-    let mut folders: Vec<PathBuf> = entries
-        .flatten()
-        .filter(|entry| entry.file_name().to_string_lossy().starts_with("redis-"))
-        .map(|entry| entry.path())
-        .collect();
-    folders.sort();
-
-    folders
-        .into_iter()
-        .map(|folder| folder.join("bin").join(SERVER_FILE_NAME))
-        .filter(|server| server.is_file())
-        .collect()
+    let mut servers = Vec::new();
+    for entry in entries.flatten() {
+        let folder_name = entry.file_name().to_string_lossy().into_owned();
+        let Some((product, _version)) = folder_name.split_once('-') else { continue };
+        let name = format!("{product}-server");
+        let server = entry.path().join("bin").join(&name);
+        if SERVER_FILE_NAMES.contains(&name.as_str()) && server.is_file() {
+            servers.push(server);
+        }
+    }
+    servers.sort();
+    servers
 }
 
 fn start_version_query(server: &Path) -> io::Result<Child> {
@@ -168,10 +180,55 @@ fn find_tools(server: &Path) -> BTreeMap<String, PathBuf> {
     tools
 }
 
-/// Looks for a tool in the server's folder, and then in `PATH`.
+/// Looks for a tool in the server's folder, and then in `PATH`. The `redis-cli` of a
+/// `valkey-server` is called `valkey-cli`.
 fn find_tool(server: &Path, name: &str) -> Option<PathBuf> {
-    let next_to_server = server.parent().map(|folder| folder.join(name));
-    next_to_server.filter(|path| path.is_file()).or_else(|| which::which(name).ok())
+    let own_name = if server.ends_with("valkey-server") {
+        name.replace("redis-", "valkey-")
+    } else {
+        name.to_owned()
+    };
+    let next_to_server = server.with_file_name(own_name);
+    if next_to_server.is_file() { Some(next_to_server) } else { which::which(name).ok() }
+}
+
+/// Returns the version of Redis that is nearest to a version or tag of Valkey. Valkey was forked
+/// from 7.2, and its version 8 has the command-line options of 7.4.
+fn redis_nearest_to_valkey(version: &str) -> &'static str {
+    if is_before(version, (8, 0)) { "7.2" } else { "7.4" }
+}
+
+/// Returns the version of Redis whose options an official image has, written as a tag.
+pub(super) fn redis_version_of(image: &ImageRef) -> &str {
+    let tag = image.tag.as_deref().unwrap_or_default();
+    if image.family() == Some(ImageFamily::Valkey) { redis_nearest_to_valkey(tag) } else { tag }
+}
+
+/// Returns the servers that may stand in for the Redis image. A fork does only if no Redis is
+/// installed.
+pub(super) fn for_redis_image(servers: &[RedisServer]) -> Vec<&RedisServer> {
+    let has_redis = servers.iter().any(|server| !server.is_fork());
+    servers.iter().filter(|server| !has_redis || !server.is_fork()).collect()
+}
+
+/// Chooses the server that runs in place of an official image: one of the same product, or else the
+/// Redis that is nearest to it. See [`choose`] for `needed`.
+pub(super) fn choose_for_image<'a>(
+    servers: &'a [RedisServer],
+    image: &ImageRef,
+    needed: Option<(u32, u32)>,
+) -> Option<&'a RedisServer> {
+    let tag = image.tag.as_deref().unwrap_or_default();
+    if image.family() != Some(ImageFamily::Valkey) {
+        return choose(&for_redis_image(servers), tag, needed);
+    }
+
+    let valkeys: Vec<&RedisServer> = servers.iter().filter(|it| it.product == VALKEY).collect();
+    if let Some(valkey) = nearest(&valkeys, tag) {
+        return Some(valkey);
+    }
+    let needed = if is_before(tag, (8, 0)) { needed } else { Some((7, 4)) };
+    choose(&for_redis_image(servers), redis_version_of(image), needed)
 }
 
 /// Chooses the server that runs in place of the image with this tag. That is normally the one with
@@ -181,8 +238,8 @@ fn find_tool(server: &Path, name: &str) -> Option<PathBuf> {
 /// Suppose that the tag is `7.4`, a setting needs 7.2, and 7.0 and 8.0 are installed. The nearest,
 /// 7.0, would refuse a setting that the real image accepts. So the oldest server that is new
 /// enough, 8.0, is chosen instead.
-pub(super) fn choose<'a>(
-    servers: &'a [RedisServer],
+fn choose<'a>(
+    servers: &[&'a RedisServer],
     tag: &str,
     needed: Option<(u32, u32)>,
 ) -> Option<&'a RedisServer> {
@@ -197,6 +254,7 @@ pub(super) fn choose<'a>(
 
     let oldest_with_settings = servers
         .iter()
+        .copied()
         .filter(|redis| !is_before(&redis.version, needed))
         .min_by_key(|redis| version_numbers(&redis.version));
     Some(oldest_with_settings.unwrap_or(nearest))
@@ -204,8 +262,8 @@ pub(super) fn choose<'a>(
 
 /// Returns the server whose version shares the longest prefix with the tag; the newest if several
 /// do. A tag whose major version is older than all servers gets the oldest one.
-fn nearest<'a>(servers: &'a [RedisServer], tag: &str) -> Option<&'a RedisServer> {
-    let oldest = servers.iter().min_by_key(|redis| version_numbers(&redis.version))?;
+fn nearest<'a>(servers: &[&'a RedisServer], tag: &str) -> Option<&'a RedisServer> {
+    let oldest = servers.iter().copied().min_by_key(|redis| version_numbers(&redis.version))?;
     if let Some(tag_major) = major(tag)
         && let Some(oldest_major) = major(&oldest.version)
         && tag_major < oldest_major
@@ -214,7 +272,7 @@ fn nearest<'a>(servers: &'a [RedisServer], tag: &str) -> Option<&'a RedisServer>
     }
 
     // `max_by_key` returns the last of equal servers. Reversing makes the first in `PATH` win.
-    servers.iter().rev().max_by_key(|redis| {
+    servers.iter().copied().rev().max_by_key(|redis| {
         (common_prefix_length(&redis.version, tag), version_numbers(&redis.version))
     })
 }
@@ -262,6 +320,29 @@ mod tests {
     }
 
     #[rstest]
+    #[case("valkey/valkey:9.0", "7.0.15 8.8.0 v9.1.0", "Valkey 9.1.0")]
+    #[case("valkey/valkey:8", "7.0.15 v8.1.1 v9.1.0", "Valkey 8.1.1")]
+    #[case("valkey/valkey:9.0", "7.0.15 8.8.0 8.2.3", "Redis 8.2.3")]
+    #[case("valkey/valkey", "7.0.15 7.4.1 8.8.0", "Redis 7.4.1")]
+    #[case("valkey/valkey:7.2", "7.0.15 8.8.0", "Redis 7.0.15")]
+    #[case("valkey/valkey:9.0", "7.0.15", "Redis 7.0.15")]
+    #[case("redis", "7.0.15 v9.1.0", "Redis 7.0.15")]
+    #[case("redis:8", "v9.1.0", "Valkey 9.1.0")]
+    fn an_image_gets_its_own_product_or_else_the_nearest(
+        #[case] image: &str,
+        #[case] installed: &str,
+        #[case] chosen: &str,
+    ) {
+        let server = |version: &str| match version.strip_prefix('v') {
+            Some(version) => RedisServer { product: VALKEY.into(), ..redis(version) },
+            None => redis(version),
+        };
+        let all: Vec<RedisServer> = installed.split(' ').map(server).collect();
+        let server = choose_for_image(&all, &ImageRef::parse(image), None).expect("a server");
+        assert_eq!(server.name(), chosen);
+    }
+
+    #[rstest]
     #[case::nothing_is_needed("7.2.5", None, "7.0.15")]
     #[case::the_image_has_it("7.2.5", Some((7, 2)), "8.0.1")]
     #[case::a_floating_tag("7-alpine", Some((7, 4)), "8.0.1")]
@@ -273,7 +354,7 @@ mod tests {
         #[case] version: &str,
     ) {
         let all = [redis("7.0.15"), redis("8.2.3"), redis("8.0.1")];
-        assert_eq!(choose(&all, tag, needed).expect("a server").version, version);
+        assert_eq!(choose(&all.each_ref(), tag, needed).expect("a server").version, version);
     }
 
     #[rstest]
@@ -294,7 +375,7 @@ mod tests {
         #[case] is: bool,
     ) {
         let all = [redis("7.0.15"), redis("8.2.3"), redis("7.2.5")];
-        let nearest = nearest(&all, tag).expect("there are some");
+        let nearest = nearest(&all.each_ref(), tag).expect("there are some");
         assert_eq!((nearest.version.as_str(), nearest.matches_tag(tag)), (version, is));
     }
 }

@@ -1,18 +1,32 @@
-//! Adapts the Redis stand-in to the settings in the manifests: finds the Redis version that they
-//! need, and turns off a setting that this machine's build lacks.
+//! Adapts the Redis stand-in to the settings and the options of `redis-cli` in the manifests: finds
+//! the Redis version that they need, and turns off a setting that this machine's build lacks.
 
-use super::Programs;
+use super::{
+    Programs,
+    redis::{RedisServer, is_before, redis_version_of},
+};
 use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictTopic},
     image::ImageRef,
+    products::mentions_redis_with_suffix,
 };
-use redis_conformance_manifest::json::every_text;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::LazyLock};
 
 /// A setting that the official images support. A Redis that was built with its distribution's
 /// allocator refuses it.
 const DEFRAG: &str = "activedefrag";
+
+/// The options of `redis-cli` that came after 7.0, each with its first version.
+const LATER_CLI_OPTIONS: [(&str, (u32, u32)); 7] = [
+    ("--count", (7, 2)),
+    ("--cursor", (7, 4)),
+    ("--keystats", (7, 4)),
+    ("-4", (7, 4)),
+    ("-6", (7, 4)),
+    ("-t", (7, 4)),
+    ("--name", (8, 8)),
+];
 
 const SPACES_AND_QUOTES: [char; 4] = [' ', '\t', '"', '\''];
 
@@ -54,30 +68,85 @@ impl Programs {
         )
     }
 
-    fn lacks_defrag(&self, image: &str) -> bool {
-        let is_stand_in = self.image(image).is_ok_and(|resolved| resolved.unpacked.is_none());
-        if !is_stand_in {
-            return false;
-        }
+    /// Returns an assumption if the object calls `redis-cli` with an option that one of the images
+    /// has, and its stand-in lacks. Scripts often hide the error of such a call.
+    pub fn lacking_cli_option(
+        &self,
+        images: impl FnOnce() -> Vec<String>,
+        object: &Value,
+    ) -> Option<Assumption> {
+        let lines = lines_without_comments(object);
+        let options = lines.iter().flat_map(|line| later_cli_options(line));
+        let (option, since) = options.max_by_key(|(_, since)| *since)?;
 
-        let Some(Ok(redis)) = self.redis_for(&ImageRef::parse(image)) else { return false };
-        redis.refuses(DEFRAG, "yes")
+        let lacks_option = |image: &String| {
+            !is_before(redis_version_of(&ImageRef::parse(image)), since)
+                && self.running_stand_in(image).is_some_and(|it| is_before(it.redis_version(), since))
+        };
+        let image = images().into_iter().find(lacks_option)?;
+        let text = format!(
+            "the CLI of the stand-in for {image} lacks the option `{option}`; run with access to \
+             the registry, or install the image's version"
+        );
+        Some(Assumption::hindering(AssumptionKind::StandIn, option, text))
+    }
+
+    fn lacks_defrag(&self, image: &str) -> bool {
+        self.running_stand_in(image).is_some_and(|redis| redis.refuses(DEFRAG, "yes"))
+    }
+
+    /// Returns the installed server that runs for an image. `None` if the image was pulled.
+    fn running_stand_in(&self, image: &str) -> Option<&RedisServer> {
+        if self.image(image).ok()?.unpacked.is_some() {
+            return None;
+        }
+        self.redis_for(&ImageRef::parse(image))?.ok()
     }
 }
 
-/// Returns the first Redis version that has all settings that the object's strings name outside
-/// comments. `None` if they name no setting that came after Redis 7.0.
+/// Returns the first Redis version that has all settings and options that the object's strings name
+/// outside comments. `None` if they name none that came after Redis 7.0.
 fn needed_version(object: &Value) -> Option<(u32, u32)> {
-    let mut texts = Vec::new();
-    every_text(object, &mut texts);
+    let mut needed = None;
+    for line in lines_without_comments(object) {
+        let of_settings = line.split(SPACES_AND_QUOTES).filter_map(version_that_introduced).max();
+        let of_options = later_cli_options(&line).into_iter().map(|(_, since)| since).max();
+        needed = needed.max(of_settings).max(of_options);
+    }
+    needed
+}
 
-    texts
-        .iter()
-        .flat_map(|text| text.lines())
-        .filter(|line| !is_comment(line))
-        .flat_map(|line| line.split(SPACES_AND_QUOTES))
-        .filter_map(version_that_introduced)
-        .max()
+/// Returns the lines of all strings in a value. The words of a `command` or of `args` form one line.
+fn lines_without_comments(value: &Value) -> Vec<String> {
+    let text = match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) if items.iter().all(Value::is_string) => {
+            items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ")
+        }
+        Value::Array(items) => return items.iter().flat_map(lines_without_comments).collect(),
+        Value::Object(fields) => return fields.values().flat_map(lines_without_comments).collect(),
+        _ => return Vec::new(),
+    };
+    let joined = text.replace("\\\n", " ");
+    joined.lines().filter(|line| !is_comment(line)).map(str::to_owned).collect()
+}
+
+/// Returns the rows of [`LATER_CLI_OPTIONS`] that a line gives to `redis-cli`, or to a variable such
+/// as `$VALKEY_CLI`.
+fn later_cli_options(line: &str) -> Vec<(&'static str, (u32, u32))> {
+    let mut options = Vec::new();
+    for command in line.split(['|', ';', '&', '`']) {
+        let arguments = command.split(SPACES_AND_QUOTES).skip_while(|word| !names_cli(word));
+        for argument in arguments {
+            options.extend(LATER_CLI_OPTIONS.into_iter().find(|(name, _)| *name == argument));
+        }
+    }
+    options
+}
+
+fn names_cli(word: &str) -> bool {
+    let is_variable = word.contains('$') && word.trim_end_matches('}').ends_with("CLI");
+    is_variable || mentions_redis_with_suffix(word, "-cli")
 }
 
 /// Returns the version that introduced a setting, which may be written as an option (`--name`).
@@ -142,6 +211,10 @@ mod tests {
     #[case(json!({"redis.conf": "port 1\nlocale-collate \"\"\n# hide-user-data-from-log yes"}), Some((7, 2)))]
     #[case(json!(["--locale-collate", "C", "--hide-user-data-from-log", "yes"]), Some((7, 4)))]
     #[case(json!("appendonly yes"), None)]
+    #[case(json!(["redis-cli", "-t", "2", "ping"]), Some((7, 4)))]
+    #[case(json!(["sh", "-c", "a=$(valkey-cli -h b \\\n  -t 2 ping)"]), Some((7, 4)))]
+    #[case(json!("${VALKEY_CLI} --scan --count 5"), Some((7, 2)))]
+    #[case(json!("timeout -t 2 redis-cli info | sort -t :"), None)]
     fn the_latest_setting_decides_the_version(
         #[case] object: Value,
         #[case] expected: Option<(u32, u32)>,

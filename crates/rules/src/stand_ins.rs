@@ -211,9 +211,10 @@ impl<'a> ImageStandIn<'a> {
 
     /// Whether the Redis in the real image may accept a setting that the stand-in refuses.
     fn image_may_know(self, setting: &str) -> bool {
-        let may_be_of_other_version = self.is_other_version && is_plausible_setting(setting);
-        may_be_of_other_version
-            || ImageRef::parse(self.image).may_have_setting_after_oldest_version(setting)
+        let image = ImageRef::parse(self.image);
+        let may_be_other_version = self.is_other_version || image.may_have_unlisted_settings();
+        (may_be_other_version && is_plausible_setting(setting))
+            || image.may_have_setting_after_oldest_version(setting)
     }
 
     /// Returns the gap that the stand-in lacks `missing`, as the log line `line` shows. The gap has

@@ -6,7 +6,7 @@ mod tags;
 
 use crate::products;
 use std::{fmt, net::Ipv6Addr};
-pub use tags::FileCompatibility;
+pub use tags::{FileCompatibility, PROTECTED_BUS_SETTING};
 
 /// The parsed `image` field of a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,6 +37,9 @@ const OFFICIAL_OWNERS: [&str; 10] = [
     "library", "amd64", "arm32v5", "arm32v6", "arm32v7", "arm64v8", "i386", "ppc64le", "riscv64",
     "s390x",
 ];
+/// Docker's hardened images have the names and tags of the official ones, but another user and
+/// entry point, and no shell.
+const HARDENED_REGISTRY: &str = "dhi.io";
 /// Programs that listen on the port of Redis and hold no data.
 const RELAYS: [&str; 9] =
     ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
@@ -84,7 +87,7 @@ impl ImageRef {
     fn is_published_by(&self, owners: &[&str]) -> bool {
         match self.repository_owner() {
             Some(owner) => owners.contains(&owner),
-            None => self.has_official_tag(),
+            None => self.registry != HARDENED_REGISTRY && self.has_official_tag(),
         }
     }
 
@@ -247,6 +250,7 @@ mod tests {
     #[rstest]
     #[case("mirror.example/redis:7.2-alpine", Some(ImageFamily::Redis))]
     #[case("registry.example/redis:v1", None)]
+    #[case("dhi.io/redis:8.8", None)]
     #[case("registry.example/redis", None)]
     #[case("quay.io/opstree/redis:7.0", None)]
     #[case("mirror.example/hub/valkey/valkey:8", Some(ImageFamily::Valkey))]

@@ -86,6 +86,7 @@ const VERSIONS: &[VersionRow] = &[
          slowlog-entry-max-string-len",
     ),
     row(Product::Redis, (8, 10), 15, ""),
+    row(Product::Redis, (8, 12), 17, ""),
     row(Product::Valkey, (7, 2), 11, ""),
     row(Product::Valkey, (9, 0), 80, ""),
     row(Product::Valkey, (9, 2), 81, ""),
@@ -145,6 +146,19 @@ const NEW_COMMANDS: &[(MajorMinor, &str)] = &[
     ),
     ((8, 2), "SLOT-STATS XACKDEL XDELEX"),
 ];
+
+/// The setting by which a node of a Redis Cluster refuses to start without TLS on its bus. It is on
+/// by default from [`PROTECTED_BUS_SINCE`]. The latest patches of Redis 8.2 to 8.10 know it too.
+pub const PROTECTED_BUS_SETTING: &str = "cluster-bus-port-protected-mode";
+const PROTECTED_BUS_SINCE: MajorMinor = (8, 12);
+
+/// For each line of Valkey that is older than a change of its image, the first patch that has the
+/// change. Here `/data` got the mode 1777.
+const VALKEY_OPEN_DATA_SINCE: &[(MajorMinor, u32)] =
+    &[((7, 2), 12), ((8, 0), 7), ((8, 1), 6), ((9, 0), 3)];
+/// Like [`VALKEY_OPEN_DATA_SINCE`], for tini as the first process.
+const VALKEY_TINI_SINCE: &[(MajorMinor, u32)] =
+    &[((7, 2), 14), ((8, 0), 11), ((8, 1), 10), ((9, 0), 6), ((9, 1), 2)];
 
 /// The last RDB version that Redis and Valkey share.
 const LAST_COMMON_RDB: u32 = 11;
@@ -314,6 +328,40 @@ impl ImageRef {
         }
     }
 
+    /// Whether every user may write to the image's `/data`.
+    pub fn has_open_data_directory(&self) -> bool {
+        self.is_valkey_since(VALKEY_OPEN_DATA_SINCE)
+    }
+
+    /// Whether the image's entry point makes tini the first process.
+    pub fn starts_with_tini(&self) -> bool {
+        self.is_valkey_since(VALKEY_TINI_SINCE)
+    }
+
+    /// Whether this is the official Valkey image, and its tag names no patch before the first one
+    /// of its line.
+    fn is_valkey_since(&self, first_patches: &[(MajorMinor, u32)]) -> bool {
+        let patch = self.version_in_tag().split('.').nth(2).and_then(|it| it.parse::<u32>().ok());
+        let is_older = first_patches.iter().any(|(line, first)| {
+            *line == self.newest_version() && patch.is_some_and(|patch| patch < *first)
+        });
+        self.family() == Some(ImageFamily::Valkey) && !is_older
+    }
+
+    /// Whether a pull of the image gives a Redis with [`PROTECTED_BUS_SETTING`] on by default.
+    pub fn protects_cluster_bus(&self) -> bool {
+        let [oldest, newest] = self.versions();
+        let pulled = if self.digest.is_some() { oldest } else { newest };
+        self.family() == Some(ImageFamily::Redis) && pulled >= PROTECTED_BUS_SINCE
+    }
+
+    /// Whether the tag floats to versions whose settings the tables do not list.
+    pub fn may_have_unlisted_settings(&self) -> bool {
+        let [oldest, newest] = self.versions();
+        let is_valkey = self.family() == Some(ImageFamily::Valkey);
+        oldest != newest && (is_valkey || self.is_after_last_row(newest))
+    }
+
     /// Whether the image may have a command that a plain Redis 7.0 lacks. `is_known_command` says
     /// that some version of Redis has a command of this name.
     pub fn may_have_command_after_7_0(&self, name: &str, is_known_command: bool) -> bool {
@@ -385,7 +433,10 @@ impl ImageRef {
         let came_after_oldest = self
             .rows_up_to(newest)
             .any(|row| row.since > oldest && row.new_settings.split(' ').any(|new| new == name));
-        if came_after_oldest {
+        let came_with_patch = name == PROTECTED_BUS_SETTING
+            && self.family() == Some(ImageFamily::Redis)
+            && newest >= (8, 2);
+        if came_after_oldest || came_with_patch {
             return true;
         }
 
@@ -437,9 +488,10 @@ mod tests {
     #[case("redis:8.6", "redis:8.2", Some(FileCompatibility::No { rdb: 13, is_certain: true }))]
     #[case("redis:8.10", "redis:8.8", Some(FileCompatibility::No { rdb: 15, is_certain: true }))]
     #[case("redis:8.10.1", "redis:8", Some(FileCompatibility::Yes))]
-    #[case("redis:8.12", "redis:8.10", None)]
+    #[case("redis:8.12", "redis:8.10", Some(FileCompatibility::No { rdb: 17, is_certain: true }))]
+    #[case("redis:8.14", "redis:8.12", None)]
     #[case("redis:8.10", "redis:9", None)]
-    #[case("redis", "redis:8.10", None)]
+    #[case("redis", "redis:8.12", None)]
     #[case("redis@sha256:ab", "redis:7.0", None)]
     #[case("shop/redis:8", "redis:7.0", None)]
     fn the_tags_tell_whether_the_files_are_read(
@@ -478,6 +530,32 @@ mod tests {
         #[case] lacks: bool,
     ) {
         assert_eq!(ImageRef::parse(image).lacks_setting(setting), lacks);
+    }
+
+    #[rstest]
+    #[case("valkey/valkey", [true, true])]
+    #[case("valkey/valkey:8.1-alpine", [true, true])]
+    #[case("valkey/valkey:8.1.5", [false, false])]
+    #[case("valkey/valkey:9.1.0-alpine", [true, false])]
+    #[case("valkey/valkey:9.2.0", [true, true])]
+    #[case("redis:8", [false, false])]
+    fn only_an_old_patch_of_valkey_has_the_old_image(
+        #[case] image: &str,
+        #[case] expected: [bool; 2],
+    ) {
+        let image = ImageRef::parse(image);
+        assert_eq!([image.has_open_data_directory(), image.starts_with_tini()], expected);
+    }
+
+    #[rstest]
+    #[case("redis:8.12.1", true)]
+    #[case("redis:8-alpine", true)]
+    #[case("redis", true)]
+    #[case("redis:8@sha256:ab", false)]
+    #[case("redis:8.10", false)]
+    #[case("valkey/valkey:9", false)]
+    fn a_floating_tag_has_the_protected_bus(#[case] image: &str, #[case] expected: bool) {
+        assert_eq!(ImageRef::parse(image).protects_cluster_bus(), expected);
     }
 
     #[test]

@@ -123,6 +123,7 @@ fn adapt_to_this_machine(
     if let Some(assumption) = programs.leave_out_settings(images, &mut outgoing) {
         applied.add_reported_assumption(assumption);
     }
+    applied.assumed.extend(programs.lacking_cli_option(images, &outgoing));
 
     // A Compose service may have mounts that would hide the code in its image.
     let removed_mounts = programs.uncover_image_files(object, &mut outgoing);

@@ -155,8 +155,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     if !facts.platform(server).has_fs_group {
         // A Compose service is read as a pod, in which its `user` has become `runAsUser`.
-        let differs_from_image = user != IMAGE_USER && server.id.image.is_official();
-        if !differs_from_image || !facts.is_persistent() {
+        let image = &server.id.image;
+        let is_locked_out =
+            user != IMAGE_USER && image.is_official() && !image.has_open_data_directory();
+        if !is_locked_out || !facts.is_persistent() {
             return None;
         }
         let why = format!("user {user} would not be allowed to write to a new named volume");

@@ -35,7 +35,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
-/// Explains writes that were lost in a graceful shutdown which ran out of its grace period.
+/// Explains writes that were lost in a graceful shutdown whose SIGTERM did not reach Redis.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard_with_loss_at_restart()?;
     if shard.persistence.append_only || !context.observation.event?.spec().graceful {
@@ -43,16 +43,21 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let log_line = evidence_of_missed_sigterm(context.log_before_event()?)?;
-    if !context.observation.faults.iter().any(|fault| fault.outlived_grace) {
+    // As the first process, a shell ignores SIGTERM. Below tini it dies, and ends the container.
+    let reported = if context.observation.faults.iter().any(|fault| fault.outlived_grace) {
+        super::grace_period_too_short::KILLED_BEFORE_SAVE
+    } else if is_child_of_shell(context.facts, context.server()) {
+        "Redis was killed before it could save: SIGTERM ended only its shell"
+    } else {
         return None;
-    }
+    };
 
     let explanation = context.explain(
         "Redis was killed before it could save: it is not the container's first process, and its \
          log shows no SIGTERM",
     );
     let cause = Cause {
-        text: super::grace_period_too_short::KILLED_BEFORE_SAVE.to_owned(),
+        text: reported.to_owned(),
         place: context.place_of_field("command").or(explanation.place.clone()),
     };
     Some(Explanation {
@@ -120,13 +125,17 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let server = &facts.redis.server;
-    let parent = facts.scripts(server).last()?.parent_of_redis();
-    if parent != Some(ParentProcess::Shell) {
+    if !is_child_of_shell(facts, server) {
         return None;
     }
 
     let why = "a shell may keep SIGTERM from Redis, which would then be killed without saving";
     Some(facts.blame_redis(why).at(place_of_start(facts, server)))
+}
+
+fn is_child_of_shell(facts: &ManifestFacts<'_>, server: &Server) -> bool {
+    let scripts = facts.scripts(server);
+    scripts.last().is_some_and(|script| script.parent_of_redis() == Some(ParentProcess::Shell))
 }
 
 /// Puts `exec` before each command that starts Redis.
