@@ -60,6 +60,8 @@ wordings! {
     // Redis 5 does not say why it cannot open a file. "Is a directory" is listed because mounting a
     // single file that is missing creates a directory.
     MissingFile: ["No such file", "no such file", "can't open config file", "Is a directory"], [];
+    // Only Redis 8.12 and later refuse that, so no situation is listed.
+    UnprotectedBus: ["leaves the cluster bus port"], [];
     ModuleAborts: ["Can't load module from"], ["missing-module"];
 
     Sigterm: ["Received SIGTERM"], ["shutdown"];

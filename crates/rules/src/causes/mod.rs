@@ -20,6 +20,7 @@ mod capability_dropped;
 mod claim_too_small;
 mod client_leaves_data;
 pub(super) mod clients_cannot_connect;
+mod cluster_bus_unprotected;
 mod cluster_command_cut;
 mod cluster_node_loses_identity;
 mod cluster_not_formed;
@@ -196,6 +197,7 @@ pub(super) const RULES: &[CauseRule] = &[
     sentinel_setting_refused::RULE,
     sentinel_config_read_only::RULE,
     module_loaded_twice::RULE,
+    cluster_bus_unprotected::RULE,
     hook_fails::RULE,
     config_file_not_read::RULE,
     container_does_not_start::RULE,
@@ -274,7 +276,7 @@ pub(super) fn predict_from_image_tags(
         problems.push((&data_format_unreadable::RULE, explanation));
     }
 
-    for rule in [&image_withdrawn::RULE, &module_loaded_twice::RULE] {
+    for rule in [&image_withdrawn::RULE, &module_loaded_twice::RULE, &cluster_bus_unprotected::RULE] {
         for explanation in (rule.predict)(facts) {
             problems.push((rule, explanation));
         }

@@ -4,7 +4,7 @@
 
 use crate::{
     case::Subject,
-    steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
+    steps::stage::{assumed::refused_setting_assumptions, invented::invented_config},
 };
 use redis_conformance_base::{
     assumption::{VerdictEffect, VerdictTopic},
@@ -122,7 +122,7 @@ fn too_new_settings(subject: &Subject, workload: &Workload<'_>, server: &Server)
         return Vec::new();
     }
 
-    too_new_setting_assumptions(image, server)
+    refused_setting_assumptions(image, server)
         .into_iter()
         .map(|assumption| assumption.text)
         .collect()

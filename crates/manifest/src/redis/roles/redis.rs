@@ -18,7 +18,7 @@ use crate::{
     Container, ManifestSet, ObjectIndex, ObjectKey, Place, Workload, compose, object::guard::Guard,
 };
 use redis_conformance_base::{
-    image::ImageFamily,
+    image::{ImageFamily, PROTECTED_BUS_SETTING},
     redact::names::{SecretKind, mentions},
 };
 use redis_conformance_shell::{
@@ -392,6 +392,15 @@ fn is_secret(source: Option<&(ObjectKey, String)>) -> bool {
 }
 
 impl Server {
+    /// Whether its image refuses to start, because it is a node of a Cluster whose bus has no TLS.
+    pub fn has_refused_cluster_bus(&self) -> bool {
+        let is_protected =
+            self.id.image.protects_cluster_bus() && self.config.is_on(PROTECTED_BUS_SETTING, true);
+        is_protected
+            && self.config.is_on("cluster-enabled", false)
+            && !self.config.is_on("tls-cluster", false)
+    }
+
     /// Returns the line to edit for a setting: its own, else the config file, else the container.
     pub fn place_of_setting(&self, name: &str) -> Place {
         self.config.place_of(name).unwrap_or_else(|| self.id.place.clone())

@@ -21,7 +21,7 @@ use redis_conformance_base::{
         Assumption, AssumptionKind, ProposedVerdict, VerdictEffect, VerdictTopic,
         check_against_assumptions,
     },
-    image::ImageRef,
+    image::{ImageRef, PROTECTED_BUS_SETTING},
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
@@ -268,9 +268,9 @@ fn server_image_with_newer_stand_in(stage: &ScenarioStage) -> Option<String> {
     applied.newer_stand_ins.iter().find(is_of_server).cloned()
 }
 
-/// Returns an assumption for each setting that is too new for the server's image. The image would
-/// exit on such a setting, while its stand-in starts.
-pub(crate) fn too_new_setting_assumptions(image: &str, server: &Server) -> Vec<Assumption> {
+/// Returns an assumption for each setting on which the server's image would exit, while its
+/// stand-in starts.
+pub(crate) fn refused_setting_assumptions(image: &str, server: &Server) -> Vec<Assumption> {
     let config = &server.config;
     let known_settings = config.names().filter(|name| config.unknown(name).is_none());
     // In a line such as `sentinel resolve-hostnames yes`, the option is the first value.
@@ -296,6 +296,16 @@ pub(crate) fn too_new_setting_assumptions(image: &str, server: &Server) -> Vec<A
             name,
             text,
         ));
+    }
+
+    if server.has_refused_cluster_bus() {
+        let place = server.place_of_setting("cluster-enabled");
+        let text = format!(
+            "{image} refuses a Cluster without `tls-cluster yes` ({place}), and only its stand-in \
+             starts; set that, or `{PROTECTED_BUS_SETTING} no`"
+        );
+        let kind = AssumptionKind::OtherVersion;
+        assumptions.push(Assumption::new(kind, VerdictEffect::Decides, "cluster-enabled", text));
     }
     assumptions
 }

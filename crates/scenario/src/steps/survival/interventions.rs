@@ -102,7 +102,7 @@ fn settings_of_later_versions(world: &World, run: &SurvivalRun) -> Vec<Assumptio
         let image_pointer = format!("{}/image", id.pointer);
         let image = workload.and_then(|object| object.str_at(&image_pointer)).unwrap_or_default();
         if assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
-            assumptions.extend(assumed::too_new_setting_assumptions(image, &server.role));
+            assumptions.extend(assumed::refused_setting_assumptions(image, &server.role));
         }
     }
     assumptions
