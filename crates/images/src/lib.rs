@@ -400,11 +400,8 @@ impl Programs {
 
         let tag = reference.tag.as_deref().unwrap_or_default();
         // Redis 8 is not the same as `valkey:8`, although the numbers match.
-        let is_same_product = if Self::is_redis(image) {
-            !redis.is_fork()
-        } else {
-            redis.is_fork() || is_configured
-        };
+        let is_same_product =
+            if Self::is_redis(image) { !redis.is_fork() } else { redis.is_fork() || is_configured };
         let is_same_version = is_same_product && redis.matches_tag(tag);
         if is_same_version && !pull_failed {
             return None;

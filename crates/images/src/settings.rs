@@ -81,7 +81,9 @@ impl Programs {
 
         let lacks_option = |image: &String| {
             !is_before(redis_version_of(&ImageRef::parse(image)), since)
-                && self.running_stand_in(image).is_some_and(|it| is_before(it.redis_version(), since))
+                && self
+                    .running_stand_in(image)
+                    .is_some_and(|it| is_before(it.redis_version(), since))
         };
         let image = images().into_iter().find(lacks_option)?;
         let text = format!(

@@ -16,12 +16,12 @@ use super::{
     images::built_image,
     kinds::ServedKind,
     names::RUN_LABEL,
-    network,
+    network, older_cluster,
     probe::enforcement_remark,
     scenario::ClusterScenario,
 };
 use futures::future::{join_all, join3, try_join_all};
-use kube::api::{Patch, PatchParams};
+use kube::api::{DynamicObject, Patch, PatchParams};
 use redis_conformance_base::{
     assumption,
     assumption::Assumption,
@@ -366,7 +366,14 @@ impl ClusterScenario {
             assumptions.into_iter().for_each(|record| applied.add_reported_assumption(record));
             return Ok(());
         }
-        let stored = response.map_err(classify_request_error(&key, &object.place, &self.names))?;
+        let mut stored = response.map_err(classify_request_error(&key, &object.place, &self.names));
+        // An existing cluster may be of the version that runs in production.
+        if !self.cluster.is_existing() {
+            stored = stored.map_err(|error| older_cluster::excuse_refusal(object, error));
+            let dropped = |it: &DynamicObject| older_cluster::dropped_field(object, &it.data);
+            applied.assumed.extend(stored.as_ref().ok().and_then(dropped));
+        }
+        let stored = stored?;
         self.state().api_versions.insert(key.kind, object.api_version().to_owned());
         self.watches
             .wait_for_version(kind, namespace, stored.metadata.resource_version.as_deref())

@@ -27,6 +27,7 @@ mod leftovers;
 mod names;
 mod network;
 mod nodes;
+mod older_cluster;
 mod operator;
 mod partitions;
 mod pod_filters;

@@ -211,7 +211,7 @@ const POD: &[Field] = &[
     ("hostNetwork", Removed(NO_HOST_NETWORK)),
     ("securityContext", Fields(POD_SECURITY)),
     ("volumes", Fields(VOLUME)),
-    ("ephemeralContainers resourceClaims", Refused),
+    ("ephemeralContainers evictionResponders resourceClaims schedulingGroup", Refused),
 ];
 
 /// The scheduler also keeps the selected pods away from ours.
@@ -268,7 +268,10 @@ const CONTAINER: &[Field] = &[
     (
         "volumeMounts",
         Fields(&[
-            ("mountPath name readOnly recursiveReadOnly subPath subPathExpr", Allowed),
+            (
+                "bindMountOptions mountPath name readOnly recursiveReadOnly subPath subPathExpr",
+                Allowed,
+            ),
             ("mountPropagation", Only(&["HostToContainer", "None"], NO_PRIVILEGE)),
         ]),
     ),
@@ -286,7 +289,10 @@ const HANDLER: Rule = Fields(&[
          terminationGracePeriodSeconds timeoutSeconds",
         Allowed,
     ),
-    ("httpGet tcpSocket", Fields(&[("httpHeaders path port scheme", Allowed), ("host", Refused)])),
+    (
+        "httpGet tcpSocket",
+        Fields(&[("httpHeaders path port protocol scheme", Allowed), ("host", Refused)]),
+    ),
 ]);
 
 const CONTAINER_SECURITY: &[Field] = &[

@@ -59,7 +59,8 @@ fn listed(path: &str) -> &'static [Field] {
 #[case(
     "Pod/spec",
     schema::<v1::PodSpec>(),
-    "ephemeralContainers hostIPC hostNetwork hostPID resourceClaims"
+    "ephemeralContainers evictionResponders hostIPC hostNetwork hostPID resourceClaims \
+     schedulingGroup"
 )]
 #[case("Pod/spec/affinity", schema::<v1::Affinity>(), "")]
 #[case("Pod/spec/affinity/podAntiAffinity", schema::<v1::PodAntiAffinity>(), "")]

@@ -158,6 +158,10 @@ fn check_support(
     object: &Object,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
+    if let Some((place, reason)) = object.too_new() {
+        return Err(fields::unsupported(&object.key().to_string(), reason, &place));
+    }
+
     let kind = object.kind();
     let version = object.api_version();
     let unsupported =

@@ -203,7 +203,7 @@ fn node_object(name: &str) -> Value {
             "nodeInfo": {
                 "architecture": architecture(),
                 "operatingSystem": "linux",
-                "kubeletVersion": "v1.34.0"
+                "kubeletVersion": "v1.37.0"
             },
             "addresses": [
                 { "type": "InternalIP", "address": Network::NODE.to_string() },

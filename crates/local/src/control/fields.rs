@@ -7,7 +7,7 @@ use redis_conformance_base::{
     assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     capability::Capability,
 };
-use redis_conformance_manifest::{Object, Place};
+use redis_conformance_manifest::{Object, Place, Workload};
 use redis_conformance_target::Unsupported;
 use serde_json::Value;
 
@@ -21,6 +21,7 @@ enum FieldSupport {
     /// The field is ignored, and an assumption records how that affects the verdicts about a topic,
     /// such as capacity. The effect is one of these:
     /// - `Helps`: a test may pass only because the field is ignored.
+    /// - `Hinders`: a test may fail only because the field is ignored.
     /// - `Decides`: neither a pass nor a failure counts.
     /// - `None`: no verdict depends on it.
     Recorded(VerdictEffect, VerdictTopic),
@@ -32,10 +33,12 @@ use FieldSupport::{Enforced, Harmless, Recorded, Refused};
 
 const NO_TLS: &str = "probes over TLS are not made here";
 const NO_HOST_NAMESPACES: &str = "a pod here never shares the machine's own namespaces";
-/// Refuses a field of a later Kubernetes version. Such fields can occur, because a crate that
-/// depends on this one may build it against a later Kubernetes API.
 const TOO_NEW: FieldSupport =
-    Refused("fields that are newer than Kubernetes 1.34 are not supported here");
+    Refused("this field came after Kubernetes 1.34, and is not enforced here");
+/// For a container whose policy differs from its pod's. That of a sidecar is enforced.
+const OWN_RESTART_POLICY: FieldSupport = Refused("only the pod's restart policy is followed here");
+/// For a field without which the scheduler may refuse a node that a cluster would choose.
+const STRICTER_WITHOUT: FieldSupport = Recorded(VerdictEffect::Hinders, VerdictTopic::Any);
 
 /// Rows of a field path and its support. A row also covers the fields below its path, unless a row
 /// with a longer path matches. `[]` in a path stands for any entry of a list.
@@ -52,8 +55,31 @@ const POD_FIELDS: &FieldTable = &[
     ("nodeName", Enforced),
     ("nodeSelector", Enforced),
     ("affinity", Enforced),
+    (
+        "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[].matchLabelKeys",
+        STRICTER_WITHOUT,
+    ),
+    (
+        "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[].mismatchLabelKeys",
+        STRICTER_WITHOUT,
+    ),
+    (
+        "affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[].matchLabelKeys",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
+    (
+        "affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[].mismatchLabelKeys",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
     ("tolerations", Enforced),
     ("topologySpreadConstraints", Enforced),
+    ("topologySpreadConstraints[].matchLabelKeys", STRICTER_WITHOUT),
+    ("topologySpreadConstraints[].nodeTaintsPolicy", STRICTER_WITHOUT),
+    (
+        "topologySpreadConstraints[].nodeAffinityPolicy",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
+    ("topologySpreadConstraints[].minDomains", Recorded(VerdictEffect::Helps, VerdictTopic::Any)),
     ("hostname", Enforced),
     ("subdomain", Enforced),
     ("hostnameOverride", Refused("the host name is that of the pod here")),
@@ -72,6 +98,8 @@ const POD_FIELDS: &FieldTable = &[
     ("activeDeadlineSeconds", Enforced),
     ("schedulerName", Enforced),
     ("schedulingGates", Refused("scheduling gates are not waited for here")),
+    ("schedulingGroup", TOO_NEW),
+    ("evictionResponders", TOO_NEW),
     ("readinessGates", Refused("no controller sets readiness gates here")),
     ("runtimeClassName", Refused("there is one runtime here")),
     ("overhead", Harmless),
@@ -88,7 +116,7 @@ const POD_FIELDS: &FieldTable = &[
     ("securityContext.runAsGroup", Enforced),
     ("securityContext.runAsNonRoot", Enforced),
     ("securityContext.fsGroup", Enforced),
-    ("securityContext.fsGroupChangePolicy", Enforced),
+    ("securityContext.fsGroupChangePolicy", Harmless),
     ("securityContext.supplementalGroups", Enforced),
     ("securityContext.supplementalGroupsPolicy", Harmless),
     ("securityContext.seccompProfile", Harmless),
@@ -126,7 +154,7 @@ const CONTAINER_FIELDS: &FieldTable = &[
     ("resources.limits.ephemeral-storage", Recorded(VerdictEffect::Helps, VerdictTopic::Capacity)),
     ("resources.claims", Refused("devices are not allocated here")),
     ("resizePolicy", Harmless),
-    ("restartPolicy", Enforced),
+    ("restartPolicy", OWN_RESTART_POLICY),
     ("restartPolicyRules", Refused("rules for restarts by exit code are not followed here")),
     ("volumeMounts", Enforced),
     ("volumeMounts[].bindMountOptions", TOO_NEW),
@@ -289,6 +317,11 @@ fn used_fields(object: &Object, will_run: &dyn Fn(&Value) -> bool) -> Vec<UsedFi
     for (pointer, volume) in object.items_at(&format!("{spec_pointer}/volumes")) {
         collect_fields(volume, "", &pointer, VOLUME_FIELDS, &mut used);
     }
+
+    let own_policies = Workload::of(object).map_or_default(|it| it.own_restart_policies());
+    used.retain(|field| {
+        field.support != OWN_RESTART_POLICY || own_policies.contains(&field.pointer)
+    });
     used
 }
 
@@ -419,6 +452,9 @@ mod tests {
     #[rstest]
     #[case(json!({ "hostNetwork": true }), Some("spec.hostNetwork"))]
     #[case(json!({ "hostNetwork": false }), None)]
+    #[case(json!({ "containers": [{ "name": "a", "restartPolicy": "Never" }] }), Some("containers.0.restartPolicy"))]
+    #[case(json!({ "containers": [{ "name": "a", "restartPolicy": "Always" }] }), None)]
+    #[case(json!({ "restartPolicy": "Never", "initContainers": [{ "name": "a", "restartPolicy": "Always" }] }), None)]
     #[case(json!({ "volumes": [{ "name": "a", "emptyDir": { "mode": 448 } }] }), Some("emptyDir.mode"))]
     #[case(json!({ "volumes": [{ "name": "a", "secret": { "items": [{ "key": "a", "user": 1 }] } }] }), Some("items.0.user"))]
     #[case(json!({ "volumes": [{ "name": "a", "secret": { "items": [{ "key": "a", "mode": 256 }] } }] }), None)]

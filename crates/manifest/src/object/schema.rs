@@ -133,6 +133,8 @@ struct Decoder<'v, 'r> {
     owner: &'static str,
     /// Collects the pointers of the unknown fields of the whole object.
     unknown_fields: &'r RefCell<Vec<String>>,
+    /// Collects the names of the fields of each type that the object has.
+    known_names: &'r RefCell<Vec<&'static str>>,
 }
 
 impl<'de> Decoder<'de, '_> {
@@ -253,9 +255,10 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, TypeMismatch> {
+        self.known_names.borrow_mut().extend_from_slice(fields);
         let result: Result<V::Value, TypeMismatch> = match self.value {
             Value::Object(map) => visitor.visit_map(MapDeserializer::new(self.entries(map, name))),
             _ => Err(self.wrong_type_error(&visitor)),
@@ -283,6 +286,8 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
 pub(crate) struct SchemaProblems {
     /// The JSON pointers of the fields that the object's type does not have.
     pub(crate) unknown_fields: Vec<String>,
+    /// The names of all fields of the types that were decoded, set or not.
+    pub(crate) known_names: Vec<&'static str>,
     /// The first value of a wrong type. Decoding stops there.
     pub(crate) type_mismatch: Option<TypeMismatch>,
 }
@@ -290,17 +295,27 @@ pub(crate) struct SchemaProblems {
 /// Deserializes `value` as a `T`, and returns only the problems that this finds.
 fn decode<T: DeserializeOwned>(value: &Value) -> SchemaProblems {
     let unknown_fields = RefCell::new(Vec::new());
-    let decoder =
-        Decoder { value, pointer: String::new(), owner: "", unknown_fields: &unknown_fields };
+    let known_names = RefCell::new(Vec::new());
+    let decoder = Decoder {
+        value,
+        pointer: String::new(),
+        owner: "",
+        unknown_fields: &unknown_fields,
+        known_names: &known_names,
+    };
     // An error that still has no location is about the root, whose pointer and owner are empty.
     let type_mismatch = T::deserialize(decoder).err().map(|error| error.with_location("", ""));
-    SchemaProblems { unknown_fields: unknown_fields.into_inner(), type_mismatch }
+    SchemaProblems {
+        unknown_fields: unknown_fields.into_inner(),
+        known_names: known_names.into_inner(),
+        type_mismatch,
+    }
 }
 
 type DecodeFn = fn(&Value) -> SchemaProblems;
 
 /// The API version, kind and decoding function of each supported type. These are the kinds that
-/// Kubernetes 1.34 serves and that appear beside Redis in manifests.
+/// Kubernetes serves and that appear beside Redis in manifests.
 const KINDS: &[(&str, &str, DecodeFn)] = {
     use k8s_openapi::{
         api::{

@@ -160,6 +160,21 @@ impl<'s> Workload<'s> {
         self.containers_in_field("initContainers").chain(self.containers_in_field("containers"))
     }
 
+    /// Returns the pointer to each `restartPolicy` by which a container overrides that of its pod.
+    /// Kubernetes allows that from 1.35 on. `Always` on an init container only makes it a sidecar.
+    pub fn own_restart_policies(&self) -> Vec<String> {
+        let of_pod = self.object.str_at(&format!("{}/restartPolicy", self.pod_spec()));
+        let mut pointers = Vec::new();
+        for container in self.containers() {
+            let Some(policy) = container.json["restartPolicy"].as_str() else { continue };
+            let is_sidecar = policy == "Always" && container.pointer.contains("/initContainers/");
+            if !is_sidecar && policy != of_pod.unwrap_or("Always") {
+                pointers.push(format!("{}/restartPolicy", container.pointer));
+            }
+        }
+        pointers
+    }
+
     fn containers_in_field(self, field: &str) -> impl Iterator<Item = Container<'s>> + use<'s> {
         let is_init_field = field == "initContainers";
         let list_pointer = [self.template, "/spec/", field].concat();

@@ -8,7 +8,7 @@ use crate::{
 use redis_conformance_base::{argument, image::ImageRef, products, products::is_server_name};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use std::{cell::LazyCell, collections::HashSet};
+use std::{cell::LazyCell, collections::HashSet, iter};
 
 const REDIS_PORT: u16 = 6379;
 /// The annotation with the reason why the Redis of a workload cannot be tested.
@@ -218,15 +218,17 @@ pub fn unanalyzable_servers(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<Untes
     untested
 }
 
-/// Reports a server that reads a file from outside the manifests, or whose workload cannot run as
-/// it is deployed.
+/// Reports a server that reads a file from outside the manifests, whose workload cannot run as it
+/// is deployed, or whose workload or Service is too new.
 fn untested_due_to_obstacle(index: &ObjectIndex<'_>, server: &Server) -> Option<Untested> {
     let object = index.get(&server.id.workload)?;
     if let Some(Unknown { why, place }) = server.config.outside.clone() {
         return Some(Untested::from_object(object, place, why));
     }
 
-    let (place, reason) = object.obstacle()?;
+    let services = server.services.iter().filter_map(|service| index.get(&service.key));
+    let too_new = || iter::once(object).chain(services).find_map(Object::too_new);
+    let (place, reason) = object.obstacle().or_else(too_new)?;
     Some(Untested::from_object(object, place, reason))
 }
 

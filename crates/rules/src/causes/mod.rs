@@ -276,7 +276,8 @@ pub(super) fn predict_from_image_tags(
         problems.push((&data_format_unreadable::RULE, explanation));
     }
 
-    for rule in [&image_withdrawn::RULE, &module_loaded_twice::RULE, &cluster_bus_unprotected::RULE] {
+    for rule in [&image_withdrawn::RULE, &module_loaded_twice::RULE, &cluster_bus_unprotected::RULE]
+    {
         for explanation in (rule.predict)(facts) {
             problems.push((rule, explanation));
         }

@@ -181,7 +181,9 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // The new limit is twice `maxmemory`, and at least one and a half times the old limit.
     let new_limit = maxmemory.saturating_mul(2).max(limit / 2 * 3);
     let new_limit_mib = new_limit.div_ceil(MEBIBYTE);
-    Some(vec![facts.set_in_container(LIMIT_FIELD, format!("{new_limit_mib}Mi"))?])
+    let workload = facts.redis_workload()?;
+    let pointer = facts.redis.server.id.memory_limit_pointer(workload);
+    Some(vec![Edit::set(workload, &pointer, format!("{new_limit_mib}Mi"))])
 }
 
 /// Changes the suffix of a quantity from `m` to `Mi`. Returns `None` if it has another suffix.

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 /// Refuses an object that lacks a required field or contradicts itself.
 pub(super) fn check_new(object: &Value) -> Result<(), ApiRefusal> {
-    let refusals = Object::made(object.clone(), Place::default()).refusals();
+    let refusals = Object::made(object.clone(), Place::default()).refusals_of_our_server();
     match refusals.into_iter().next() {
         Some(refusal) => Err(ApiRefusal::Invalid(refusal)),
         None => Ok(()),

@@ -17,6 +17,11 @@ const BOTH_LEVELS: &[&str] = &["baseline", "restricted"];
 const BASELINE_ONLY: &[&str] = &["baseline"];
 const RESTRICTED_ONLY: &[&str] = &["restricted"];
 
+const NON_ROOT: &str = "runAsNonRoot != true";
+const NOT_USER_0: &str = "runAsUser=0";
+/// From this minor version on, a pod with its own user namespace may run as root.
+const USER_NAMESPACES_SINCE: u32 = 35;
+
 // These three lists are separated by spaces.
 const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD \
      NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
@@ -139,7 +144,7 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
         is_violated: |_, part| !list(part, "/volumes").iter().all(has_allowed_volume_type),
     },
     PodSecurityControl {
-        name: "runAsNonRoot != true",
+        name: NON_ROOT,
         levels: RESTRICTED_ONLY,
         since_minor_version: 0,
         requirement: "have securityContext.runAsNonRoot=true",
@@ -148,7 +153,7 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
         },
     },
     PodSecurityControl {
-        name: "runAsUser=0",
+        name: NOT_USER_0,
         levels: RESTRICTED_ONLY,
         since_minor_version: 23,
         requirement: "not set securityContext.runAsUser=0",
@@ -187,8 +192,10 @@ pub(in super::super) fn check(store: &ClusterStore, pod: &Value) -> Result<(), A
         .and_then(|minor_version| minor_version.parse().ok())
         .unwrap_or(u32::MAX);
 
+    let may_be_root = pod["spec"]["hostUsers"] == false && minor_version >= USER_NAMESPACES_SINCE;
     let violations: Vec<String> = CONTROLS
         .iter()
+        .filter(|control| !may_be_root || ![NON_ROOT, NOT_USER_0].contains(&control.name))
         .filter(|control| {
             control.levels.contains(&level) && control.since_minor_version <= minor_version
         })

@@ -13,6 +13,7 @@ use super::{
         store::ApiRefusal,
     },
     ControllerContext, DEFAULT_GRACE_PERIOD, claims, is_available_or_requeue,
+    rollout::{Rounding, resolve_int_or_percent},
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
@@ -45,7 +46,7 @@ pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     delete_scaled_down_claims(context, set);
 }
 
-/// Moves the pods one step towards the spec. With ordered pods, makes at most one change.
+/// Moves the pods one step towards the spec. Ordered pods are created and scaled down one by one.
 fn sync_pods(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNames<'_>) {
     let existing: PodsByOrdinal = pods::controlled_by(context.store, set)
         .into_iter()
@@ -72,7 +73,7 @@ fn sync_pods(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNa
     }
 
     if is_rolling_update(set) {
-        delete_next_outdated_pod(context, set, &existing, revisions.update);
+        delete_next_outdated_pods(context, set, &existing, revisions.update);
     }
 }
 
@@ -115,29 +116,37 @@ fn create_missing_pods(
     true
 }
 
-/// Takes one step of a rolling update, from the highest ordinal down to the partition. An outdated
-/// pod is deleted only once all pods above it have settled.
-fn delete_next_outdated_pod(
+/// Takes one step of a rolling update: deletes outdated pods, from the highest ordinal down to the
+/// partition, until `maxUnavailable` pods are unavailable.
+fn delete_next_outdated_pods(
     context: &ControllerContext<'_>,
     set: &Value,
     existing: &PodsByOrdinal,
     update_revision: &str,
 ) {
-    let ordinals = desired_ordinals(set);
     let partition = partition(set);
+    let mut budget = max_unavailable(set);
 
-    for (ordinal, pod) in existing.iter().rev() {
-        if !ordinals.contains(ordinal) || *ordinal < partition {
-            continue;
-        }
-        if text(pod, REVISION_LABEL) != update_revision && !pods::is_terminating(pod) {
-            delete_pod(context, set, pod);
+    for ordinal in desired_ordinals(set).rev().take_while(|ordinal| *ordinal >= partition) {
+        if budget == 0 {
             return;
         }
-        if !is_settled(context, set, pod) {
-            return;
+        match existing.get(&ordinal) {
+            Some(pod)
+                if text(pod, REVISION_LABEL) != update_revision && !pods::is_terminating(pod) =>
+            {
+                delete_pod(context, set, pod);
+            }
+            Some(pod) if is_settled(context, set, pod) => continue,
+            _ => {}
         }
+        budget -= 1;
     }
+}
+
+fn max_unavailable(set: &Value) -> i64 {
+    let written = &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
+    resolve_int_or_percent(written, desired_replicas(set), Rounding::Down).unwrap_or(1).max(1)
 }
 
 /// Whether the pod is running, has been ready for `minReadySeconds`, and is not being deleted. If

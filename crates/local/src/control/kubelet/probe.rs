@@ -216,7 +216,7 @@ fn request_headers(handler: &Value, address: SocketAddr) -> Vec<(String, String)
 
     let defaults = [
         ("Host", address.to_string()),
-        ("User-Agent", "kube-probe/1.34".to_owned()),
+        ("User-Agent", "kube-probe/1.37".to_owned()),
         ("Accept", "*/*".to_owned()),
     ];
     for (name, value) in defaults {

@@ -2,13 +2,13 @@
 //! know them. The local target validates objects with these rules too.
 //!
 //! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not
-//! known here). The other way round is a bug: the rules follow those of Kubernetes 1.34, and
-//! `crates/local/src/control/differential/` fails on a rule that the real server has not
-//! confirmed.
+//! known here). The other way round is a bug: `crates/local/src/control/differential/` fails on a
+//! rule that the real server has not confirmed, and `newer` takes out what a later version accepts.
 
 mod container;
 mod immutable;
 mod metadata;
+mod newer;
 mod pod;
 mod policy;
 mod service;
@@ -31,6 +31,9 @@ pub struct Refusal {
     pub pointer: String,
     /// The whole message.
     pub reason: String,
+    /// Why a later version of Kubernetes may accept the field, with the remedy.
+    #[serde(skip)]
+    doubt: Option<String>,
 }
 
 impl Refusal {
@@ -57,7 +60,7 @@ impl Refusal {
 
     /// Refuses the field at the pointer `at` with a message that is already complete.
     fn verbatim(object: &Object, at: &str, reason: String) -> Self {
-        Self { place: object.place_of(at), pointer: at.to_owned(), reason }
+        Self { place: object.place_of(at), pointer: at.to_owned(), reason, doubt: None }
     }
 }
 
@@ -80,16 +83,33 @@ impl Object {
         match self.check_schema() {
             SchemaOutcome::UnknownKind => Vec::new(),
             SchemaOutcome::Undecodable(refusal) => vec![refusal],
-            SchemaOutcome::Decoded(refusals) => refusals,
+            SchemaOutcome::Decoded(refusals) => only_certain(refusals),
         }
     }
 
-    /// Returns all reasons for which an API server would refuse the object. There are none for
+    /// Returns all reasons for which any API server would refuse the object. There are none for
     /// kinds that are not built in.
     ///
     /// A value of the wrong type hides all other refusals, as it does on a real server.
     #[must_use]
     pub fn refusals(&self) -> Vec<Refusal> {
+        only_certain(self.refusals_of_our_server())
+    }
+
+    /// Returns the location and the reason if the object has no mistake, but a field that only a
+    /// later version of Kubernetes may accept. Such an object is not tested.
+    pub fn too_new(&self) -> Option<(Place, String)> {
+        let refusals = self.refusals_of_our_server();
+        if refusals.iter().any(|refusal| refusal.doubt.is_none()) {
+            return None;
+        }
+
+        let Refusal { place, pointer: at, doubt, .. } = refusals.into_iter().next()?;
+        Some((place, format!("{}: {}", pointer::dotted(&self.json, &at), doubt?)))
+    }
+
+    /// Like [`Self::refusals`], with those that a later version may not have.
+    pub fn refusals_of_our_server(&self) -> Vec<Refusal> {
         let mut refusals = match self.check_schema() {
             SchemaOutcome::UnknownKind => return Vec::new(),
             SchemaOutcome::Undecodable(refusal) => return vec![refusal],
@@ -103,7 +123,10 @@ impl Object {
         storage::check(&mut report);
         policy::check(&mut report);
 
-        refusals.append(&mut report.refusals);
+        for refusal in report.refusals {
+            let doubt = newer::doubt_about_value(self, &refusal.pointer);
+            refusals.push(Refusal { doubt, ..refusal });
+        }
         refusals
     }
 
@@ -130,10 +153,16 @@ impl Object {
         for at in &decoded.unknown_fields {
             let field = pointer::dotted(&self.json, at);
             let reason = format!(".{field}: field not declared in schema");
-            refusals.push(Refusal::verbatim(self, at, reason));
+            let doubt = newer::doubt_about_field(at, &decoded.known_names);
+            refusals.push(Refusal { doubt, ..Refusal::verbatim(self, at, reason) });
         }
         SchemaOutcome::Decoded(refusals)
     }
+}
+
+fn only_certain(mut refusals: Vec<Refusal>) -> Vec<Refusal> {
+    refusals.retain(|refusal| refusal.doubt.is_none());
+    refusals
 }
 
 #[cfg(test)]

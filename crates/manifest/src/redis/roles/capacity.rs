@@ -1,7 +1,21 @@
 //! Reads how much memory and disk space the manifests give a Redis.
 
-use super::{Redis, Volume};
+use super::{ContainerId, Redis, Volume};
 use crate::{Object, ObjectIndex, Place, Quantity, Workload};
+
+impl ContainerId {
+    /// Returns the pointer to the memory limit that holds for the container. That is its own, unless
+    /// only its pod has one.
+    pub fn memory_limit_pointer(&self, workload: &Object) -> String {
+        let limit_of = |owner: &str| format!("{owner}/resources/limits/memory");
+        let own = limit_of(&self.pointer);
+        let of_pod = Workload::of(workload).map(|workload| limit_of(&workload.pod_spec()));
+        match of_pod {
+            Some(of_pod) if workload.at(&own).is_none() && workload.at(&of_pod).is_some() => of_pod,
+            _ => own,
+        }
+    }
+}
 
 impl Redis {
     /// Returns `maxmemory` in bytes. `Some(None)` means that it is not set, and `None` that only
@@ -20,10 +34,10 @@ impl Redis {
         Some(bytes)
     }
 
-    /// Returns the container's memory limit in bytes.
+    /// Returns the memory limit in bytes: that of the container, or else that of its pod.
     pub fn memory_limit(&self, index: &ObjectIndex<'_>) -> Option<u64> {
         let workload = index.get(&self.server.id.workload)?;
-        let limit = workload.at(&format!("{}/resources/limits/memory", self.server.id.pointer))?;
+        let limit = workload.at(&self.server.id.memory_limit_pointer(workload))?;
         Quantity::parse_limit(limit).map(Quantity::units)
     }
 

@@ -401,7 +401,7 @@ impl ScenarioStage {
             return Err(Failure::broken(format!("{} is not in its set", container.workload)));
         };
 
-        let pointer = format!("{}/resources/limits/memory", container.pointer);
+        let pointer = container.memory_limit_pointer(object);
         let bytes = object.at(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
         Ok(bytes.map(|bytes| MemoryLimit { bytes, place: object.place_of(&pointer) }))
     }
