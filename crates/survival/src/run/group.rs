@@ -16,6 +16,7 @@ use crate::{
     own_services::OwnServices,
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
+use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{Object, Roles, Workload, compose::ComposeService, roles};
 use redis_conformance_observation::{
     events::Event,
