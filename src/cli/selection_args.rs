@@ -147,15 +147,16 @@ fn limited_paths(config: &Config) -> Vec<&PathBuf> {
 /// Returns the path that stands for the manifests of a system, if limits cover any part of them.
 fn limited_manifests<'c>(system: &str, config: &'c Config) -> Option<&'c PathBuf> {
     let manifests = &config.systems.sources.get(system)?.manifests;
-    for limited in limited_paths(config) {
-        let overlaps = |path: &PathBuf| {
+    manifests.last().filter(|_| have_limits(manifests, config))
+}
+
+/// Whether limits cover any part of these manifests.
+fn have_limits(manifests: &[PathBuf], config: &Config) -> bool {
+    limited_paths(config).into_iter().any(|limited| {
+        manifests.iter().any(|path| {
             config.is_at_or_below(path, limited) || config.is_at_or_below(limited, path)
-        };
-        if manifests.iter().any(overlaps) {
-            return manifests.last();
-        }
-    }
-    None
+        })
+    })
 }
 
 /// Returns those of the paths that exist, as command-line arguments. A path inside another one is
@@ -281,6 +282,11 @@ impl SelectionArgs {
 
         names.extend(outermost_paths(paths, config));
         Self { is_configured: true, ..self.with_names(names) }
+    }
+
+    /// Returns the path of `--manifests`, if limits cover it. No events run beside such a system.
+    pub(super) fn limited_manifests_of_flag(&self, config: &Config) -> Option<&PathBuf> {
+        self.manifests.last().filter(|_| have_limits(&self.manifests, config))
     }
 
     /// Returns a copy that selects all systems and paths of the config file, if nothing was named.

@@ -5,12 +5,15 @@
 
 use super::{case::Case, selection::Subjects};
 use redis_conformance_verdicts::{Verdict, survival::Event};
+use std::path::PathBuf;
 
 /// The options of a run that require something to be measured, beyond its scenarios.
 #[derive(Default)]
 pub struct RunRequirements<'a> {
     /// A flag that was given and sets a limit for events, such as `--max-outage`.
     pub limit_flag: Option<&'static str>,
+    /// The manifests of a system to which limits of the config file apply.
+    pub limited_path: Option<PathBuf>,
     /// The events that the user has asked for by name.
     pub named_events: Vec<Event>,
     /// Whether the run must try the upgrade from the older manifests that `--from` names.
@@ -66,8 +69,23 @@ impl RunRequirements<'_> {
             ));
         }
 
+        if let Some(path) = self.limited_path.as_deref().map(|path| path.display())
+            && !has_events(verdict)
+        {
+            return Some(format!(
+                "the limits of {path}; test them by `verify {path}`, and pass --no-config-limits \
+                 here"
+            ));
+        }
+
         if self.needs_upgrade && !has_upgrade(cases) {
             return Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
+        }
+        let has_case = |event: Event| cases.iter().any(|case| case.is_about(event));
+        if let Some(event) = self.named_events.iter().find(|event| !has_case(**event))
+            && !cases.is_empty()
+        {
+            return Some(format!("{event}: no selected scenario is about this event; leave it out"));
         }
 
         if let Some(names) = self.required_applications(cases)

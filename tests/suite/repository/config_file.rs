@@ -70,6 +70,7 @@ fn gate_passes_the_change_that_corrects_the_name() {
 #[case::a_system_beside_a_path("verify shop other", "k8s", 1)]
 #[case::one_guarantee("verify --guarantee SHOP-1", "k8s", 0)]
 #[case::without_limits("verify --no-config-limits", "k8s", 0)]
+#[case::other_manifests("verify shop --manifests k8s", "k8s", 4)]
 fn the_limits_are_tested_beside_the_systems(
     #[case] command: &str,
     #[case] path: &str,

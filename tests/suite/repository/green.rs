@@ -162,6 +162,17 @@ fn an_event_that_fits_no_redis_does_not_pass_beside_another() {
 }
 
 #[test]
+fn a_system_does_not_pass_over_a_named_event_without_a_scenario() {
+    let repository = Repository::of(&[
+        ("k8s/redis.yaml", REDIS),
+        ("shop.feature", &format!("Feature: Shop\n@SHOP-1\nRule: A\n@rollout\n{READS}\n")),
+        ("redis-conformance.yaml", SYSTEM),
+    ]);
+    repository.run("verify shop --event rollout").passes();
+    repository.run("verify shop --event rollout,failover").is(4, &["failover: no selected"]);
+}
+
+#[test]
 fn the_gate_stops_only_the_change_that_brings_a_connection_which_cannot_be_tried() {
     let gate = "gate --base HEAD~ --event container-killed";
     let repository = Repository::of(&[("k8s/redis.yaml", REDIS)]);

@@ -85,9 +85,12 @@ fn identity(connection: &AppConnection) -> (&[String], &str, &str) {
 
 fn has_step_for_connections(subject: &Subject) -> bool {
     let guarantees = subject.system.documents.iter().flat_map(|feature| &feature.guarantees);
-    guarantees
-        .flat_map(|guarantee| &guarantee.scenarios)
-        .any(|scenario| scenario.steps.any_has(Property::TriesConnections))
+    guarantees.flat_map(|guarantee| &guarantee.scenarios).any(|scenario| {
+        let steps = &scenario.steps;
+        let is_no_variant = steps.any_has(Property::TakesManifestsAsWritten)
+            || steps.any_has(Property::DeploysOneRedis);
+        is_no_variant && steps.any_has(Property::TriesConnections)
+    })
 }
 
 fn connection_case(subject: &Arc<Subject>, redis: usize) -> Case {

@@ -415,6 +415,11 @@ impl Case {
         self.scenario.tags.iter().find_map(|tag| tag.parse().ok())
     }
 
+    /// Whether a tag of the scenario names this event.
+    pub(crate) fn is_about(&self, event: survival::Event) -> bool {
+        self.scenario.tags.iter().any(|tag| tag.parse().ok() == Some(event))
+    }
+
     /// Returns the name of the event, or else the guarantee's id. The cases of one system with the
     /// same id make up one test. If a run is split over several machines, they stay together.
     pub fn test_id(&self) -> &str {
