@@ -85,7 +85,9 @@ impl RunRequirements<'_> {
         if let Some(event) = self.named_events.iter().find(|event| !has_case(**event))
             && !cases.is_empty()
         {
-            return Some(format!("{event}: no selected scenario is about this event; leave it out"));
+            return Some(format!(
+                "{event}: no selected scenario is about this event; leave it out"
+            ));
         }
 
         if let Some(names) = self.required_applications(cases)

@@ -228,8 +228,14 @@ fn was_tried(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Cause, Exit, survival::Survival};
+    use crate::{
+        Cause, Exit, SurvivalLimits,
+        change::{AccountedEdit, Changes, EditState},
+        doubt::Doubt,
+        survival::Survival,
+    };
     use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+    use redis_conformance_manifest::applications::{RedisPurpose, Use, UseOrigin};
 
     /// How a scenario ends, in the terms of the team.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -301,6 +307,30 @@ mod tests {
         ScenarioResult { survival: Some(Box::new(survival)), ..scenario("GEN-1", end) }
     }
 
+    /// Gives each event the stated use. If `is_lucky`, a race could have lost the writes it kept.
+    fn state_use(verdict: &mut Verdict, kind: Option<Use>, is_lucky: bool) {
+        for survival in verdict.scenarios.iter_mut().flat_map(|scenario| &mut scenario.survival) {
+            survival.details.doubt = is_lucky.then_some(Doubt::Race);
+            survival.details.purpose = kind.map(|kind| RedisPurpose {
+                kind,
+                origin: UseOrigin::Stated,
+                evidence: String::new(),
+                names_broker: false,
+            });
+        }
+        verdict.enforce_limits(|_, _| SurvivalLimits::default());
+    }
+
+    fn any_edit() -> impl Strategy<Value = EditState> {
+        let reason = || "why".to_owned();
+        select(vec![
+            EditState::Tested { by: "shop".into() },
+            EditState::WithoutEffect { reason: reason() },
+            EditState::Accepted { reason: reason() },
+            EditState::NotTested { reason: reason() },
+        ])
+    }
+
     /// Most scenarios hold, or else hardly a run would pass.
     fn any_end() -> impl Strategy<Value = End> {
         prop_oneof![6 => Just(End::Holds), 2 => Just(End::NoPowerCut), 1 => select(ENDS.to_vec())]
@@ -353,6 +383,8 @@ mod tests {
             events in vec(any_event(), 0..=EVENTS.len()),
             requires_rollout in any::<bool>(),
             has_unread_redis in prop::bool::weighted(0.1),
+            stated_use in select(vec![None, Some(Use::Cache), Some(Use::Queue), Some(Use::Store)]),
+            is_lucky in prop::bool::weighted(0.2),
             strict in any::<bool>(),
         ) {
             let mut verdict = Verdict::default();
@@ -367,6 +399,7 @@ mod tests {
                 let finding = crate::finding::Finding::not_tested("prod".into(), "prod".into(), None);
                 verdict.other_findings.push(crate::Reported::new(finding, "shop", None));
             }
+            state_use(&mut verdict, stated_use, is_lucky);
             let required = if requires_rollout { vec![Event::Rollout] } else { Vec::new() };
 
             let event_ends = events.iter().map(|(end, _)| end);
@@ -378,11 +411,16 @@ mod tests {
             let limit_is_met =
                 !requires_rollout || events.get(1).is_some_and(|(end, _)| *end == End::Holds);
             let is_strict_enough = !strict || !ends.contains(&End::NoPowerCut);
+            let kept_by_luck = is_lucky && events.iter().any(|(end, _)| *end == End::Holds);
+            let needs_proof =
+                strict || requires_rollout || matches!(stated_use, Some(Use::Queue | Use::Store));
+            let use_is_met = !kept_by_luck || !needs_proof;
             let rows = [
                 !ends.is_empty(),
                 nothing_lacks,
                 each_guarantee_holds,
                 limit_is_met,
+                use_is_met,
                 !has_unread_redis,
                 connection_was_tried,
                 is_strict_enough,
@@ -390,6 +428,29 @@ mod tests {
 
             let ending = verdict.exit_with_required(strict, &required);
             prop_assert_eq!(ending.exit == Exit::Conformant, !rows.contains(&false), "{:?}", ending);
+        }
+
+        #[test]
+        fn a_change_passes_exactly_if_each_edit_is_tested_without_effect_or_accepted(
+            states in vec(any_edit(), 0..4),
+            rollout_ran in any::<bool>(),
+        ) {
+            let run = |end| Verdict {
+                scenarios: vec![event_row(Event::Rollout, end, ConnectionOutcome::Works)],
+                ..Verdict::default()
+            };
+            let mut changes = Changes::default();
+            let after = if rollout_ran { End::Holds } else { End::NoImage };
+            changes.add("shop", &run(End::Holds), &run(after));
+            let has_untested =
+                states.iter().any(|state| matches!(state, EditState::NotTested { .. }));
+            for state in states {
+                changes.edits.push(AccountedEdit { system: None, subject: None, state });
+            }
+
+            let ending = changes.exit(false);
+            let expected = if rollout_ran && !has_untested { Exit::Conformant } else { Exit::Undecided };
+            prop_assert_eq!(ending.exit, expected, "{:?}", ending);
         }
     }
 }
