@@ -606,12 +606,13 @@ impl VerifyArgs {
     }
 
     /// Whether the systems of this run try the connections of their applications. The flags select
-    /// that like a scenario without tags, in the first shard. In `gate` and `fix`, the events do it.
+    /// that like a scenario without tags, in the first shard. In `gate`, the events do it.
     fn tries_connections(&self) -> bool {
         let is_selected = self.what.selection().guarantees.is_empty()
             && self.tags.as_ref().is_none_or(|expression| expression.take(&[]))
             && self.runs_default_events();
-        is_selected && self.shard.is_none_or(ShardNumber::is_first) && !self.is_comparison()
+        let is_wanted = !self.is_comparison() || self.compare_options().tries_connections;
+        is_selected && is_wanted && self.shard.is_none_or(ShardNumber::is_first)
     }
 
     /// Whether `--event` is absent or includes this event. That alone does not make it run: see

@@ -585,6 +585,7 @@ impl FixSearch<'_> {
     ) -> Result<GuaranteeEndings, CommandError> {
         self.show("testing the guarantees");
         let trust = &self.load_options.trust;
+        let options = CompareOptions { tries_connections: true, ..CompareOptions::default() };
 
         let initial = progress.targets.iter().map(|target| target.initial.clone()).collect();
         let initial_ending = FixTrial::merge(initial).ending;
@@ -593,12 +594,12 @@ impl FixSearch<'_> {
             initial_ending
         } else {
             let copy = self.write_copy(original, OLD_COPY)?;
-            FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending
+            FixTrial::run(trust, &copy, options.clone(), arguments).await?.ending
         };
 
         let after = if progress.fixes.iter().any(|fix| fix.applied) {
             let copy = self.write_copy(&progress.tree, NEW_COPY)?;
-            FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending
+            FixTrial::run(trust, &copy, options, arguments).await?.ending
         } else {
             before.clone()
         };

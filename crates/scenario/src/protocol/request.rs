@@ -81,6 +81,8 @@ pub struct CompareOptions {
     pub rendered_input: Option<PathBuf>,
     /// Whether a fault that blocks scenarios is repaired in a copy, as in a plain `verify`.
     pub repairs_copy: bool,
+    /// Whether a system tries the connections of its applications, as in a plain `verify`.
+    pub tries_connections: bool,
 }
 
 impl RunRequest {
