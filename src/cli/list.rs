@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
 use redis_conformance_base::{argument, trust::Trust};
 use redis_conformance_manifest::{
-    LoadOptions, STANDARD_INPUT,
+    STANDARD_INPUT,
     inventory::{Inventory, OnBuildError},
 };
 use redis_conformance_plan::config_file::Config;
@@ -80,8 +80,7 @@ pub(super) fn inventory(
     config: &Config,
     on_error: OnBuildError,
 ) -> Result<Inventory, CommandError> {
-    let options =
-        LoadOptions::new(charts.charts().options(values, &[], config), Trust::inherited());
+    let options = charts.charts().load_options(values, &[], config, Trust::inherited());
     let paths: Vec<PathBuf> = paths
         .iter()
         .map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() })

@@ -74,6 +74,7 @@ fn redis(container: &str) -> Redis {
 #[case("image: own/program\ncommand: [redis-server, --port, '6380']", "redis")]
 #[case("image: own/program\ncommand: [sh, -c, 'exec /usr/bin/redis-server --save \"\"']", "redis")]
 #[case("image: own/redis-custom\nports: [{containerPort: 6379}]", "redis")]
+#[case("image: own/valkey-photon\nreadinessProbe: {tcpSocket: {port: 6379}}", "redis")]
 #[case("image: redis:7\ncommand: [redis-cli, ping]", "other")]
 #[case("image: redis:7\nargs: [redis-cli, monitor]", "other")]
 #[case("image: redis:7\ncommand: [sh, -c, 'while true; do redis-cli ping; done']", "other")]
@@ -96,6 +97,31 @@ fn a_container_is_what_it_runs(#[case] container: &str, #[case] role: &str) {
     let seen: Vec<&str> =
         seen.into_iter().filter(|(count, _)| *count > 0).map(|(_, role)| role).collect();
     assert_eq!(seen, [role]);
+}
+
+/// Calls `redis-cli` more often than a walk follows.
+const LONG_SCRIPT: &str = "a() { for i in 1 2 3 4 5 6 7 8; do redis-cli ping; done; }; \
+    b() { a; a; a; a; a; a; a; a; }; c() { b; b; b; b; b; b; b; b; }; \
+    d() { c; c; c; c; c; c; c; c; }; e() { d; d; d; d; d; d; d; d; }; e; e; e; e; e; e";
+
+#[rstest]
+#[case::beside_a_server(true, LONG_SCRIPT, "", "main")]
+#[case::a_script_of_the_image(true, "/opt/watch.sh", "", "main")]
+#[case::alone(false, LONG_SCRIPT, "", "")]
+#[case::alone_before_a_server(false, LONG_SCRIPT, "; exec redis-server", "other")]
+fn the_image_alone_makes_no_second_redis(
+    #[case] has_server: bool,
+    #[case] script: &str,
+    #[case] end: &str,
+    #[case] servers: &str,
+) {
+    let main = if has_server { "{name: main, image: 'redis:7'}, " } else { "" };
+    let roles = roles(&format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{containers: [{main}\
+         {{name: other, image: 'redis:7', command: [sh, -c, '{script}{end}']}}]}}}}"
+    ));
+    let names: Vec<&str> = roles.servers().map(|server| server.id.name.as_str()).collect();
+    assert_eq!(names.join(" "), servers);
 }
 
 #[rstest]

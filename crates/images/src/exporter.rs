@@ -1,7 +1,7 @@
 //! Builds a stand-in for the image of the usual Redis metrics exporter. It is made from this
 //! machine's copy of the exporter.
 
-use super::{Image, base_image, image_unavailable, reference::repository};
+use super::{Image, base_image, image_unavailable};
 use redis_conformance_base::image::ImageRef;
 use redis_conformance_target::Unsupported;
 use std::{collections::BTreeMap, path::PathBuf};
@@ -13,7 +13,7 @@ const USER: u32 = 59000;
 
 /// Whether this is the exporter's image, from any registry.
 pub(super) fn is_exporter(image: &ImageRef) -> bool {
-    repository(image) == "oliver006/redis_exporter"
+    image.short_repository() == "oliver006/redis_exporter"
 }
 
 /// Builds the stand-in around `program`. As in the real image, the program is in the root directory

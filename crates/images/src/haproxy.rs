@@ -1,6 +1,6 @@
 //! Builds a stand-in for the official HAProxy image. It is made from this machine's `haproxy`.
 
-use super::{Image, base_image, image_unavailable, reference::repository};
+use super::{Image, base_image, image_unavailable};
 use redis_conformance_base::image::ImageRef;
 use redis_conformance_target::Unsupported;
 use std::{collections::BTreeMap, path::PathBuf};
@@ -21,7 +21,7 @@ exec haproxy -W -db "$@"
 
 /// Whether this is the official image, from any registry or mirror.
 pub(super) fn is_haproxy(image: &ImageRef) -> bool {
-    repository(image) == "haproxy" || repository(image).ends_with("/library/haproxy")
+    image.short_repository() == "haproxy" || image.short_repository().ends_with("/library/haproxy")
 }
 
 /// Finds this machine's `haproxy`. Debian installs it in a folder that is not in a user's `PATH`.

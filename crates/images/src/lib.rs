@@ -14,6 +14,7 @@ mod entrypoint;
 mod exporter;
 mod grep;
 mod haproxy;
+pub mod mapped;
 mod multicall;
 pub mod netcat;
 mod node;
@@ -39,7 +40,7 @@ use redis_conformance_base::{
     capability::Capability,
     image::ImageRef,
 };
-use redis_conformance_manifest::compose::BuiltImage;
+use redis_conformance_manifest::{compose::BuiltImage, matches_pattern};
 use redis_conformance_plan::{built_in::BuiltIns, example_server::ExampleServer};
 use redis_conformance_registry::{Docker, Pull, Registries};
 use redis_conformance_target::Unsupported;
@@ -187,7 +188,7 @@ impl Programs {
 
     /// Whether the `images` of a config file name a program for the image.
     pub fn is_configured(images: &BTreeMap<String, PathBuf>, image: &str) -> bool {
-        images.keys().any(|pattern| reference::matches_pattern(&ImageRef::parse(image), pattern))
+        images.keys().any(|pattern| matches_pattern(&ImageRef::parse(image), pattern))
     }
 
     /// Returns an instance without Redis servers, registries or configured programs, for tests.
@@ -410,9 +411,7 @@ impl Programs {
     }
 
     fn configured_for(&self, image: &ImageRef) -> Option<&ConfiguredProgram> {
-        self.configured
-            .iter()
-            .find(|configured| reference::matches_pattern(image, &configured.pattern))
+        self.configured.iter().find(|configured| matches_pattern(image, &configured.pattern))
     }
 
     /// Returns the server that stands in for an official Redis or Valkey image, or why none can.
@@ -421,7 +420,7 @@ impl Programs {
     pub(crate) fn redis_for(&self, image: &ImageRef) -> Option<Result<&RedisServer, &String>> {
         if let Some(configured) = self.configured_for(image) {
             // `is_official` covers the official images of both Redis and Valkey.
-            let is_server_image = reference::repository(image) == "redis" || image.is_official();
+            let is_server_image = image.short_repository() == "redis" || image.is_official();
             if !is_server_image {
                 return None;
             }
@@ -458,13 +457,13 @@ impl Programs {
 
     /// Whether the image has the name of one of our example servers.
     fn has_example_name(&self, image: &str) -> bool {
-        self.example_server(reference::repository(&ImageRef::parse(image))).is_some()
+        self.example_server(ImageRef::parse(image).short_repository()).is_some()
     }
 
     /// Whether this program itself provides the image: as the test client, as the container of
     /// `--target docker`, or as an example server. No registry has such an image.
     fn is_provided_by_us(&self, image: &ImageRef) -> bool {
-        let repository = reference::repository(image);
+        let repository = image.short_repository();
         if repository == CLIENT_IMAGE || repository == NODE_IMAGE {
             return true;
         }
@@ -536,7 +535,7 @@ impl Programs {
 
     /// Builds one of our own images, or the stand-in for a well-known image other than Redis.
     fn built_in_stand_in(&self, image: &str, reference: &ImageRef) -> Result<Image, Unsupported> {
-        let repository = reference::repository(reference);
+        let repository = reference.short_repository();
         if repository == CLIENT_IMAGE {
             // The main process of the client pod only waits.
             return Ok(single_program_image(

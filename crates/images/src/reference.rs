@@ -1,22 +1,9 @@
-//! Interprets image references: recognizes the official images, matches the patterns of the config
-//! file's `images`, and validates the names of the images that we build.
+//! Interprets image references: recognizes the official images, and validates the names of the
+//! images that we build.
 
-use redis_conformance_base::{
-    glob::Glob,
-    image::{ImageFamily, ImageRef},
-};
-use redis_conformance_manifest::compose::BuiltImage;
+use redis_conformance_base::image::{ImageFamily, ImageRef};
 
 const MAX_TAG_LENGTH: usize = 128;
-
-/// Returns the repository as people write it, without the `library/` prefix of Docker Hub and of
-/// its mirror at Amazon.
-pub(super) fn repository(image: &ImageRef) -> &str {
-    match image.repository.strip_prefix("library/").unwrap_or(&image.repository) {
-        "docker/library/redis" => "redis",
-        repository => repository,
-    }
-}
 
 /// Whether this is the official Redis image, from Docker Hub or from a mirror.
 pub(super) fn is_official_redis(image: &ImageRef) -> bool {
@@ -80,29 +67,6 @@ fn is_lowercase_or_digit(letter: char) -> bool {
     letter.is_ascii_lowercase() || letter.is_ascii_digit()
 }
 
-/// Whether a pattern of the config file matches the image. The pattern may omit the registry, the
-/// tag or both.
-pub(super) fn matches_pattern(image: &ImageRef, pattern: &str) -> bool {
-    let pattern = Glob::stars(pattern);
-    // An image that `docker compose build` makes has its own names in the config file.
-    if let Some(built) = BuiltImage::from_reference(&image.to_string()) {
-        return built.config_keys().iter().any(|key| pattern.matches(key));
-    }
-
-    let registry = &image.registry;
-    let repository = repository(image);
-    let default_tag = if image.digest.is_some() { "" } else { "latest" };
-    let tag = image.tag.as_deref().unwrap_or(default_tag);
-
-    let spellings = [
-        format!("{repository}:{tag}"),
-        format!("{registry}/{repository}:{tag}"),
-        repository.to_owned(),
-        format!("{registry}/{repository}"),
-    ];
-    spellings.iter().any(|spelling| pattern.matches(spelling))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,18 +127,5 @@ mod tests {
     ) {
         let message = parse_names(text).expect_err("refused");
         assert!(message.contains(reason), "{message}");
-    }
-
-    #[rstest]
-    #[case("quay.io/oliver006/redis_exporter:v1.5", "oliver006/redis_exporter:*", true)]
-    #[case("quay.io/oliver006/redis_exporter:v1.5", "quay.io/oliver006/redis_exporter", true)]
-    #[case("postgres-mcp", "postgres-mcp:latest", true)]
-    #[case("postgres-mcp:2", "postgres-mcp:1", false)]
-    fn a_pattern_may_leave_out_registry_and_tag(
-        #[case] image: &str,
-        #[case] pattern: &str,
-        #[case] matches: bool,
-    ) {
-        assert_eq!(matches_pattern(&ImageRef::parse(image), pattern), matches);
     }
 }

@@ -6,7 +6,7 @@
 //! This machine's BusyBox lacks some options that the images have, so this module also finds the
 //! affected tools and hides them, which lets the machine's full versions run.
 
-use super::{Image, archive, base_image, reference::repository};
+use super::{Image, archive, base_image};
 use redis_conformance_base::image::ImageRef;
 use redis_conformance_manifest::{
     Container, ObjectIndex,
@@ -64,7 +64,7 @@ pub fn is_busybox(image: &ImageRef) -> bool {
 
 /// Returns the last part of the repository: `os-shell` for `bitnami/os-shell`.
 fn short_name(image: &ImageRef) -> &str {
-    repository(image).rsplit('/').next().unwrap_or_default()
+    image.short_repository().rsplit('/').next().unwrap_or_default()
 }
 
 /// Builds the stand-in. It lacks any tool that this machine lacks, even if the real image has it.

@@ -24,6 +24,9 @@ pub(crate) struct ObjectFacts {
     pub(crate) replaced_definitions: Vec<Place>,
     /// The line that keeps its Redis from being tested.
     pub(crate) obstacle: Option<Place>,
+    /// The names of its containers whose image the config file maps to a Redis.
+    #[serde(default)]
+    pub(crate) mapped_to_redis: BTreeSet<String>,
     /// Its private values that the locations of its fields do not show to be private.
     pub(crate) private_values: BTreeSet<PrivateValue>,
     pub(crate) compose: Option<Arc<ComposeService>>,

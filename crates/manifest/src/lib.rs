@@ -72,6 +72,7 @@ pub use render::{
     inputs,
     kustomization::{folders_near, home, kustomize_root_under},
     kustomize::{kubectl, renderer},
+    mapped_images::matches_pattern,
     options::LoadOptions,
     plan::plain_files,
     private::scripts::{paths_of_command, register_script_inputs},

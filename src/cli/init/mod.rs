@@ -41,7 +41,7 @@ use members::Members;
 use recognize::ExampleTopology;
 use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
-    LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
+    ManifestSet, ObjectIndex, ObjectKey, Roles,
     applications::{ApplicationAnalysis, RedisUsage},
     compose::{Development, Wording},
     guard::canonical_path,
@@ -386,8 +386,8 @@ impl Init {
         config: &Config,
     ) -> Result<Option<ExampleRedis<'f>>, CommandError> {
         candidates.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
-        let chart_options = self.charts.charts().options(&self.values, &[], config);
-        let options = LoadOptions::new(chart_options, Trust::inherited());
+        let options =
+            self.charts.charts().load_options(&self.values, &[], config, Trust::inherited());
         let runtime = runtime()?;
 
         for redis in candidates {

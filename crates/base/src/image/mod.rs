@@ -165,6 +165,15 @@ impl ImageRef {
         self.digest.is_none() && self.tag.as_deref().is_none_or(|tag| tag == "latest")
     }
 
+    /// Returns the repository as people write it, without the `library/` prefix of Docker Hub and of
+    /// its mirror at Amazon.
+    pub fn short_repository(&self) -> &str {
+        match self.repository.strip_prefix("library/").unwrap_or(&self.repository) {
+            "docker/library/redis" => "redis",
+            repository => repository,
+        }
+    }
+
     /// Returns the last segment of the repository, such as `redis`.
     #[must_use]
     pub fn base(&self) -> &str {

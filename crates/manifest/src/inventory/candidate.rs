@@ -344,9 +344,9 @@ impl DeploymentCandidate {
             // Only a Compose project has several paths and no plan.
             None if self.paths.len() > 1 => {
                 let paths = self.paths.clone();
-                let trust = options.trust.clone();
+                let options = options.clone();
                 let why_empty = String::new();
-                let load_compose = move || ManifestSet::load_compose(&paths, why_empty, &trust);
+                let load_compose = move || ManifestSet::load_compose(&paths, why_empty, &options);
                 run_blocking(self.path(), load_compose).await
             }
             None => ManifestSet::load_without_roles(self.path(), options).await,

@@ -13,6 +13,7 @@ use crate::{
     object::{files, index::service_selects},
     redis::{redis_content::is_about_redis, untested},
     render::{
+        mapped_images::mark_redis_containers,
         plan::{RenderPlan, hints_at_redis},
         sources::find_releases,
     },
@@ -177,7 +178,8 @@ impl PlainFile {
             .objects
             .as_ref()
             .is_ok_and(|written| !untested::needing_controllers(written).is_empty());
-        let set = combined_set([self]);
+        let mut set = combined_set([self]);
+        mark_redis_containers(&mut set, &self.options.redis_images);
         let index = ObjectIndex::new(&set);
         let roles = Roles::from_index(&index);
 

@@ -184,7 +184,7 @@ pub(crate) fn unknown_servers(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<Unt
         let image = json::text(container.json, "/image");
         let reason = format!(
             "{image} may be a Redis server, but its image is unknown; if it is one, name the \
-             server in `command`"
+             server in `command`, or under `images:` in the config file"
         );
         let place = object.place_of(&format!("{}/image", container.pointer));
         untested.push(Untested::from_object(object, place, reason));

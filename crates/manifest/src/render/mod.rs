@@ -13,6 +13,7 @@ pub(super) mod kustomization;
 pub(super) mod kustomize;
 pub(super) mod listing;
 pub(super) mod load;
+pub(super) mod mapped_images;
 pub(super) mod options;
 pub(super) mod origin;
 pub(super) mod overlay;

@@ -11,11 +11,13 @@ pub struct LoadOptions {
     /// The files and hosts that the manifests may reach, and the folder that relative paths start
     /// in.
     pub trust: Trust,
+    /// The patterns of the images that the config file maps to a Redis.
+    pub redis_images: Arc<[String]>,
 }
 
 impl LoadOptions {
     pub fn new(charts: ChartOptions, trust: Trust) -> Self {
-        Self { charts: Arc::new(charts), trust }
+        Self { charts: Arc::new(charts), trust, redis_images: Arc::default() }
     }
 
     /// Returns the same options, with relative paths starting in this folder.

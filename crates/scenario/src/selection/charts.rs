@@ -1,7 +1,8 @@
 //! The Helm settings that apply to every chart of a run, such as `--set` and `--release-name`.
 
-use redis_conformance_images::cache;
-use redis_conformance_manifest::{ChartOptions, GivenSecrets};
+use redis_conformance_base::trust::Trust;
+use redis_conformance_images::{cache, mapped::redis_patterns};
+use redis_conformance_manifest::{ChartOptions, GivenSecrets, LoadOptions};
 use redis_conformance_plan::config_file::Config;
 use std::path::PathBuf;
 
@@ -22,8 +23,20 @@ pub struct ChartSettings {
 }
 
 impl ChartSettings {
-    /// Returns the options for rendering a chart with the files of `--values` and `--with`.
-    pub fn options(
+    /// Returns the options for reading manifests with the files of `--values` and `--with`.
+    pub fn load_options(
+        &self,
+        values_files: &[PathBuf],
+        with_files: &[PathBuf],
+        config: &Config,
+        trust: Trust,
+    ) -> LoadOptions {
+        let redis_images = redis_patterns(&config.images, trust.root());
+        let charts = self.chart_options(values_files, with_files, config);
+        LoadOptions { redis_images, ..LoadOptions::new(charts, trust) }
+    }
+
+    fn chart_options(
         &self,
         values_files: &[PathBuf],
         with_files: &[PathBuf],

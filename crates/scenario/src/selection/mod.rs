@@ -101,7 +101,7 @@ impl Selection {
 
     /// Returns the options for reading the manifests.
     pub fn load_options(&self, config: &Config) -> LoadOptions {
-        LoadOptions::new(self.charts.options(&self.values, &self.with, config), self.trust.clone())
+        self.charts.load_options(&self.values, &self.with, config, self.trust.clone())
     }
 
     /// Whether a name refers to a remote chart, which Helm fetches.

@@ -262,6 +262,7 @@ impl Roles {
     ) -> (Self, Vec<InspectedContainer<'s>>) {
         let mut roles = Self::default();
         let mut unclassified = Vec::new();
+        let mut guessed = Vec::new();
         let mut written_files = Files::default();
 
         for container in workload.containers() {
@@ -275,6 +276,9 @@ impl Roles {
             }
 
             match inspected.start.program {
+                StartedProgram::Redis if inspected.start.is_guessed_from_image => {
+                    guessed.push((inspected, written_files.clone()));
+                }
                 StartedProgram::Redis => {
                     roles.redis.push(redis::describe_redis(index, &inspected, &written_files));
                 }
@@ -289,6 +293,18 @@ impl Roles {
                     Some(exporter) => roles.exporters.push(exporter),
                     None => unclassified.push(inspected),
                 },
+            }
+        }
+
+        // Sidecars often have the image of Redis for its CLI. So the image alone makes a container
+        // a Redis only if the pod has no other.
+        guessed.sort_by_key(|(inspected, _)| !products::is_server_name(inspected.container.name()));
+        for (inspected, files) in guessed {
+            let has_server_name = products::is_server_name(inspected.container.name());
+            if roles.redis.is_empty() && (roles.sentinels.is_empty() || has_server_name) {
+                roles.redis.push(redis::describe_redis(index, &inspected, &files));
+            } else {
+                unclassified.push(inspected);
             }
         }
         (roles, unclassified)

@@ -44,6 +44,8 @@ const REDIS_OPTIONS: &[&str] =
 pub(super) struct ContainerStart {
     /// Whether the container runs Redis, Sentinel or another program.
     pub(super) program: StartedProgram,
+    /// Whether only the image's name suggests a server, because the start could not be read.
+    pub(super) is_guessed_from_image: bool,
     /// The command that most likely starts the server. `None` if no such command was found.
     pub(super) likely_launch: Option<ServerLaunch>,
     /// The other commands that may start the same server in its place.
@@ -60,14 +62,15 @@ pub(super) struct ContainerStart {
 
 /// Whether a container's image is Redis or one of its forks.
 ///
-/// A known image name decides. Otherwise two of three signs must hold: a product's name in the name
-/// of the image or the container, a Redis port, and a Redis option.
+/// A known image name decides, and so does the config file. Otherwise two of three signs must hold:
+/// a product's name in the name of the image or the container, a Redis port, and a Redis option.
 fn is_redis_image(container: &Container<'_>) -> bool {
     let image = container.image();
     let image_name = image.base();
     if products::is_redis(image_name)
         || REDIS_EDITIONS.contains(&image_name)
         || is_sentinel_image(image_name)
+        || container.workload.object.facts.mapped_to_redis.contains(container.name())
     {
         return true;
     }
@@ -82,12 +85,19 @@ fn is_redis_image(container: &Container<'_>) -> bool {
     }
 
     let has_product_name = name_words.iter().any(|word| products::is_redis(word));
-    let signs = [has_product_name, has_redis_port(container), has_redis_option(container)];
+    let has_port = has_redis_port(container) || probes_redis_port(container);
+    let signs = [has_product_name, has_port, has_redis_option(container)];
     signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
 fn has_redis_port(container: &Container<'_>) -> bool {
     container.ports().iter().any(|port| [REDIS_PORT, SENTINEL_PORT].contains(port))
+}
+
+fn probes_redis_port(container: &Container<'_>) -> bool {
+    ["livenessProbe", "readinessProbe", "startupProbe"]
+        .iter()
+        .any(|probe| container.json[*probe]["tcpSocket"]["port"] == REDIS_PORT)
 }
 
 fn has_redis_option(container: &Container<'_>) -> bool {
@@ -202,6 +212,7 @@ pub(super) fn read_start(
     let failed_write_before = written.failed_write.clone();
     let walk = ScriptWalk::new(&machine, start_command.words, std::mem::take(written));
     let incomplete_reason = why_incomplete(container, &walk, guard);
+    let is_too_long = walk.0.exceeded.is_some() && walk.missing_script().is_none();
     let mut launches = walk.launches();
     *written = files_after(container, &machine, walk, start_command.is_configured_by_image);
     if !starts_first(container) {
@@ -225,9 +236,13 @@ pub(super) fn read_start(
 
     let program = match &server {
         Some(launch) => launch.program,
+        None if is_too_long && !has_redis_port(container) && !names_server(container, files) => {
+            StartedProgram::Other
+        }
         None if incomplete_reason.is_some() => guess_from_image_and_ports(container),
         None => StartedProgram::Other,
     };
+    let is_guessed_from_image = server.is_none() && !has_redis_port(container);
 
     // One launch for a master and one for a replica is usual. With two for a master, as in the
     // branches of an `if`, we cannot tell whose arguments apply.
@@ -243,6 +258,7 @@ pub(super) fn read_start(
     let is_configured_by_image = start_command.is_configured_by_image;
     ContainerStart {
         program,
+        is_guessed_from_image,
         likely_launch: server,
         other_launches: launches,
         launch_places,
@@ -300,11 +316,25 @@ fn why_incomplete(container: &Container<'_>, walk: &ScriptWalk, guard: &Guard) -
 fn guess_from_image_and_ports(container: &Container<'_>) -> StartedProgram {
     if !is_redis_image(container) && !has_redis_port(container) {
         StartedProgram::Other
-    } else if is_sentinel_by_image(container) {
+    } else if is_sentinel_by_image(container) || is_named_sentinel(container) {
         StartedProgram::Sentinel
     } else {
         StartedProgram::Redis
     }
+}
+
+fn is_named_sentinel(container: &Container<'_>) -> bool {
+    let name = container.name();
+    !has_redis_port(container) && (name == "sentinel" || is_sentinel_image(name))
+}
+
+/// Whether the container's command or one of its files has the name of a server's program.
+fn names_server(container: &Container<'_>, files: &[MountedFile]) -> bool {
+    let words = ["command", "args"].into_iter().flat_map(|field| container.items(field));
+    let words = words.filter_map(|(_, word)| word.as_str());
+    words.chain(files.iter().map(|file| file.content.as_str())).any(|text| {
+        ["-server", "-sentinel"].iter().any(|end| products::mentions_redis_with_suffix(text, end))
+    })
 }
 
 fn starts_replica(launch: &ServerLaunch) -> bool {

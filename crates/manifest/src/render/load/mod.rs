@@ -14,6 +14,7 @@ use super::{
     kustomize,
     kustomize::{KustomizeBuild, secrets, secrets::MissingSecretFile},
     listing,
+    mapped_images::mark_redis_containers,
     plan::{RenderPlan, plan},
     prerendered,
     program::RendererOutput,
@@ -35,7 +36,6 @@ use crate::{
 use redis_conformance_base::{
     products::mentions_redis,
     root::{BaseFolder, Under as _},
-    trust::Trust,
 };
 use std::{
     collections::BTreeMap,
@@ -104,11 +104,11 @@ impl ManifestSet {
     ) -> Result<(Self, Releases), ManifestError> {
         let given_path = path.to_owned();
         if compose::is_compose_file(path, options.root()) {
-            let trust = options.trust.clone();
+            let options = options.clone();
             return run_blocking(path, move || {
-                let compose_files = compose::files_of(&given_path, trust.root());
+                let compose_files = compose::files_of(&given_path, options.root());
                 let why_empty = String::new();
-                Self::load_compose(&compose_files, why_empty, &trust)
+                Self::load_compose(&compose_files, why_empty, &options)
             })
             .await;
         }
@@ -141,14 +141,17 @@ impl ManifestSet {
     pub(crate) fn load_compose(
         paths: &[PathBuf],
         why_empty: String,
-        trust: &Trust,
+        options: &LoadOptions,
     ) -> Result<(Self, Releases), ManifestError> {
         let normalized: Vec<PathBuf> =
             paths.iter().map(|path| files::normalize_path(path)).collect();
-        let Some((set, untested)) = compose::load(&normalized, &BTreeMap::new(), trust)? else {
+        let Some((mut set, untested)) =
+            compose::load(&normalized, &BTreeMap::new(), &options.trust)?
+        else {
             let path = paths.last().cloned().unwrap_or_default();
             return Err(ManifestError::Empty { path, why: why_empty });
         };
+        mark_redis_containers(&mut set, &options.redis_images);
 
         let mut releases = Releases::default();
         releases.untested = untested;
@@ -211,6 +214,7 @@ impl Loader {
         // Declared folders that mention no Redis were skipped. Now read those that may still affect
         // one, such as with a NetworkPolicy.
         self.follow_skipped(&mut set).await;
+        mark_redis_containers(&mut set, &self.options.redis_images);
         // A Redis that only an operator would create cannot be tested.
         self.releases.untested.extend(untested::needing_controllers(&set));
 
@@ -242,7 +246,7 @@ impl Loader {
         if compose_files.is_empty() {
             return Err(ManifestError::Empty { path: path.to_owned(), why });
         }
-        ManifestSet::load_compose(&compose_files, why, &self.options.trust)
+        ManifestSet::load_compose(&compose_files, why, &self.options)
     }
 
     /// Renders the release that the given path names, and the releases that its chart declares.

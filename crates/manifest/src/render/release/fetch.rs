@@ -47,7 +47,7 @@ impl Remote {
     /// Returns the path of the chart's archive in the cache, after pulling it if necessary. A
     /// cached chart is only pulled again if its version is a range or is not given.
     pub(super) async fn fetch(&self, options: &LoadOptions) -> Result<PathBuf, String> {
-        let LoadOptions { charts, trust } = options;
+        let LoadOptions { charts, trust, .. } = options;
         let url = self.repository_url()?;
         let chart = self.describe(url);
         // The command `gate` may test an untrusted change, such as a pull request from a fork. That
