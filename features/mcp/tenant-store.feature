@@ -81,6 +81,16 @@ Feature: Where MCP servers keep their tenants
       And a client tries to register the tenant "globex" at the "MCP" server
       Then the caller learns that the tenant was not stored
 
+    Scenario: tenants register without a pause while Redis restarts
+      Each one that was confirmed as stored is there after the server restarts too.
+
+      Given Redis runs
+      And tenants keep registering at one MCP server
+      When Redis refuses connections for 2 seconds
+      Then the outage lasts at most 40 seconds
+      When the "MCP" server is rolled out
+      Then no acknowledged writes are lost
+
   @MCP-S6
   Rule: A tenant is looked up in memory, then in Redis, then in the environment; an unknown one is an error
     Section "Tenant Lookup Priority". A server also loads its environment at startup, so a caller cannot see when it is read.

@@ -8,6 +8,7 @@
 //! data, such as kept or lost. Nothing here reaches a pod, so recorded observations test it.
 //! Finding the causes is left to the rules.
 
+pub mod application;
 pub mod capacity;
 pub mod check;
 pub mod effect;

@@ -10,6 +10,7 @@ use super::{
     view::{HealthProblem, HealthView, Member, RedisTopology},
 };
 use crate::{
+    application::ApplicationRecord,
     capacity::Capacity,
     events::{Event, FilledResource},
 };
@@ -107,6 +108,12 @@ pub struct EventObservation {
     pub views: Vec<HealthView>,
     pub faults: Vec<InjectedFault>,
     pub shards: Vec<ShardRecord>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub applications: Vec<ApplicationRecord>,
+    /// Whether the client of Redis wrote only for comparison with the applications. No step then
+    /// forbids the loss of its writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub redis_client_is_reference: bool,
     pub services: Vec<ServiceSample>,
     /// The applications' connections, before the event and after it.
     pub connections: Vec<ConnectionAttempt>,

@@ -6,7 +6,7 @@
 //! chart, the scenario steps and the JSON output all agree.
 
 use super::observation::{EventObservation, WriteOutcome, WriteStreak};
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 /// A write that takes this long counts as a wait. Clients write at least every 20 ms.
 pub const SLOW_WRITE_MS: u64 = 50;
@@ -39,14 +39,40 @@ impl EventObservation {
     pub fn outage(&self, window: &Range<u64>) -> Option<FaultOutage> {
         let mut outages = Vec::new();
         for shard in &self.shards {
-            outages.push(shard_outage(&shard.writes, window, self.skipped_until_ms)?);
+            outages.push(outage_of(&shard.writes, window, self.skipped_until_ms)?);
         }
-        outages.into_iter().max_by_key(|outage| (outage.is_ongoing, outage.down_ms))
+        longest(outages)
     }
 }
 
-/// Returns the outage of one shard; `None` if the shard acknowledged no write.
-fn shard_outage(
+/// Returns the period from each of these faults until the next one.
+pub fn fault_windows(faults_ms: &[u64]) -> impl Iterator<Item = Range<u64>> {
+    let ends = faults_ms.iter().skip(1).chain([&u64::MAX]);
+    faults_ms.iter().zip(ends).map(|(from, until)| *from..*until)
+}
+
+/// Returns the longest outage. One without an end is longer than any other.
+pub fn longest(outages: impl IntoIterator<Item = FaultOutage>) -> Option<FaultOutage> {
+    outages.into_iter().max_by_key(|outage| (outage.is_ongoing, outage.down_ms))
+}
+
+/// Returns the longest period from a lost write to the next outage. That is how far back in time a
+/// fault has lost data. The times of the writes count from the start of the run.
+pub fn longest_loss(
+    outages: &[FaultOutage],
+    lost_writes: impl Iterator<Item = Duration>,
+) -> Option<Range<Duration>> {
+    let until_next_outage = |write: Duration| {
+        // Outages are measured in whole milliseconds, so a write just before an outage may seem to
+        // come up to a millisecond after its start.
+        let next = outages.iter().find(|outage| write.as_millis() <= outage.from_ms.into())?;
+        Some(write..write.max(Duration::from_millis(next.from_ms)))
+    };
+    lost_writes.filter_map(until_next_outage).max_by_key(|loss| loss.end - loss.start)
+}
+
+/// Returns the outage in the writes of one client; `None` if none of them was acknowledged.
+pub fn outage_of(
     history: &[WriteStreak],
     window: &Range<u64>,
     skipped_until_ms: Option<u64>,
@@ -162,22 +188,40 @@ mod tests {
         #[case] down_ms: u64,
     ) {
         assert_eq!(
-            shard_outage(writes, &(1000..u64::MAX), skipped),
+            outage_of(writes, &(1000..u64::MAX), skipped),
             Some(FaultOutage { from_ms: 1000, down_ms, is_ongoing: false })
         );
+    }
+
+    proptest::proptest! {
+        #![proptest_config(redis_conformance_testing::seeded(128))]
+
+        #[test]
+        fn each_outage_and_loss_belongs_to_one_fault(lengths in proptest::collection::vec(1..900u64, 1..6), lost_ms in 1..99u64) {
+            let faults_ms: Vec<u64> = (1..=lengths.len() as u64).map(|second| second * 1000).collect();
+            let mut writes = vec![served(0, 1000, &[])];
+            for (at, length) in faults_ms.iter().zip(&lengths) {
+                writes.extend([failed(*at, at + length), served(at + length, at + 1000, &[])]);
+            }
+
+            let outages: Vec<_> = fault_windows(&faults_ms).filter_map(|window| outage_of(&writes, &window, None)).collect();
+            assert!(outages.iter().map(|outage| outage.down_ms).eq(lengths));
+            let lost = faults_ms.iter().map(|at| Duration::from_millis(at - lost_ms));
+            assert_eq!(longest_loss(&outages, lost).map(|loss| loss.end - loss.start), Some(Duration::from_millis(lost_ms)));
+        }
     }
 
     #[test]
     fn it_belongs_to_the_last_fault_before_its_end() {
         let writes = [served(0, 1000, &[]), failed(1020, 5000)];
         assert_eq!(
-            shard_outage(&writes, &(1000..2000), None),
+            outage_of(&writes, &(1000..2000), None),
             Some(FaultOutage { from_ms: 1000, down_ms: 0, is_ongoing: false })
         );
         assert_eq!(
-            shard_outage(&writes, &(2000..u64::MAX), None),
+            outage_of(&writes, &(2000..u64::MAX), None),
             Some(FaultOutage { from_ms: 1000, down_ms: 4000, is_ongoing: true })
         );
-        assert_eq!(shard_outage(&writes[1..], &(0..u64::MAX), None), None);
+        assert_eq!(outage_of(&writes[1..], &(0..u64::MAX), None), None);
     }
 }

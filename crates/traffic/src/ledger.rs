@@ -74,6 +74,12 @@ impl Write {
         matches!(&self.fate, Fate::Refused { reason } if connect_failed(reason))
     }
 
+    /// Returns what an application answered. It is empty for a write to Redis.
+    #[must_use]
+    pub fn answer(&self) -> &str {
+        if let WriteKind::Request { answer, .. } = &self.kind { answer } else { "" }
+    }
+
     /// Returns why the write was refused or had no answer, or `None` if it was acknowledged.
     pub(super) fn failure_reason(&self) -> Option<&str> {
         match &self.fate {

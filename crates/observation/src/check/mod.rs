@@ -717,7 +717,7 @@ impl EventObservation {
         let lost = self
             .shards
             .iter()
-            .flat_map(|shard| self.lost_stretches(shard))
+            .flat_map(|shard| self.lost_stretches(&shard.writes))
             .filter(|loss| loss.fault_index == fault_index)
             .map(|loss| loss.writes.count)
             .sum();

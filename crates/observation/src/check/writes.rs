@@ -76,10 +76,10 @@ impl EventObservation {
         Some(outage.down_ms)
     }
 
-    /// Returns each stretch of lost writes of a shard, in order.
-    pub(super) fn lost_stretches<'o>(&self, shard: &'o ShardRecord) -> Vec<LostStretch<'o>> {
+    /// Returns each stretch of lost writes of a client, in order.
+    pub(super) fn lost_stretches<'o>(&self, streaks: &'o [WriteStreak]) -> Vec<LostStretch<'o>> {
         let mut losses = Vec::new();
-        for (index, writes) in shard.writes.iter().enumerate() {
+        for (index, writes) in streaks.iter().enumerate() {
             if writes.outcome != WriteOutcome::Lost {
                 continue;
             }
@@ -87,7 +87,7 @@ impl EventObservation {
             // A crash loses the writes just before it, so the fault may begin after the last lost
             // write. The stretch therefore counts as lasting until the next streak of writes
             // begins, and is blamed on the last fault that had begun by then.
-            let end_ms = shard.writes.get(index + 1).map_or(writes.until_ms, |next| next.from_ms);
+            let end_ms = streaks.get(index + 1).map_or(writes.until_ms, |next| next.from_ms);
             let fault_index =
                 self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0);
             losses.push(LostStretch { fault_index, writes });
@@ -100,15 +100,18 @@ impl EventObservation {
     pub fn lost_count_and_period_ms(&self) -> (usize, u64) {
         let read_backs = self.shards.iter().filter_map(|shard| shard.read_back.as_ref());
         let lost_before_faults = read_backs.map(|read_back| read_back.lost).sum();
-        let longest_ms = self.shards.iter().filter_map(|shard| self.longest_loss_ms(shard)).max();
+        let shards = self.shards.iter().filter(|_| !self.redis_client_is_reference);
+        let of_applications = self.applications.iter().map(|application| &application.writes);
+        let of_clients = shards.map(|shard| &shard.writes).chain(of_applications);
+        let longest_ms = of_clients.filter_map(|writes| self.longest_loss_ms(writes)).max();
         (lost_before_faults, longest_ms.unwrap_or(0))
     }
 
     /// Returns the longest period from the first to the last write that one fault lost; `None` if
-    /// the shard lost no write during the event.
-    fn longest_loss_ms(&self, shard: &ShardRecord) -> Option<u64> {
+    /// the client lost no write during the event.
+    fn longest_loss_ms(&self, streaks: &[WriteStreak]) -> Option<u64> {
         let mut period_by_fault: BTreeMap<usize, Range<u64>> = BTreeMap::new();
-        for LostStretch { fault_index, writes } in self.lost_stretches(shard) {
+        for LostStretch { fault_index, writes } in self.lost_stretches(streaks) {
             let period =
                 period_by_fault.entry(fault_index).or_insert(writes.from_ms..writes.until_ms);
             period.end = writes.until_ms;
@@ -252,7 +255,7 @@ impl EventVerdict {
             let Some(read_back) = &shard.read_back else { continue };
             totals.acknowledged += count_acknowledged(&shard.writes);
 
-            for loss in observation.lost_stretches(shard) {
+            for loss in observation.lost_stretches(&shard.writes) {
                 // If writes from before the event are gone too, both losses have the same cause.
                 // That cause is reported with the earlier writes, and not again here.
                 let allowed_by = if read_back.lost == 0 {

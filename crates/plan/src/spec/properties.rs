@@ -76,6 +76,10 @@ pub enum Property {
     SendsRedisCommand,
     /// Its first two arguments are the method and the path of an HTTP request.
     SendsHttpRequest,
+    /// It describes a request that is sent many times, with `${n}` for its number.
+    NumbersRequests,
+    /// It says how the numbered requests of an earlier step are read back.
+    ReadsRequestsBack,
     /// It leaves responses for the checks that follow.
     SendsRequest,
     /// It keeps a part of the last response under the name that is its last argument.

@@ -9,14 +9,15 @@ use crate::steps::{
     Failure, Premise, StepResult, World, backup, blame,
     client_pods::client_or_new,
     faults::{
-        CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound, await_delayed_refusal,
-        fault_caveats, require_unaided_recovery, watch::run_with_updated_records,
+        MAX_REAL_TIME_BOUND, PersistenceInBound, await_delayed_refusal, fault_caveats,
+        require_unaided_recovery, watch::run_with_updated_records,
     },
     later_loss,
     manifests::claims::ClaimResize,
     redis::memory::PressureOutcome,
     stage::admission::admit_clients,
     survival::{diagnose, recovered_run, unless_stalled},
+    traffic::{self, has_writes_around},
     words,
 };
 use cucumber::{given, then, when};
@@ -27,7 +28,9 @@ use redis_conformance_base::{
 };
 use redis_conformance_observation::{observation::SettledState, view::ProblemKind};
 use redis_conformance_plan::spec::{Property, declare};
-use redis_conformance_survival::run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal};
+use redis_conformance_survival::run::{
+    ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal, clients::CLIENT_RECONNECT_TIMEOUT,
+};
 use redis_conformance_traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply};
 use serde_json::Value;
 use std::{
@@ -103,7 +106,7 @@ const MAX_RECORDED_WRITES: u64 = 100_000;
 const BULK_VALUE_BYTES: usize = 64;
 
 /// Returns the current time by the clock of the clients.
-fn now_unix_ns() -> u64 {
+pub(super) fn now_unix_ns() -> u64 {
     let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)
 }
@@ -235,6 +238,7 @@ impl World {
             // Let the clients reconnect first. If one were stopped while it waits for a connection,
             // its outage would seem never to have ended.
             run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
+            run.clients.await_applications(&run, CLIENT_RECONNECT_TIMEOUT).await?;
             run.stop_clients().await?;
         }
 
@@ -279,25 +283,36 @@ impl World {
         let final_state = run.recorder.final_state_or(current_state);
         let has_unread_shard =
             run.observation().shards.iter().any(|shard| shard.read_back.is_none());
-        if has_unread_shard {
+        // An application may serve its data without Redis.
+        let read_through_applications = traffic::require_complete_read_back(self, run);
+        let needs_redis = checks_writes_to_redis(run) || read_through_applications.is_err();
+        if has_unread_shard && needs_redis {
             let message = format!("no master answers ({})", final_state.view);
             return Err(diagnose::unhealthy_failure(self, run, &message, final_state).await);
         }
+
+        read_through_applications?;
 
         // The writes during the faults count here only if a step started the clients. Those of an
         // event's clients count only for the steps about events.
         if run.clients.redis.is_of_scenario() {
             comparison.add(&found.during_faults);
         }
+        let of_redis = if checks_writes_to_redis(run) { &comparison } else { &found.during_faults };
+        self.engine.last_comparison = Some(of_redis.clone());
+        comparison.add(&found.through_applications);
         if comparison.acknowledged == 0 {
             return Err(nothing_written());
         }
 
         let with_background_writes = run.clients.redis.is_of_scenario();
-        let ledger = run.ledger(with_background_writes);
+        let mut ledger = run.ledger(with_background_writes);
+        for client in run.clients.applications().iter().filter(|client| client.read().is_some()) {
+            ledger.extend(Ledger::clone(&client.ledger()));
+        }
+        ledger.writes.sort_by_key(|write| write.sent_unix_ns);
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         self.note_outage(run, &ledger, &comparison);
-        self.engine.last_comparison = Some(comparison.clone());
         Ok((ledger, comparison))
     }
 
@@ -335,17 +350,20 @@ impl World {
     }
 }
 
+/// Whether the checks are about writes to Redis. They are unless steps have only written through
+/// applications.
+fn checks_writes_to_redis(run: &SurvivalRun) -> bool {
+    let with_background_writes = false;
+    run.clients.applications().is_empty()
+        || run.clients.redis.is_of_scenario()
+        || run.ledger(with_background_writes).acknowledged() > 0
+}
+
 /// Returns the longest loss of writes that a step of the scenario allows, or `None` if no step sets
 /// such a limit.
 fn longest_allowed_loss(world: &World) -> Option<Duration> {
     let limits = world.stage.case.scenario.steps.arguments(Property::LimitsLoss);
     limits.filter_map(|limit| limit.parse().ok()).map(|words::Duration(time)| time).max()
-}
-
-/// Whether the first write was sent before this moment, and some write was answered after it.
-fn has_writes_around(ledger: &Ledger, moment_unix_ns: u64) -> bool {
-    ledger.writes.first().is_some_and(|first| first.sent_unix_ns < moment_unix_ns)
-        && ledger.writes.iter().any(|write| write.answered_unix_ns > moment_unix_ns)
 }
 
 /// Returns when each fault began, in order.
@@ -422,6 +440,12 @@ fn record_writing_step(world: &mut World, data: ClientData) {
     }
 }
 
+/// Records that the current step has started clients that write through an application.
+pub(super) fn record_background_writes(world: &mut World) {
+    world.data.background_writing_step = world.step_index;
+    record_writing_step(world, ClientData::STRINGS);
+}
+
 /// Records that a step has emptied this database, or all databases for `None`. That deletes the
 /// scenario's data only if clients have written there.
 pub(super) fn record_flush(world: &mut World, database: Option<u32>) {
@@ -493,7 +517,8 @@ async fn judge_shortened_run(
         let message =
             format!("writes are lost that Redis had saved before the fault: {comparison}");
         let failure = diagnose::lost_writes_failure(world, run, message).await;
-        return Err(failure.titled("writes are lost that Redis had saved before the fault"));
+        let failure = failure.titled("writes are lost that Redis had saved before the fault");
+        return Err(traffic::with_lost_request(world, run, failure));
     };
 
     let seconds = shortened.bound.as_secs();
@@ -624,7 +649,7 @@ async fn check_none_is_lost(world: &mut World, comparison: &Comparison) -> StepR
     if let Some(procedure) = blame::last_procedure(world) {
         failure = failure.titled(&format!("after {}, {summary}", procedure.name));
     }
-    Err(failure)
+    Err(traffic::with_lost_request(world, &run, failure))
 }
 
 /// Adds the caveats that apply to a check which found the writes intact. A caveat is a note beside
@@ -711,7 +736,8 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
         let failure =
             diagnose::lost_writes_failure(world, &run, format!("{lost} are lost: {comparison}"))
                 .await;
-        return Err(failure.titled(&comparison.summary()).titled(&format!("{lost} are lost")));
+        let failure = failure.titled(&comparison.summary()).titled(&format!("{lost} are lost"));
+        return Err(traffic::with_lost_request(world, &run, failure));
     }
 
     // If even the first write is lost, the run has not shown that older writes would be kept.
@@ -744,18 +770,32 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResu
     let words::Duration(limit) = limit;
     let run = run_with_updated_records(world).await?;
     let are_clients_writing = run.clients.redis.progress().is_some();
+    let checks_applications = !run.clients.applications().is_empty();
+    let checks_redis = run.clients.redis.is_of_scenario() || !checks_applications;
+
+    let mut redis_is_back = Ok(());
     if are_clients_writing {
         await_delayed_refusal(world, &run).await?;
         let settled_state = run.await_masters(Some(limit.max(CLIENT_RECONNECT_TIMEOUT))).await?;
-        world.ensure_settled(&run, "the outage has not ended", settled_state).await?;
-        if !run.has_lasting_fault() {
+        redis_is_back = world.ensure_settled(&run, "the outage has not ended", settled_state).await;
+        if checks_redis {
+            redis_is_back.clone()?;
+        }
+        if redis_is_back.is_ok() && !run.has_lasting_fault() {
             // An old master takes writes until it ends or is demoted, so the outage may be still to
             // come.
             run.await_goal(WaitGoal::Recovered, None).await?;
         }
     }
     require_unaided_recovery(world, &run)?;
-    world.check_outage_is_within(limit).await
+
+    if checks_applications {
+        let faults = possible_faults_unix_ns(world);
+        // An application may work without Redis. If it does not, the cause is that of Redis.
+        let result = Box::pin(traffic::check_outages(world, &run, &faults, limit)).await;
+        result.map_err(|failure| redis_is_back.err().unwrap_or(failure))?;
+    }
+    if checks_redis { world.check_outage_is_within(limit).await } else { Ok(()) }
 }
 
 declare!(clients_were_without_redis: IgnoresData);

@@ -6,6 +6,7 @@
 
 use crate::steps::{
     StepResult, World,
+    data::now_unix_ns,
     stage::live::container_in,
     words::{CheckSubject, Reading, StepCheck},
 };
@@ -18,6 +19,7 @@ use redis_conformance_target::{
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
+    ops::Range,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -37,6 +39,25 @@ pub(super) struct FollowedLog {
     pub(super) bytes: Vec<u8>,
     /// Why the end of the log is missing. `None` if nothing is missing.
     pub(super) truncation_reason: Option<String>,
+    /// For each piece of the log, the Unix time at which it arrived and where in `bytes` it begins.
+    arrivals: Vec<(u64, usize)>,
+}
+
+impl FollowedLog {
+    fn append(&mut self, piece: &[u8], unix_ns: u64) {
+        self.arrivals.push((unix_ns, self.bytes.len()));
+        self.bytes.extend_from_slice(piece);
+    }
+
+    /// Returns the text that arrived in this period.
+    pub(super) fn text_during(&self, unix_ns: &Range<u64>) -> String {
+        let length_before = |time: u64| {
+            let next = self.arrivals.iter().find(|(arrived, _)| time <= *arrived);
+            next.map_or(self.bytes.len(), |(_, start)| *start)
+        };
+        let bytes = &self.bytes[length_before(unix_ns.start)..length_before(unix_ns.end)];
+        String::from_utf8_lossy(bytes).into_owned()
+    }
 }
 
 /// One run of a container. Each restart begins a new run with a new log.
@@ -146,14 +167,18 @@ fn current_runs(pod: &Value) -> Vec<ContainerRun> {
     runs
 }
 
-/// Whether the current step or a later one may check that something is absent from a log.
+/// Whether the current step or a later one may need a log that is gone by then.
 fn may_need_logs(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
 
     // A step that the user wrote in Rust can insert other steps one at a time, for example a
     // restart and then a check of the log. During the restart, that check is not in `steps` yet.
     let is_fault_from_user_code = world.has_inserted_steps() && is_at_fault(world);
-    is_fault_from_user_code || steps.iter().skip(world.step_index).any(is_negative_log_check)
+    // A failure about a numbered request quotes the log of its time.
+    let may_quote_log = steps.any_has(Property::NumbersRequests);
+    is_fault_from_user_code
+        || may_quote_log
+        || steps.iter().skip(world.step_index).any(is_negative_log_check)
 }
 
 fn is_at_fault(world: &World) -> bool {
@@ -178,7 +203,7 @@ async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sen
             Ok(_) if sender.borrow().bytes.len() >= MAX_LOG_BYTES => {
                 break "it has more than 16 MiB".to_owned();
             }
-            Ok(length) => sender.send_modify(|log| log.bytes.extend_from_slice(&buffer[..length])),
+            Ok(length) => sender.send_modify(|log| log.append(&buffer[..length], now_unix_ns())),
             Err(error) => break error.to_string(),
         }
     };

@@ -33,6 +33,7 @@ mod signals;
 pub mod stage;
 mod stated_metrics;
 pub mod survival;
+pub mod traffic;
 pub mod traits;
 pub mod words;
 mod world;

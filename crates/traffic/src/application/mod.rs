@@ -6,10 +6,11 @@
 mod reading;
 mod sending;
 
-use crate::TrafficError;
+use crate::{ToolCallResult, TrafficError};
 use futures::future::BoxFuture;
 pub use reading::{Missing, ReadBack, ReadBackResult, UnfitReadBack};
 pub use sending::{Requesting, request_timeouts};
+use serde_json::Value;
 use std::{fmt, sync::Arc};
 
 /// The placeholder for the number of a request.
@@ -79,6 +80,19 @@ pub enum ResponseStatus {
 impl Response {
     fn is_success(&self) -> bool {
         matches!(self.status, ResponseStatus::Http(200..300) | ResponseStatus::ToolResult)
+    }
+}
+
+impl From<ToolCallResult> for Response {
+    fn from(result: ToolCallResult) -> Self {
+        let (status, text) = match result {
+            ToolCallResult::Done(Value::String(text)) => (ResponseStatus::ToolResult, text),
+            ToolCallResult::Done(content) => (ResponseStatus::ToolResult, content.to_string()),
+            ToolCallResult::Refused(reason) => (ResponseStatus::ToolError, reason),
+            ToolCallResult::Unreached(reason) => (ResponseStatus::NotSent, reason),
+            ToolCallResult::Failed(reason) => (ResponseStatus::NoAnswer, reason),
+        };
+        Self { status, text }
     }
 }
 

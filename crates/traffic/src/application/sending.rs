@@ -115,31 +115,34 @@ impl Requesting {
         self.progress.clone()
     }
 
-    /// Returns the first write so far for which `accepts` holds.
-    pub fn find(&self, accepts: impl Fn(&Write) -> bool) -> Option<Write> {
-        lock(&self.records).ledger.writes.iter().find(|write| accepts(write)).cloned()
+    /// Returns a ledger of the requests whose fate is known by now.
+    #[must_use]
+    pub fn so_far(&self) -> Ledger {
+        lock(&self.records).ledger.clone()
     }
 
     /// Waits until new requests have succeeded without exception for the time `steady`. One success
     /// is not enough, because only some pods of the application may work. Returns `false` if such a
     /// series does not begin within `limit`.
-    pub async fn settled(&self, steady: Duration, limit: Duration) -> bool {
+    pub fn settled(&self, steady: Duration, limit: Duration) -> impl Future<Output = bool> + use<> {
         let per_second = self.per_second.max(1);
         let in_steady_time = u64::try_from((steady * per_second).as_secs()).unwrap_or(u64::MAX);
         let wanted = in_steady_time.max(MIN_STEADY_REQUESTS);
         let series = steady.max(Duration::from_secs(MIN_STEADY_REQUESTS) / per_second);
 
-        let first = lock(&self.records).count;
+        let records = Arc::clone(&self.records);
+        let first = lock(&records).count;
         let mut progress = self.progress.clone();
-        let until_settled = async {
-            while lock(&self.records).successes_in_a_row(first) < wanted {
+        let until_settled = async move {
+            while lock(&records).successes_in_a_row(first) < wanted {
                 if progress.changed().await.is_err() {
                     return false;
                 }
             }
             true
         };
-        at_most(limit + series, "requests to succeed", until_settled).await.unwrap_or(false)
+        let limit = limit.saturating_add(series);
+        async move { at_most(limit, "requests to succeed", until_settled).await.unwrap_or(false) }
     }
 
     /// Sends no more requests, waits for the fate of those under way, and returns the ledger.

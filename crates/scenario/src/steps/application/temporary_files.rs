@@ -22,7 +22,8 @@ pub(super) async fn add_caveat_for_kept_files(
     container: &ContainerRef,
 ) -> StepResult {
     let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step_index + 1);
-    if !later_steps.any(sends_request_to_application) {
+    let is_read_back = world.stage.case.scenario.steps.any_has(Property::ReadsRequestsBack);
+    if !is_read_back && !later_steps.any(sends_request_to_application) {
         return Ok(());
     }
 

@@ -24,7 +24,9 @@ use redis_conformance_observation::{
     view::{HealthView, Member, RedisStatus, RedisTopology},
 };
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::run::{RedisFaultKind, SurvivalRun, Victim, tracker};
+use redis_conformance_survival::run::{
+    RedisFaultKind, SurvivalRun, Victim, clients::CLIENT_RECONNECT_TIMEOUT, tracker,
+};
 use redis_conformance_traffic::{Comparison, Ledger, Observation};
 use std::{
     cell::OnceCell,
@@ -44,8 +46,6 @@ pub(super) const ELECTION_OVERHEAD: Duration = Duration::from_secs(2);
 /// How long a healthy Redis may not answer, for example during the fork of a large process or on a
 /// slow disk.
 const USUAL_PAUSE: Duration = Duration::from_secs(2);
-/// How long clients may take to find the master. It allows for a few connections that time out.
-pub(in crate::steps) const CLIENT_RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REJOIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -24,7 +24,6 @@ mod workload;
 use crate::steps::{Failure, StepResult, World, survival::workers, words};
 use cucumber::{given, when};
 pub(super) use early_snapshot::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
-pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
 pub use failover::QuickRestart;
 pub(crate) use record::FaultTimeline;
 pub use record::{record_fault_start, record_healing_step, record_item, restart_recovery_clock};

@@ -3,7 +3,7 @@
 //! A sentence with "Fix …:" in the docs of a step is the advice for its failure.
 
 use super::{
-    failover::{CLIENT_RECONNECT_TIMEOUT, ELECTION_OVERHEAD, POLL_INTERVAL, detection_setting},
+    failover::{ELECTION_OVERHEAD, POLL_INTERVAL, detection_setting},
     watch::run_with_updated_records,
 };
 use crate::steps::{Failure, StepResult, World, redis::sentinels, survival::unless_stalled, words};
@@ -11,7 +11,7 @@ use cucumber::then;
 use redis_conformance_base::wait::pause;
 use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_survival::run::{SurvivalRun, clients::CLIENT_RECONNECT_TIMEOUT};
 use std::time::{Duration, Instant};
 
 /// Fails if another Redis is made master within this time.

@@ -68,6 +68,7 @@ static GENERAL_TOPICS: &[StepTopic] = &[
         &[
             "every application reaches Redis",
             "Redis is used as a {use}",
+            "requests/series.rs",
             "application/workloads.rs",
             "faults/workload.rs",
             "the workload {string} listens again within {duration}",

@@ -29,6 +29,13 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
     }
     placeholders::validate(steps, index)?;
 
+    if Property::ReadsRequestsBack.applies_to(step) {
+        let last_series = earlier.iter().rfind(|step| Property::NumbersRequests.applies_to(step));
+        if last_series.is_none_or(|step| Property::ReadsRequestsBack.applies_to(step)) {
+            return Err(nothing_to_read_back());
+        }
+    }
+
     if let Some(selection) = checked_answers(step) {
         validate_check(earlier, selection)
     } else if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
@@ -128,6 +135,11 @@ pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
         );
     }
     Failure::broken("there is no answer to check: the last Given or When must be a request")
+}
+
+/// The failure for a step that reads back the requests of no client.
+pub(super) fn nothing_to_read_back() -> Failure {
+    Failure::broken("each step that reads back needs its own: Given clients keep sending …")
 }
 
 /// The failure for a command such as `WAIT` that follows no write.

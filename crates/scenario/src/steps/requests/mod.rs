@@ -39,6 +39,7 @@ mod readings;
 mod redis;
 mod search;
 mod send;
+mod series;
 mod shell;
 mod spelling;
 mod stand_in;
@@ -181,10 +182,7 @@ async fn a_tool_is_called(
     service: String,
     repetition: Repetition,
 ) -> StepResult {
-    let arguments_json = if body(step).is_empty() { "{}" } else { body(step) };
-    let arguments = serde_json::from_str(arguments_json).map(Value::Object).map_err(|error| {
-        Failure::broken(format!("the arguments of {name} are not a JSON object: {error}"))
-    })?;
+    let arguments = tool_arguments(&name, body(step))?;
     let headers = read_headers_and_register_secrets(world, step)?.into_iter().collect();
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
@@ -197,6 +195,14 @@ async fn a_tool_is_called(
     let call =
         RequestCall::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
     exchange(world, RequestAction::prepared(source, call, workloads), repetition).await
+}
+
+/// Parses the text below a step that calls the tool with this name.
+fn tool_arguments(name: &str, text: &str) -> StepResult<Value> {
+    let json = if text.is_empty() { "{}" } else { text };
+    serde_json::from_str(json).map(Value::Object).map_err(|error| {
+        Failure::broken(format!("the arguments of {name} are not a JSON object: {error}"))
+    })
 }
 
 declare!(a_command_is_run: SendsRequest);

@@ -10,6 +10,7 @@ use crate::steps::{
 use cucumber::gherkin;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use redis_conformance_plan::spec::Property;
+use redis_conformance_traffic::application::NUMBER_PLACEHOLDER;
 use std::{collections::BTreeMap, iter};
 
 /// The values that the scenario has kept so far, by name.
@@ -88,6 +89,13 @@ fn fill_step(
         return Ok(filled);
     }
 
+    // The number of a request is filled in when it is sent.
+    let mut values = values.clone();
+    if Property::NumbersRequests.applies_to(step) {
+        values.insert("n".into(), NUMBER_PLACEHOLDER.into());
+    }
+    let values = &values;
+
     filled.value = fill(&step.value, values, Position::for_step_text(step))?;
     if let Some(text) = &mut filled.docstring {
         let position = if Property::RunsDocString.applies_to(step) {
@@ -144,7 +152,8 @@ enum Position {
 
 impl Position {
     fn for_step_text(step: &gherkin::Step) -> Self {
-        if Property::SendsHttpRequest.applies_to(step) {
+        if Property::SendsHttpRequest.applies_to(step) || Property::NumbersRequests.applies_to(step)
+        {
             Self::Path
         } else if Property::SendsRedisCommand.applies_to(step) {
             Self::RedisCommand

@@ -310,7 +310,7 @@ impl StepRequest {
 }
 
 /// Records that the current step sends a request to these workloads.
-fn record_requested_workloads(world: &mut World, workloads: &[ObjectKey]) {
+pub(super) fn record_requested_workloads(world: &mut World, workloads: &[ObjectKey]) {
     for workload in workloads {
         let steps = world.fault_timeline.request_steps.entry(workload.clone()).or_default();
         steps.insert(world.step_index);

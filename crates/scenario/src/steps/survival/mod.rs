@@ -14,7 +14,7 @@ mod values;
 pub(crate) mod whole_run;
 pub mod workers;
 
-use crate::steps::{Failure, StepResult, World, later_loss};
+use crate::steps::{Failure, StepResult, World, later_loss, traffic};
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_evidence::Evidence;
@@ -24,11 +24,11 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     injectors,
-    run::{FaultInjector, SurvivalRun},
+    run::{FaultInjector, SurvivalRun, clients::ApplicationClient},
 };
 use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
 use redis_conformance_verdicts::{history::Outage, survival::Survival};
-use std::rc::Rc;
+use std::{rc::Rc, time::Duration};
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 
@@ -49,6 +49,10 @@ pub(super) struct SurvivalState {
     pub(super) observed: Option<Observation>,
     /// The periods in which clients could not write. Filled in when the scenario ends.
     pub(super) outages: Vec<Outage>,
+    /// The clients of applications, with their outages. Filled in when the scenario ends.
+    pub(super) applications: Vec<(Rc<ApplicationClient>, Option<Outage>)>,
+    /// The longest outage that a step has allowed the applications.
+    pub(super) application_outage_limit: Option<Duration>,
     /// The objects that were applied last.
     applied_objects: Vec<Object>,
     /// Why the scenario's event cannot happen, if that is clear without deploying.
@@ -77,7 +81,11 @@ impl SurvivalState {
         let with_background_writes = true;
         self.ledger = run.ledger(with_background_writes);
         if !self.ledger.writes.is_empty() {
-            evidence.file("ledger.jsonl", self.ledger.to_json_lines());
+            let mut lines = self.ledger.to_json_lines();
+            for client in run.clients.applications() {
+                lines.extend(client.ledger().to_json_lines());
+            }
+            evidence.file("ledger.jsonl", lines);
         }
         if let Some(observed) = &self.observed {
             evidence.file("members.jsonl", json_lines(&observed.spans));
@@ -232,8 +240,12 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
     }
 
     let event_verdict = redis_conformance_observation::check::check(&run.observation());
-    match describe_loss(&event_verdict) {
-        Some(loss) => Err(diagnose::lost_writes_failure(world, &run, loss).await),
+    traffic::require_complete_read_back(world, &run)?;
+    match describe_loss(&event_verdict).or_else(|| traffic::describe_loss(&run)) {
+        Some(loss) => {
+            let failure = diagnose::lost_writes_failure(world, &run, loss).await;
+            Err(traffic::with_lost_request(world, &run, failure))
+        }
         // All writes are kept. The report still mentions code that could delete keys in bulk later.
         None => Box::pin(later_loss::qualify_deletions(world)).await,
     }

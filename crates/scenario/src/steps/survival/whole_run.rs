@@ -8,7 +8,7 @@
 use crate::steps::{
     StepResult, World,
     survival::{deploy, judge},
-    words,
+    traffic, words,
 };
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;
@@ -144,6 +144,10 @@ pub(crate) async fn check_writes(
         && let Err(error) = read_back
     {
         tracing::debug!(%error, "the writes cannot be read back");
+        return WritesOutcome::Unknown(Doubt::UnreadAttempt);
+    }
+    let has_unread_requests = traffic::require_complete_read_back(world, run).is_err();
+    if outcome == WritesOutcome::Kept && may_forbid_loss && has_unread_requests {
         return WritesOutcome::Unknown(Doubt::UnreadAttempt);
     }
     outcome

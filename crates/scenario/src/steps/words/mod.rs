@@ -56,6 +56,8 @@ pub static GRAMMAR: Grammar = Grammar(&[
     Addressee::TYPE,
     LoginOverride::TYPE,
     Repetition::TYPE,
+    Expectation::TYPE,
+    Rate::TYPE,
     AnswerPart::TYPE,
     CheckSubject::TYPE,
     CheckComparison::TYPE,
@@ -257,6 +259,26 @@ forms!(Repetition = "repetition", next {
     " {int} times" => Self::Times(next.count(1, MAX_REQUESTS)?),
     " {int} times at once" => Self::AtOnce(next.count(1, MAX_CONCURRENT_REQUESTS)?),
     " for each key that matches {string}" => Self::EachKey(next.string()),
+});
+
+/// A text without which the answer to a numbered request is no success.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Expectation(pub(super) Option<String>);
+
+forms!(Expectation = "expectation", next {
+    "" => Self(None),
+    ", whose answer contains {string}" => Self(Some(next.string())),
+});
+
+const MAX_REQUESTS_PER_SECOND: usize = 1000;
+
+/// The requests per second, if the step states them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rate(pub(super) Option<u32>);
+
+forms!(Rate = "rate", next {
+    "" => Self(None),
+    ", {int} times a second" => Self(next.count(1, MAX_REQUESTS_PER_SECOND)?.try_into().ok()),
 });
 
 /// The part of an answer that a check compares.

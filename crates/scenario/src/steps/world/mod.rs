@@ -148,13 +148,9 @@ impl World {
     /// Returns the progress of the clients that keep writing; `None` if there are none.
     #[must_use]
     pub fn clients(&self) -> Option<watch::Receiver<Progress>> {
-        self.engine
-            .run
-            .as_ref()
-            .filter(|run| run.clients.redis.is_of_scenario())?
-            .clients
-            .redis
-            .progress()
+        let clients = &self.engine.run.as_ref()?.clients;
+        let of_redis = clients.redis.progress().filter(|_| clients.redis.is_of_scenario());
+        clients.applications().iter().find_map(|client| client.progress()).or(of_redis)
     }
 
     /// Stops the scenario's own code and clients, and collects evidence from the target.

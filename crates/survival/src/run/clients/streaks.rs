@@ -28,12 +28,24 @@ pub fn summarise(
         if write.failed_due_to_outage() { write.sent_unix_ns } else { write.answered_unix_ns }
     });
 
+    // Requests to an application overlap, so a new one may be answered before those that waited.
+    // This has for each write the earliest sending among it and those acknowledged after it.
+    let mut oldest_sent_ns: Vec<u64> = Vec::new();
+    let mut oldest_acknowledged_ns = u64::MAX;
+    for write in writes.iter().rev() {
+        if write.is_acknowledged() {
+            oldest_acknowledged_ns = oldest_acknowledged_ns.min(write.sent_unix_ns);
+        }
+        oldest_sent_ns.push(oldest_acknowledged_ns.min(write.sent_unix_ns));
+    }
+    oldest_sent_ns.reverse();
+
     let mut streaks: Vec<WriteStreak> = Vec::new();
     let mut last_acknowledged_ms: u64 = 0;
     // If the latest requests got normal refusals, this is when the first of them was sent.
     let mut refused_since_ms: Option<u64> = None;
-    for write in writes {
-        let sent_ms = to_ms(write.sent_unix_ns);
+    for (write, sent_ns) in writes.into_iter().zip(oldest_sent_ns) {
+        let sent_ms = to_ms(sent_ns);
         let first_sent_ms = match refused_since_ms.take() {
             Some(earlier_ms) => sent_ms.min(earlier_ms),
             None => sent_ms,
@@ -130,6 +142,15 @@ mod tests {
             .into_iter()
             .flat_map(|group| group.waits);
         assert_eq!(waits.map(|wait| (wait.start, wait.end)).collect::<Vec<_>>(), [(20, 902)]);
+    }
+
+    #[test]
+    fn a_pause_counts_if_a_new_request_overtakes_the_one_that_waited() {
+        let writes = [(0, 1), (50, 6020), (6000, 6001)]
+            .map(|(sent, answered)| write(Fate::Acknowledged, sent, answered));
+        let streaks = summarise(&writes, &BTreeSet::new(), |time| time);
+        let waits = streaks.iter().flat_map(|streak| &streak.waits);
+        assert_eq!(waits.map(|wait| (wait.start, wait.end)).collect::<Vec<_>>(), [(50, 6001)]);
     }
 
     #[rstest::rstest]

@@ -127,6 +127,13 @@ pub(in crate::mcp) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "the caller learns", message: "reports success" },
     },
     Mutant {
+        name: "confirmed-without-redis",
+        guarantee: "MCP-S5",
+        what: "a tenant counts as stored while Redis is away",
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "swallows-outage")),
+        killer: Killer { step: "no acknowledged writes are lost", message: "while Redis was away" },
+    },
+    Mutant {
         name: "redis-not-asked-for-a-tenant",
         guarantee: "MCP-S6",
         what: "the server looks for a tenant in memory and in the environment",

@@ -228,7 +228,9 @@ impl<B: Backend> Tenants<B> {
         let previous = self.loaded_mut().insert(id.clone(), LoadedTenant { parameters, pool });
 
         let ignores_refusals = self.injected_bug == Some(InjectedBug::BelievesInRedis);
+        let swallows_outage = self.injected_bug == Some(InjectedBug::SwallowsOutage);
         match self.store.save(&id, &json_text).await {
+            Err(TenantStoreError::Unreachable(_)) if swallows_outage => Ok(None),
             Err(error @ TenantStoreError::Unreachable(_)) => {
                 let warning =
                     format!("the tenant {id:?} is kept in memory until Redis can take it: {error}");

@@ -12,6 +12,7 @@ mod environment;
 mod redis_keys;
 mod registered;
 mod restarted;
+mod series;
 mod server;
 mod service_link;
 mod stored;

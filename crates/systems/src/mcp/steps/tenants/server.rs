@@ -39,7 +39,7 @@ use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
 
 /// In a step, this name stands for each of the three documented servers that can run.
-const EACH_SERVER: &str = "MCP";
+pub(super) const EACH_SERVER: &str = "MCP";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An MCP server that keeps its tenants in Redis.
