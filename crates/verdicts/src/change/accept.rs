@@ -18,7 +18,7 @@ impl Changes {
     /// Returns the ids that the config file must list to accept a result: those of its causes, or
     /// else that of its guarantee or its event.
     fn ids_to_accept<'c>(&'c self, change: &'c Change) -> Vec<&'c str> {
-        let mut causes: Vec<&str> = Vec::new();
+        let mut indices: Vec<usize> = Vec::new();
         for index in &change.findings {
             let finding = &self.findings[*index].finding;
             // A warning that was only predicted from the manifests has not caused this result. An
@@ -27,9 +27,16 @@ impl Changes {
                 || finding.severity > Severity::Warning
                 || finding.accepted.is_some();
             if is_cause {
-                causes.push(&finding.id);
+                indices.push(*index);
             }
         }
+
+        // Beside a new cause, those that the base has too need no entry.
+        if indices.iter().any(|index| !self.is_old_finding(*index)) {
+            indices.retain(|index| !self.is_old_finding(*index));
+        }
+        let causes: Vec<&str> =
+            indices.iter().map(|index| self.findings[*index].finding.id.as_str()).collect();
 
         match (change.turn, change.after.or(change.before)) {
             // The result is that of a guarantee, whose id is the subject.
@@ -132,7 +139,7 @@ impl Changes {
             place: None,
             findings: Vec::new(),
             is_predicted_loss: false,
-            replaces_a_harm: false,
+            question: None,
         });
     }
 }

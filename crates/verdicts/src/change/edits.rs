@@ -58,7 +58,7 @@ impl Change {
             place: None,
             findings: Vec::new(),
             is_predicted_loss: false,
-            replaces_a_harm: false,
+            question: None,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! [`Found`] wraps the fate in one version. A [`Turn`] says how the two versions compare, and turns
 //! sort with the worst first.
 
-use super::{Change, Found, Turn};
+use super::{Change, Found, OpenQuestion, Turn};
 use crate::{
     Reported, Standing, Verdict,
     doubt::Doubt,
@@ -82,8 +82,10 @@ pub(super) struct ComparedEvent {
     /// Whether the event is optional and does not fit this Redis, as a failover does not fit a
     /// single pod. It could not be tried, although other events of this Redis were.
     pub(super) is_inapplicable: bool,
-    /// Becomes [`Change::replaces_a_harm`]. The comparison with the base sets it.
-    replaces_a_harm: bool,
+    /// Whether a finding about it rests on a guess.
+    has_guess: bool,
+    /// Becomes [`Change::question`]. The comparison with the base sets it.
+    question: Option<OpenQuestion>,
 }
 
 impl ComparedEvent {
@@ -123,7 +125,7 @@ impl ComparedEvent {
             && self.fills_memory()
             && self.result == Found::Fate(survival::Fate::Loses);
         if starts_to_lose && of_same_redis().next().is_some() && !stays_temporary {
-            self.replaces_a_harm = self.evicts();
+            self.question = self.evicts().then_some(OpenQuestion::NewEviction);
             Turn::Unknown
         } else {
             turn
@@ -208,7 +210,7 @@ impl ComparedEvent {
         // Whether the kill costs the base its last writes is luck, and excuses no eviction.
         let is_new_harm = turn == Turn::Worse || (turn == Turn::AsBad && !old.lost_everything);
         if errors_are_fixed && starts_to_evict && is_new_harm {
-            self.replaces_a_harm = true;
+            self.question = Some(OpenQuestion::NewEviction);
             turn = Turn::Unknown;
         }
 
@@ -230,10 +232,15 @@ impl ComparedEvent {
         let breaks_connection = self.connection_works.iter().any(|(connection, works)| {
             !works && old.connection_works.get(connection) == Some(&true)
         });
-        if turn != Turn::Accepted && breaks_connection {
-            turn = Turn::Worse;
+        if matches!(turn, Turn::Accepted | Turn::Worse) || !breaks_connection {
+            return turn;
         }
-        turn
+        // A connection that its client certainly uses fails with an error.
+        if self.has_guess && self.error_ids.is_empty() {
+            self.question = Some(OpenQuestion::GuessedConnection);
+            return Turn::Unknown;
+        }
+        Turn::Worse
     }
 
     /// Corrects a good `turn` that may be due to a lucky run. Luck does not count as an
@@ -300,7 +307,7 @@ impl ComparedEvent {
             place: self.place,
             findings,
             is_predicted_loss: false,
-            replaces_a_harm: self.replaces_a_harm,
+            question: self.question,
         }
     }
 
@@ -455,7 +462,8 @@ fn summarize(
         }),
         is_optional,
         is_inapplicable: is_optional && any_tried && cannot_run,
-        replaces_a_harm: false,
+        has_guess: findings.iter().any(|finding| finding.assumes.is_some()),
+        question: None,
     }
 }
 

@@ -180,7 +180,7 @@ impl Changes {
             place: None,
             findings: Vec::new(),
             is_predicted_loss: false,
-            replaces_a_harm: false,
+            question: None,
         });
     }
 

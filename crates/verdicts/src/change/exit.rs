@@ -54,14 +54,15 @@ impl Changes {
     /// Returns, in one line, why a result leaves the change undecided. Returns `None` if the result
     /// is decided, or if no reason is known.
     fn undecided_reason(&self, change: &Change) -> Option<String> {
+        if let (Turn::Unknown, Some(question)) = (change.turn, &change.question) {
+            return Some(question.to_string());
+        }
+
         let mut findings = change.findings.iter().map(|index| &self.findings[*index].finding);
         let untested_text = findings
             .find(|finding| finding.severity == Severity::Untested)
             .map(|finding| finding.reason.as_ref().unwrap_or(&finding.text).as_str());
         let reason = match (change.turn, change.before, change.after) {
-            (Turn::Unknown, ..) if change.replaces_a_harm => {
-                "it starts to lose keys when it is full; accept that, or state that it is a cache"
-            }
             (Turn::Gone, Some(Found::Fate(_)), _) => {
                 &self.words(&change.system).fill("no longer in the {manifests}")
             }

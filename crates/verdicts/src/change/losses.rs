@@ -88,7 +88,7 @@ impl Changes {
                 place: finding.place.clone(),
                 findings: vec![finding_index],
                 is_predicted_loss: true,
-                replaces_a_harm: false,
+                question: None,
             });
         }
     }

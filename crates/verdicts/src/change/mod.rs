@@ -140,6 +140,34 @@ impl Turn {
     }
 }
 
+/// Why a result that both versions have is neither worse nor as good.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OpenQuestion {
+    /// A full Redis starts to evict keys, where the base was killed or grew without a bound. The
+    /// two harms are not ranked.
+    NewEviction,
+    /// A connection no longer works, and only a guess says that its client uses it.
+    GuessedConnection,
+    /// The change breaks a built-in guarantee, and edits this document, which makes the promise.
+    EditedDocument(PathBuf),
+}
+
+impl fmt::Display for OpenQuestion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NewEviction => f.write_str(
+                "it starts to lose keys when it is full; accept that, or state that it is a cache",
+            ),
+            Self::GuessedConnection => {
+                f.write_str("a workload that may be its client can no longer use it")
+            }
+            Self::EditedDocument(file) => {
+                write!(f, "its promise changes with {}; review and accept that", file.display())
+            }
+        }
+    }
+}
+
 /// One event or guarantee, with its result in both versions.
 ///
 /// This is one row of the comparison, and [`Changes`] is the whole. In these docs, "the change" is
@@ -168,16 +196,15 @@ pub struct Change {
     pub findings: Vec<usize>,
     /// Whether the result is for a loss that the files predict, and does not come from a run.
     pub is_predicted_loss: bool,
-    /// Whether a full Redis starts to evict keys, where the base was killed or grew without a
-    /// bound. The two harms are not ranked, so the result is undecided.
-    pub replaces_a_harm: bool,
+    /// What only the team can answer, if that leaves the result undecided.
+    pub question: Option<OpenQuestion>,
 }
 
 impl Change {
     /// Whether its findings say why an undecided result is undecided. For any other one, a test is
     /// missing.
     pub fn is_explained_by_findings(&self) -> bool {
-        self.is_predicted_loss || self.replaces_a_harm
+        self.is_predicted_loss || self.question.is_some()
     }
 
     /// Whether the change loses writes at this event.

@@ -9,7 +9,10 @@ use super::{
     *,
 };
 use redis_conformance_manifest::applications::{Use, UseOrigin};
-use redis_conformance_observation::capacity::Capacity;
+use redis_conformance_observation::{
+    capacity::Capacity,
+    observation::{ConnectionAttempt, ConnectionOutcome},
+};
 use rstest::rstest;
 
 fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
@@ -525,4 +528,33 @@ fn passing(is_in_part: bool) -> Verdict {
     let mut verdict = promise(Outcome::Passed);
     verdict.scenarios[0].gap = is_in_part.then_some(GuaranteeGap::InPart);
     verdict
+}
+
+#[rstest]
+#[case::a_guess(Some("This assumes that it uses this setting."), Exit::Undecided)]
+#[case::a_fact(None, Exit::Violated)]
+fn a_lost_connection_blocks_by_its_own_finding(#[case] assumes: Option<&str>, #[case] exit: Exit) {
+    let connecting = |result| {
+        let mut survival = Survival::sample(Event::PodDeleted, Fate::Keeps, None);
+        survival.details.connections.push(ConnectionAttempt {
+            connection: 0,
+            clients: vec!["Deployment shop/web".into()],
+            setting: "REDIS_URL".into(),
+            address: "redis:6379".into(),
+            is_of_setup: false,
+            is_required: true,
+            after_event: false,
+            result,
+            reason: None,
+        });
+        survival.with("snapshot-only", Severity::Warning, "It is old.")
+    };
+    let mut blocked =
+        connecting(ConnectionOutcome::Faulty).with("client-blocked", Severity::Warning, "No way.");
+    blocked.details.findings[1].assumes = assumes.map(str::to_owned);
+
+    let before = Verdict::of_events([connecting(ConnectionOutcome::Works)]);
+    let changes = compared(&before, &Verdict::of_events([blocked]));
+    assert_eq!(changes.exit(false).exit, exit);
+    assert_eq!(changes.suggested_accept_entries(false), [("client-blocked", Some("k8s"))].into());
 }
