@@ -76,3 +76,33 @@ fn a_submodule_that_is_not_checked_out(#[case] path: &str, #[case] exit: i32) {
     git(shop.path(), &["commit", "--quiet", "--message", "Add a submodule"]);
     gate(shop.path(), &quick(&[])).is(exit, &["is a submodule that is not here"]);
 }
+
+#[rstest]
+#[case::its_section("for 10Gi", "for 20Gi", 4, "its promise changes with STORAGE.md")]
+#[case::another_section("Ann", "Bob", 1, "worse than before: MCP-P1")]
+fn a_built_in_guarantee_follows_its_document(
+    #[case] old: &str,
+    #[case] new: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let document = "# Redis Persistence Setup for MCP Servers\n## Redis PersistentVolumeClaim
+### Size\nIt asks for 10Gi.\n## Authors\nAnn\n";
+    let claim = "apiVersion: v1\nkind: PersistentVolumeClaim
+metadata: {name: redis-data-pvc, namespace: mcp}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}\n";
+    let config = "systems: {mcp: {manifests: a, documents: [STORAGE.md]}}\n";
+    let shop = history(
+        &[
+            ("a/r.yaml", CLAIM),
+            ("a/c.yaml", claim),
+            ("STORAGE.md", document),
+            ("redis-conformance.yaml", config),
+        ],
+        &[("a/c.yaml", &claim.replace("10Gi", "20Gi")), ("STORAGE.md", &document.replace(old, new))],
+    );
+
+    let answer = gate(shop.path(), &["mcp", "--base", "main", "--guarantee", "MCP-P1"]).on_one_line();
+    answer.is(exit, &[words]);
+    assert_eq!(answer.output.contains("copy sources/features/mcp"), exit == 4, "{}", answer.output);
+}

@@ -127,6 +127,8 @@ impl ChangeJudge<'_> {
             },
         );
 
+        changes.follow_edited_promises(&set.name, &set.edited_promises);
+
         changes.add_upgrade(&set.name, &before, &upgrade);
         excuse_regressions(&set.name, &ephemeral_names, changes);
     }

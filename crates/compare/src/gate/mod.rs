@@ -36,6 +36,7 @@ mod order;
 mod plan;
 mod predictions;
 mod programs;
+mod promises;
 mod provides;
 mod races;
 mod recipes;

@@ -16,7 +16,7 @@ use redis_conformance_observation::events::Event;
 use redis_conformance_scenario::case::Case;
 use redis_conformance_verdicts::finding::Finding;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
@@ -48,6 +48,8 @@ pub(super) struct ComparedSet {
     pub(super) predictions: Vec<Finding>,
     /// `Some` only for the set of a system's guarantees. The system's events are other sets.
     pub(super) rules: Option<RuleVersions>,
+    /// The built-in guarantees whose promise the change edits, each with that document.
+    pub(super) edited_promises: BTreeMap<String, PathBuf>,
     /// The overlays that add nothing for Redis, and are tested as this set.
     pub(super) copies: Vec<Self>,
 }

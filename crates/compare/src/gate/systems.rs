@@ -7,6 +7,7 @@ use super::{
     diff::{Diff, overlaps_path},
     gaps::CoverageGap,
     inputs::FileDigests,
+    promises,
     request::GateRequest,
     rules::RuleVersions,
     set::ComparedSet,
@@ -277,6 +278,7 @@ pub(super) async fn set_of_guarantees(
     }
 
     set.edits_undeclared_built_in = edits_undeclared_built_in(&set, sides, diff);
+    set.edited_promises = promises::edited(sides, names);
     report_renamed_or_repointed(sides, names, changes);
     changes.manifest_differences.extend(describe_edited_files(&set, sides));
     set.rules = Some(compare_rules(sides, names, &set, changes));

@@ -2,10 +2,14 @@
 //!
 //! An exemption is an entry of the config file that excuses a system from one guarantee.
 
-use super::{Change, Changes, Found, Turn};
-use crate::Standing;
+use super::{Change, Changes, Found, OpenQuestion, Turn};
+use crate::{
+    Standing,
+    finding::{Fix, Severity},
+};
 use redis_conformance_plan::config_file::{Exemption, Systems};
 use serde::Serialize;
+use std::{collections::BTreeMap, path::PathBuf};
 
 /// The difference in one Rule between the base and the change.
 #[derive(Clone, Debug)]
@@ -123,6 +127,39 @@ impl Changes {
                 place: Some(exemption.place.clone()),
                 ..removed
             });
+        }
+    }
+
+    /// Leaves each regression of a built-in guarantee undecided, if the change edits its promise.
+    /// `documents` has the edited document for the id of each such guarantee.
+    pub fn follow_edited_promises(&mut self, system: &str, documents: &BTreeMap<String, PathBuf>) {
+        for index in 0..self.changes.len() {
+            let change = &self.changes[index];
+            let Some(document) = documents.get(&change.subject) else { continue };
+            if change.system != system || change.turn != Turn::Worse || self.is_blocked(change) {
+                continue;
+            }
+
+            let change = &mut self.changes[index];
+            change.turn = Turn::Unknown;
+            change.question = Some(OpenQuestion::EditedDocument(document.clone()));
+
+            let advice = format!(
+                "The change edits {} too, and the built-in guarantee still has the old promise. \
+                 To edit it, run `verify {system}`, copy sources/features/{system} from its \
+                 evidence folder into the repository, and name the copy as `features` of {system} \
+                 in the config file.",
+                document.display()
+            );
+            for reported in &mut self.findings {
+                let finding = &mut reported.finding;
+                if reported.system == system && finding.id == change.subject {
+                    let safe_for_existing_data = true;
+                    finding.fix = Some(Fix::advice(advice.clone(), safe_for_existing_data));
+                    finding.severity = Severity::Warning;
+                    finding.citation = None;
+                }
+            }
         }
     }
 
