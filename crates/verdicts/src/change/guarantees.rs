@@ -8,6 +8,7 @@ use crate::{
     Outcome, Reported, ScenarioResult, Shortfall, Standing, Verdict, blocked::BLOCKED_LABEL,
     finding::Finding, mask_numbered_words, qualifier,
 };
+use redis_conformance_base::assumption::AssumptionKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The runs of one system's guarantees. A scenario has the same guarantee, feature and name in all
@@ -343,7 +344,7 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
         Turn::Worse
     } else if holds_in_part(new) && old.outcome == Outcome::Passed && !holds_in_part(old) {
         Turn::Unknown
-    } else if base_hid_missing_proof || are_untested_alike(old, new) {
+    } else if base_hid_missing_proof || are_untested_alike(old, new) || supplies_variant(old, new) {
         Turn::Same
     } else {
         Turn::between(
@@ -351,6 +352,17 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
             Some(Found::Standing(new.outcome.standing())),
         )
     }
+}
+
+/// Whether the base passed only with a part of a derived variant, such as a network policy, that
+/// the change has of its own. The base did not keep that promise, so the change cannot lose it.
+fn supplies_variant(old: &ScenarioResult, new: &ScenarioResult) -> bool {
+    let is_hindered = matches!(new.outcome, Outcome::Skipped { .. })
+        && new.assumed.iter().any(|record| record.kind == AssumptionKind::UnconfirmedVariant);
+    let has_additions = |result: &ScenarioResult| {
+        result.assumed.iter().any(|record| record.kind == AssumptionKind::Added)
+    };
+    old.outcome == Outcome::Passed && is_hindered && has_additions(old) && !has_additions(new)
 }
 
 /// Whether the scenario passed without asking every member that it covers.

@@ -8,6 +8,7 @@ use super::{
     },
     *,
 };
+use redis_conformance_base::assumption::{Assumption, AssumptionKind};
 use redis_conformance_manifest::applications::{Use, UseOrigin};
 use redis_conformance_observation::{
     capacity::Capacity,
@@ -557,4 +558,25 @@ fn a_lost_connection_blocks_by_its_own_finding(#[case] assumes: Option<&str>, #[
     let changes = compared(&before, &Verdict::of_events([blocked]));
     assert_eq!(changes.exit(false).exit, exit);
     assert_eq!(changes.suggested_accept_entries(false), [("client-blocked", Some("k8s"))].into());
+}
+
+#[rstest]
+#[case::the_first_policy(true, false, Exit::Conformant)]
+#[case::a_wider_policy(false, false, Exit::Undecided)]
+#[case::a_variant_that_stops_working(true, true, Exit::Undecided)]
+fn a_pass_by_a_policy_of_the_run_is_nothing_to_lose(
+    #[case] was_added: bool,
+    #[case] is_added: bool,
+    #[case] exit: Exit,
+) {
+    let on_variant = |outcome, has_addition: bool| {
+        let added = has_addition.then_some(AssumptionKind::Added);
+        let kinds = added.into_iter().chain([AssumptionKind::UnconfirmedVariant]);
+        let mut verdict = promise(outcome);
+        verdict.scenarios[0].assumed =
+            kinds.map(|kind| Assumption::hindering(kind, "restricted", "it differs")).collect();
+        verdict
+    };
+    let after = on_variant(Outcome::Skipped { reason: "a pod gets in".into() }, is_added);
+    assert_eq!(compared(&on_variant(Outcome::Passed, was_added), &after).exit(false).exit, exit);
 }
