@@ -1,6 +1,6 @@
 //! Changes that leave the objects of Redis as they are need no pod and no `accept`.
 
-use super::{CLAIM, CONFIG, Files, between, gate, git, history, layers::NOTHING, quick};
+use super::{CLAIM, CONFIG, Files, between, forgetful, gate, git, history, layers::NOTHING, quick};
 use redis_conformance_testing::Finished;
 use rstest::rstest;
 
@@ -105,4 +105,53 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}\n";
     let answer = gate(shop.path(), &["mcp", "--base", "main", "--guarantee", "MCP-P1"]).on_one_line();
     answer.is(exit, &[words]);
     assert_eq!(answer.output.contains("copy sources/features/mcp"), exit == 4, "{}", answer.output);
+}
+
+#[rstest]
+#[case::harmless(CLAIM.replace("'yes'", "'yes', --hz, '20'"), 0, "nothing got worse")]
+#[case::harmful(forgetful(), 1, "keeps all writes → LOSES writes")]
+fn a_flat_folder_with_other_objects_is_compared_with_its_overlays(
+    #[case] redis: String,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let redis = redis.replace("{name: jobs}", "{name: jobs, namespace: work}");
+    let removed = OVERLAYS.map(|(name, _)| (name, ""));
+    let after = [&removed[..], &[("k/r.yaml", &*redis)]].concat();
+    let answer = between(&OVERLAYS, &after, &[]);
+    answer.is(exit, &[words]);
+    assert!(!answer.output.contains("no longer in the manifests"), "{}", answer.output);
+}
+
+#[test]
+fn the_template_of_a_readme_configures_no_redis() {
+    let readme = |size: &str| format!("Set:\nimage: redis:7\nmaxmemory {size}\n");
+    let name = "chart/README.md.gotmpl";
+    expect_no_run(&between(&[(name, &readme("1gb"))], &[(name, &readme("2gb"))], &[]));
+}
+
+#[test]
+fn a_submodule_that_no_step_runs_stops_no_command() {
+    let feature = r#"Feature: Jobs
+@JOB-1
+Rule: A snapshot can be taken
+Scenario: by hand
+Given Redis runs
+When the document's commands are run
+"""
+kubectl exec jobs-0 -- redis-cli SAVE
+"""
+Then the setting "appendonly" of Redis is "yes"
+"#;
+    let config = "systems: {jobs: {features: jobs.feature, manifests: a}}\n";
+    let shop = history(
+        &[("a/r.yaml", CLAIM), ("jobs.feature", feature), ("redis-conformance.yaml", config)],
+        &[("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '20'"))],
+    );
+    let entry = format!("160000,{},paint", "1".repeat(40));
+    std::fs::create_dir(shop.path().join("paint")).expect("made");
+    git(shop.path(), &["update-index", "--add", "--cacheinfo", &entry]);
+    git(shop.path(), &["commit", "--quiet", "--message", "Add a submodule"]);
+    gate(shop.path(), &["jobs", "--base", "main", "--guarantee", "JOB-1"])
+        .is(0, &["as good as before: JOB-1"]);
 }

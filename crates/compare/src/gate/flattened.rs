@@ -1,5 +1,5 @@
-//! Recognises kustomizations that a change flattens: they go, and a simpler folder gives Redis the
-//! same objects.
+//! Recognises kustomizations that a change flattens: they go, and a simpler folder has the
+//! same Redis.
 //!
 //! An overlay is a kustomization that builds on another one. An overlay that goes while its
 //! siblings stay is not flattened: it may be the only deployment of its cluster.
@@ -63,14 +63,17 @@ fn is_removed_kustomization(set: &ComparedSet, [base, change]: &[ComparedSide<'_
     is_deleted && is_kustomization && !has_releases && set.gaps[Side::Base].is_empty()
 }
 
-/// Whether `set` is no overlay, and gives Redis the objects that `removed` gave it. It is either a
-/// folder that `removed` applied, or a new one in place of an overlay.
+/// Whether `set` is no overlay, and takes over the Redis of `removed`. It is either a folder that
+/// `removed` applied, or a new one in place of an overlay.
 fn is_successor(set: &ComparedSet, removed: &ComparedSet, sides: &[ComparedSide<'_>; 2]) -> bool {
     let [base, change] = sides;
     let (Some(old), Some(new)) = (&removed.states[Side::Base], &set.states[Side::Change]) else {
         return false;
     };
-    if old.objects_digest != new.objects_digest {
+    // If the objects differ, the two are compared. That works for one version of the base.
+    let can_be_compared = old.redis_workloads == new.redis_workloads
+        && set.states[Side::Base].as_ref().is_none_or(|it| it.objects_digest == old.objects_digest);
+    if old.objects_digest != new.objects_digest && !can_be_compared {
         return false;
     }
 

@@ -118,9 +118,10 @@ impl ComparedSet {
         before == after && !overlaps_path(&self.sources, file)
     }
 
-    /// Whether its scenarios can read this file in either version.
-    pub(super) fn may_read(&self, file: &Path) -> bool {
-        self.states.iter().flatten().any(|state| state.readable_files.contains_key(file))
+    /// Whether its scenarios can read this file, or one in this folder, in either version.
+    pub(super) fn may_read(&self, path: &Path) -> bool {
+        let mut files = self.states.iter().flatten().flat_map(|state| state.readable_files.keys());
+        files.any(|file| file.starts_with(path))
     }
 
     /// Whether the file belongs to a program that it runs in place of an image, in either version.

@@ -281,10 +281,17 @@ pub(super) fn hold_back_programs(
             continue;
         }
 
-        // With the base's version of a required file, the run would not test the change. A
-        // folder, such as a submodule, is not replaced either.
+        // With the base's version of a required file, the run would not test the change.
         let is_required = is_data_of_command || sets.iter().any(|set| set.requires(path));
-        if is_required || base_file.is_dir() || changed_file.is_dir() {
+        let copies = [&base_file, &changed_file];
+        let is_submodule = copies.iter().any(|copy| copy.is_dir())
+            && !copies.iter().any(|copy| copy.is_file() || copy.is_symlink());
+        if is_submodule && !is_required && !sets.iter().any(|set| set.may_read(path)) {
+            replace_folder(&base_file, &changed_file)
+                .with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+            continue;
+        }
+        if is_required || copies.iter().any(|copy| copy.is_dir()) {
             change.trust.refuse_scripts_because_of(path);
             continue;
         }
@@ -344,6 +351,14 @@ fn replace_file(source: &Path, target: &Path) -> io::Result<()> {
         fs::copy(source, target)?;
     }
     Ok(())
+}
+
+/// Copies the folder `source` over `target`. Either may be absent.
+fn replace_folder(source: &Path, target: &Path) -> io::Result<()> {
+    if target.is_dir() {
+        fs::remove_dir_all(target)?;
+    }
+    if source.is_dir() { copy_files(source, target) } else { Ok(()) }
 }
 
 /// Removes a file or a link, if there is one.

@@ -224,7 +224,9 @@ fn is_unparsed_redis_file(path: &Path, text: &str) -> bool {
     let is_template = files::is_manifest_name(path)
         || TEMPLATE_EXTENSIONS.contains(&extension)
         || file_name.contains("dockerfile");
-    if !is_template {
+    // helm-docs makes `README.md` from `README.md.gotmpl`.
+    let is_documentation = file_name.split('.').skip(1).any(|part| part == "md");
+    if !is_template || is_documentation {
         return false;
     }
 
