@@ -26,16 +26,19 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.blame_redis(why).blame_object(budget, "/spec"))
 }
 
-/// Whether the budget needs every pod that it selects. `false` if their number is not known.
-fn allows_no_eviction<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> bool {
-    let spec = &budget.json["spec"];
+/// Returns how many pods the budget selects. `None` if that is not known.
+pub(super) fn count_selected_pods<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> Option<u64> {
     let candidates = facts.objects.selectable_workloads(budget);
     let selected_workloads = candidates
         .iter()
-        .filter(|workload| selector::matches(&spec["selector"], workload.labels()));
-    let Some(pod_count) = selected_workloads.map(Workload::replicas).sum::<Option<u64>>() else {
-        return false;
-    };
+        .filter(|workload| selector::matches(&budget.json["spec"]["selector"], workload.labels()));
+    selected_workloads.map(Workload::replicas).sum()
+}
+
+/// Whether the budget needs every pod that it selects. `false` if their number is not known.
+fn allows_no_eviction<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> bool {
+    let spec = &budget.json["spec"];
+    let Some(pod_count) = count_selected_pods(facts, budget) else { return false };
 
     let needs_all = spec["minAvailable"] == "100%"
         || spec["minAvailable"].as_u64().is_some_and(|minimum| minimum >= pod_count);
