@@ -1,7 +1,7 @@
 //! The report promises a rollback only where the deployment tool keeps the claim.
 
 use super::{
-    between,
+    CLAIM, between, gate, history,
     layers::{REDIS, flux},
     provides::at_upgrade,
 };
@@ -47,4 +47,18 @@ fn with_another_claim() -> String {
     REDIS
         .replace("claimName: jobs", "claimName: fresh")
         .replace("Claim\nmetadata: {name: jobs", "Claim\nmetadata: {name: fresh")
+}
+
+#[rstest]
+#[case::a_new_format("redis:8", true)]
+#[case::the_same_format("redis:7-alpine", false)]
+fn the_heading_warns_of_a_version_without_a_way_back(#[case] image: &str, #[case] warns: bool) {
+    let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &CLAIM.replace("redis:7", image))]);
+    let answer = gate(shop.path(), &["--base", "main", "--event", "upgrade", "--format", "markdown"]);
+    let warning = "A rollback of the change does not get the data back";
+    assert_eq!(answer.output.contains(warning), warns, "{}", answer.output);
+    // Without a program for each image, the upgrade is not tested.
+    if warns && answer.code == Some(0) {
+        answer.is(0, &[&format!("### ⚠️ Redis: nothing got worse; new warning: {warning}")]);
+    }
 }

@@ -61,17 +61,11 @@ pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Optio
         return None;
     };
 
-    let old_config = &old.server.config;
-    let writes_rdb = if old_config.is_on("appendonly", /* default */ false) {
-        old_config.is_on("aof-use-rdb-preamble", /* default */ true)
-    } else {
-        !old_config.saves().is_empty()
-    };
-    let finds_files = old.data.volume.outlives_the_pod() && old.data.volume == new.data.volume;
+    let finds_files = old.data.volume == new.data.volume;
     let ignores_rdb_version = facts
         .known_setting_or("rdb-version-check", "strict")
         .is_some_and(|mode| mode.eq_ignore_ascii_case("relaxed"));
-    if !writes_rdb || !finds_files || ignores_rdb_version {
+    if !keeps_rdb_files(old) || !finds_files || ignores_rdb_version {
         return None;
     }
 
@@ -83,4 +77,15 @@ pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Optio
     let source =
         FactSource::written_if(is_certain, format!("the newest version of {old_image} is running"));
     Some(facts.blame_field("image", why).with_fact_source(source).for_event(Event::Upgrade))
+}
+
+/// Whether Redis writes files in the RDB format to a volume that outlives its pod.
+pub(super) fn keeps_rdb_files(redis: &Redis) -> bool {
+    let config = &redis.server.config;
+    let writes_rdb = if config.is_on("appendonly", /* default */ false) {
+        config.is_on("aof-use-rdb-preamble", /* default */ true)
+    } else {
+        !config.saves().is_empty()
+    };
+    writes_rdb && redis.data.volume.outlives_the_pod()
 }
