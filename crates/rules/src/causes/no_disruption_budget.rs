@@ -36,7 +36,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let explanation = match budgets.first() {
         Some(budget) => facts
             .blame_redis(format!("{harm}: their budget needs none of them"))
-            .blame_object(budget, "/spec")
+            .at(budget.place_of("/spec"))
             .fix("Give the budget `maxUnavailable: 1`, and no `minAvailable`."),
         None => facts.blame_redis(format!("{harm}: no PodDisruptionBudget selects them")),
     };
