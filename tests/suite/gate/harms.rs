@@ -116,3 +116,14 @@ fn a_config_file_that_is_written_once_is_named(#[case] guard: &str, #[case] is_n
         answer.output
     );
 }
+
+#[test]
+fn a_config_that_a_container_generates_is_not_asked_for() {
+    let init = "      initContainers: [{name: init, image: 'redis:7', command: [sh, -c, 'echo hz 20 > /data/r.conf'], volumeMounts: [{name: data, mountPath: /data, subPath: a}]}]
+      containers:";
+    let after = REDIS.replace(APPEND_ONLY, "/data/r.conf").replace("      containers:", init);
+    let before = after.replace("mountPath: /data}", "mountPath: /data, subPath: a}");
+    let answer = edit(&before, &after, &["--event", "upgrade"]).on_one_line();
+    answer.is(1, &["worse than before"]);
+    assert!(!answer.output.contains("that no file holds"), "{}", answer.output);
+}

@@ -4,7 +4,7 @@
 
 use crate::{
     case::Subject,
-    steps::stage::{assumed::refused_setting_assumptions, invented::invented_config},
+    steps::stage::{assumed::refused_setting_assumptions, invented::invented_configs},
 };
 use redis_conformance_base::{
     assumption::{VerdictEffect, VerdictTopic},
@@ -12,7 +12,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
-    ManifestSet, Roles, Surroundings, Workload, complete, compose::ComposeService, json::text,
+    ManifestSet, Roles, Workload, compose::ComposeService, json::text,
     roles::Server,
 };
 use redis_conformance_rules as rules;
@@ -65,7 +65,7 @@ pub async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -> Vec<S
     }
 
     let roles = Roles::of(&set);
-    lines.extend(missing_config_files(&set, &roles));
+    lines.extend(invented_configs(&set, &roles).into_iter().map(|(_, reason)| reason));
     for server in roles.servers() {
         let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { continue };
         lines.extend(workload_obstacles(&workload));
@@ -78,21 +78,6 @@ pub async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -> Vec<S
     lines.sort();
     lines.dedup();
     without_secrets(subject, &set, lines).await
-}
-
-/// Returns a line for each server whose config file is not in the manifests.
-fn missing_config_files(set: &ManifestSet, roles: &Roles) -> Vec<String> {
-    let lacks_a_file = roles
-        .servers()
-        .any(|server| !server.config.missing.is_empty() || server.config.outside.is_some());
-    if !lacks_a_file {
-        return Vec::new();
-    }
-
-    // Add placeholders for what the manifests lack, then see which config files were made up.
-    let completed = complete(set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
-    let completed_roles = Roles::of(&completed.set);
-    completed_roles.servers().filter_map(|server| invented_config(roles, server)).collect()
 }
 
 /// Returns a line if the workload cannot be tested at all, and one for each ignored field that

@@ -13,7 +13,7 @@ use redis_conformance_base::{
     redact::names::{CREDENTIALS, mentions},
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, compose,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Surroundings, Workload, complete, compose,
     roles::{Server, Variable},
 };
 use redis_conformance_observation::wordings::Logged;
@@ -49,12 +49,28 @@ pub fn supply_advice(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
 }
 
-/// Returns the reason that a server cannot be tested, if its config file is in no manifest.
-/// `written` holds the roles of the manifests without stand-ins.
-pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String> {
-    let original = written
-        .servers()
-        .find(|other| other.id.workload == server.id.workload && other.id.name == server.id.name)?;
+/// Returns each server whose config file is in no manifest, with the reason that it cannot be
+/// tested. `set` has no stand-ins, and `roles` are its roles.
+pub(crate) fn invented_configs<'r>(set: &ManifestSet, roles: &'r Roles) -> Vec<(&'r Server, String)> {
+    let lacks_a_file =
+        |server: &Server| !server.config.missing.is_empty() || server.config.outside.is_some();
+    if !roles.servers().any(lacks_a_file) {
+        return Vec::new();
+    }
+
+    let completed = complete(set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
+    let completed = Roles::of(&completed.set);
+    roles.servers().filter_map(|server| Some((server, invented_config(server, &completed)?))).collect()
+}
+
+/// Whether both are the container of the same name in the same workload.
+pub(in crate::steps) fn is_same_container(one: &Server, other: &Server) -> bool {
+    one.id.workload == other.id.workload && one.id.name == other.id.name
+}
+
+/// `completed` holds the roles of the same manifests with their stand-ins.
+fn invented_config(original: &Server, completed: &Roles) -> Option<String> {
+    let server = completed.servers().find(|server| is_same_container(server, original))?;
     // The config file may be on a volume that is filled outside the manifests.
     if let Some(outside) = &original.config.outside {
         return Some(outside.why.clone());

@@ -11,7 +11,7 @@ use crate::{
     steps::{
         Failure, StepResult, World,
         stage::{
-            ScenarioStage, assumed, invented::invented_config, live::pods_of,
+            ScenarioStage, assumed, invented::{invented_configs, is_same_container}, live::pods_of,
             obstacles::no_redis_message, workload::RedisUnderTest,
         },
     },
@@ -23,7 +23,7 @@ use redis_conformance_base::{
     wait::Poll,
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds,
+    ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds, roles::Server,
 };
 use redis_conformance_observation::events::{Event, EventNeeds};
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, peers, why_event_cannot_happen};
@@ -186,7 +186,7 @@ pub(super) async fn prepare_objects_to_apply(world: &mut World) -> StepResult<Op
     }
 
     let redis = world.stage.redis()?;
-    check_servers(&set, &roles, &written_roles, &redis)?;
+    check_servers(&set, &roles, &invented_configs(&needed_as_written, &written_roles), &redis)?;
     if redis.role.server.replicas == Some(0) {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
         let pod = set.words().pod;
@@ -232,7 +232,7 @@ fn no_redis_failure(set: &ManifestSet, written: &ManifestSet, written_roles: &Ro
 fn check_servers(
     set: &ManifestSet,
     roles: &Roles,
-    written_roles: &Roles,
+    without_config: &[(&Server, String)],
     redis: &RedisUnderTest,
 ) -> StepResult {
     let servers = peers(roles, &redis.role);
@@ -241,9 +241,10 @@ fn check_servers(
     // defaults of Redis, and not the user's settings.
     for &(server, is_sentinel) in &servers {
         let needs_real_config = is_sentinel || server.id == redis.role.server.id;
-        if needs_real_config && let Some(reason) = invented_config(written_roles, server) {
+        let invented = without_config.iter().find(|(other, _)| is_same_container(other, server));
+        if needs_real_config && let Some((_, reason)) = invented {
             let refusal = set.get(&redis.workload).and_then(certain_refusal);
-            return Err(refusal.unwrap_or_else(|| Failure::skipped(reason)));
+            return Err(refusal.unwrap_or_else(|| Failure::skipped(reason.clone())));
         }
     }
 
