@@ -19,6 +19,7 @@ impl Fix {
             safe_for_existing_data,
             kind: None,
             values: None,
+            why_no_values: None,
             steps: Vec::new(),
             corrections: Vec::new(),
             corrected_redis: None,

@@ -114,6 +114,8 @@ pub struct Fix {
     pub kind: Option<FixKind>,
     /// The YAML to merge into the values of a chart. It holds no secret.
     pub values: Option<String>,
+    /// The end of the text that says why no values were found.
+    pub why_no_values: Option<String>,
     /// The steps that its rollout needs, in order.
     pub steps: Vec<String>,
     /// The values to set, if a failed step asks for the fix. The fix of a rule has none, because

@@ -69,3 +69,18 @@ fn without_its_lookup_a_chart_locks_its_client_out_at_the_next_restart() {
     upgrade("source=lookup", "source=random")
         .is(1, &["storefront is not restarted and keeps the old password"]);
 }
+
+#[test]
+fn the_advice_does_not_deny_the_value_that_the_change_edits() {
+    let volume = "{{ if eq .Values.kind \"disk\" }}persistentVolumeClaim: {claimName: jobs}{{ else }}emptyDir: {}{{ end }}";
+    let template = super::layers::REDIS.replace("persistentVolumeClaim: {claimName: jobs}", volume);
+    let before = [
+        ("c/Chart.yaml", "{apiVersion: v2, name: jobs, version: 1.0.0}\n"),
+        ("c/templates/r.yaml", &*template),
+        ("c/values.yaml", "kind: disk\n"),
+    ];
+    let shop = super::history(&before, &[("c/values.yaml", "kind: memory\n")]);
+    let answer = super::gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]).on_one_line();
+    answer.is(1, &["--> c/values.yaml:1"]);
+    assert!(!answer.output.contains("seems to have no value"), "{}", answer.output);
+}

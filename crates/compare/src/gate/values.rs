@@ -135,6 +135,11 @@ fn move_finding(changes: &mut Changes, index: usize, template: &Place, value: &E
     let evidence = format!("the change edits the value `{key}`; the template is {template}");
     reported.finding.evidence.insert(0, evidence);
     reported.finding.place = Some(place.clone());
+    if let Some(fix) = &mut reported.finding.fix
+        && let Some(denial) = fix.why_no_values.take()
+    {
+        fix.text = fix.text.replace(&denial, &format!(" Undo the edit of `{key}`."));
+    }
     // The excerpts quote the line of the template. They are not replaced with the line of the
     // value, because it may be a secret, and only a run knows which values are.
     reported.finding.excerpt = None;

@@ -132,6 +132,7 @@ pub async fn point_at_values(
     });
     if is_in_template && let Some(fix) = &mut finding.fix {
         fix.text.push_str(why_no_values);
+        fix.why_no_values = Some(why_no_values.to_owned());
     }
 }
 
