@@ -3,9 +3,9 @@
 
 use super::{DiscoveredRedis, links::ManifestLinks};
 use redis_conformance_manifest::{
-    Object,
+    LoadOptions, Object,
     guard::canonical_path,
-    inventory::{CandidateKind, DeploymentCandidate, DiscoveredDeployment, is_example},
+    inventory::{CandidateKind, DeploymentCandidate, DiscoveredDeployment, OnBuildError, is_example},
     is_manifest_name,
 };
 use std::{
@@ -73,13 +73,29 @@ impl ExampleRank {
             apply_order: apply_order.unwrap_or(usize::MAX),
             is_named: Reverse(links.named.contains(&own_file)),
             likelihood: Reverse(Likelihood::of_redis(redis, links)),
-            is_for_production: Reverse(has_word(candidate.path(), &PRODUCTION_WORDS)),
+            is_for_production: Reverse(is_for_production(candidate)),
             is_chart_without_values: is_bare_chart(candidate),
             needs_several_paths: !candidate.supporting_files.is_empty() || !candidate.is_one_path(),
             connections: Reverse(redis.usage.connections.len()),
             is_replica: redis.is_replica,
         }
     }
+}
+
+fn is_for_production(candidate: &DeploymentCandidate) -> bool {
+    has_word(candidate.path(), &PRODUCTION_WORDS)
+}
+
+/// Lets the overlay for production stand for all that give the same Redis. A later patch matters
+/// most there.
+pub(super) async fn prefer_production(deployment: &mut DiscoveredDeployment, options: &LoadOptions) {
+    if is_for_production(&deployment.candidate) {
+        return;
+    }
+    let mut overlays = deployment.equivalent_overlays.iter();
+    let Some(overlay) = overlays.find(|overlay| is_for_production(overlay)).cloned() else { return };
+    let loaded = Box::pin(overlay.load(options)).await;
+    *deployment = Box::pin(loaded.reload_from_repaired_copy(OnBuildError::RepairCopy, options)).await;
 }
 
 /// Whether the candidate is a chart itself, and not the values file of one of its environments.

@@ -24,7 +24,7 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
         .unwrap_or(&current_folder);
     let gitlab_files = [repository, &current_folder].map(|folder| folder.join(".gitlab-ci.yml"));
 
-    let mut out = String::from("\n");
+    let mut out = String::new();
     let (mut job, instruction) = match gitlab_files.iter().find(|file| file.exists()) {
         Some(file) => (gitlab_job(file, &mut out)?, "Add this to .gitlab-ci.yml"),
         None => (yaml_in_manual("## GitHub")?.into(), "Save this as .github/workflows/redis.yml"),

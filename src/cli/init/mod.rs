@@ -41,7 +41,7 @@ use members::Members;
 use recognize::ExampleTopology;
 use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
-    ManifestSet, ObjectIndex, ObjectKey, Roles,
+    LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
     applications::{ApplicationAnalysis, RedisUsage},
     compose::{Development, Wording},
     guard::canonical_path,
@@ -153,12 +153,11 @@ impl Init {
             )));
         }
 
-        let inventory =
-            inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
+        let deployments = self.deployments(&config)?;
         let redactor = Redactor::default();
-        let discovered = discover_redis(&inventory.deployments, &config, &redactor);
+        let discovered = discover_redis(&deployments, &config, &redactor);
         let unusable: Vec<UnusableDeployment<'_>> =
-            inventory.deployments.iter().filter_map(UnusableDeployment::of).collect();
+            deployments.iter().filter_map(UnusableDeployment::of).collect();
         let mut output = String::new();
         for UnusableDeployment { candidate, reason } in &unusable {
             let _ = writeln!(output, "{} cannot run: {}", candidate.name(), redactor.text(reason));
@@ -215,7 +214,7 @@ impl Init {
         }
 
         if let Some(example) = &example {
-            let deployment_count = inventory.deployments.len();
+            let deployment_count = deployments.len();
             example.write_feature(
                 &mut new_files,
                 feature_file,
@@ -247,9 +246,24 @@ impl Init {
             systems.push(&names.system);
         }
         output += &self.next_commands(config_file, &systems);
-        output += &job::text(arguments.config.as_deref())?;
-        print(&output)?;
+        print(&format!("{}\n{output}", job::text(arguments.config.as_deref())?))?;
         Ok(Exit::Conformant)
+    }
+
+    fn deployments(&self, config: &Config) -> Result<Vec<DiscoveredDeployment>, CommandError> {
+        let on_error = OnBuildError::RepairCopy;
+        let mut deployments =
+            inventory(&self.paths, &self.values, &self.charts, config, on_error)?.deployments;
+        let options = self.load_options(config);
+        let runtime = runtime()?;
+        for deployment in &mut deployments {
+            runtime.block_on(choice::prefer_production(deployment, &options));
+        }
+        Ok(deployments)
+    }
+
+    fn load_options(&self, config: &Config) -> LoadOptions {
+        self.charts.charts().load_options(&self.values, &[], config, Trust::inherited())
     }
 
     /// Returns the entries under `systems` for the built-in systems that the config file lacks.
@@ -386,8 +400,7 @@ impl Init {
         config: &Config,
     ) -> Result<Option<ExampleRedis<'f>>, CommandError> {
         candidates.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
-        let options =
-            self.charts.charts().load_options(&self.values, &[], config, Trust::inherited());
+        let options = self.load_options(config);
         let runtime = runtime()?;
 
         for redis in candidates {

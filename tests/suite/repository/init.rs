@@ -337,8 +337,23 @@ fn the_job_for_gitlab_fits_the_pipeline(
     let answer = repository.run("init");
     let (notes, added) = answer.stdout.split_once("Add this to .gitlab-ci.yml:").expect("a job");
 
+    let (added, _summary) = added.split_once("\nWrote ").expect("a summary below the job");
     let added = redis_conformance_manifest::embedded(added).expect("YAML");
     assert_eq!(added["redis"]["stage"], stage);
     assert_eq!(added["workflow"]["rules"].is_array(), brings_workflow);
     assert_eq!(notes.contains("Your `workflow` must admit"), !brings_workflow);
+}
+
+#[test]
+fn production_stands_for_the_overlays_with_the_same_redis() {
+    let overlay = "resources: [../base]\n";
+    let repository = Repository::of(&[
+        ("k/base/redis.yaml", REDIS),
+        ("k/base/kustomization.yaml", "resources: [redis.yaml]\n"),
+        ("k/dev/kustomization.yaml", overlay),
+        ("k/prod/kustomization.yaml", overlay),
+    ]);
+    let answer = repository.run("init");
+    answer.is(0, &["(manifests: k/prod)"]);
+    assert!(answer.stdout.ends_with("  redis-conformance verify my-redis\n"), "{}", answer.stdout);
 }
