@@ -5,7 +5,9 @@ use super::{DiscoveredRedis, links::ManifestLinks};
 use redis_conformance_manifest::{
     LoadOptions, Object,
     guard::canonical_path,
-    inventory::{CandidateKind, DeploymentCandidate, DiscoveredDeployment, OnBuildError, is_example},
+    inventory::{
+        CandidateKind, DeploymentCandidate, DiscoveredDeployment, OnBuildError, is_example,
+    },
     is_manifest_name,
 };
 use std::{
@@ -88,14 +90,20 @@ fn is_for_production(candidate: &DeploymentCandidate) -> bool {
 
 /// Lets the overlay for production stand for all that give the same Redis. A later patch matters
 /// most there.
-pub(super) async fn prefer_production(deployment: &mut DiscoveredDeployment, options: &LoadOptions) {
+pub(super) async fn prefer_production(
+    deployment: &mut DiscoveredDeployment,
+    options: &LoadOptions,
+) {
     if is_for_production(&deployment.candidate) {
         return;
     }
     let mut overlays = deployment.equivalent_overlays.iter();
-    let Some(overlay) = overlays.find(|overlay| is_for_production(overlay)).cloned() else { return };
+    let Some(overlay) = overlays.find(|overlay| is_for_production(overlay)).cloned() else {
+        return;
+    };
     let loaded = Box::pin(overlay.load(options)).await;
-    *deployment = Box::pin(loaded.reload_from_repaired_copy(OnBuildError::RepairCopy, options)).await;
+    *deployment =
+        Box::pin(loaded.reload_from_repaired_copy(OnBuildError::RepairCopy, options)).await;
 }
 
 /// Whether the candidate is a chart itself, and not the values file of one of its environments.

@@ -80,7 +80,8 @@ fn the_advice_does_not_deny_the_value_that_the_change_edits() {
         ("c/values.yaml", "kind: disk\n"),
     ];
     let shop = super::history(&before, &[("c/values.yaml", "kind: memory\n")]);
-    let answer = super::gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]).on_one_line();
+    let answer =
+        super::gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]).on_one_line();
     answer.is(1, &["--> c/values.yaml:1"]);
     assert!(!answer.output.contains("seems to have no value"), "{}", answer.output);
 }

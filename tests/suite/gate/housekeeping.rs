@@ -99,10 +99,14 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}\n";
             ("STORAGE.md", document),
             ("redis-conformance.yaml", config),
         ],
-        &[("a/c.yaml", &claim.replace("10Gi", "20Gi")), ("STORAGE.md", &document.replace(old, new))],
+        &[
+            ("a/c.yaml", &claim.replace("10Gi", "20Gi")),
+            ("STORAGE.md", &document.replace(old, new)),
+        ],
     );
 
-    let answer = gate(shop.path(), &["mcp", "--base", "main", "--guarantee", "MCP-P1"]).on_one_line();
+    let answer =
+        gate(shop.path(), &["mcp", "--base", "main", "--guarantee", "MCP-P1"]).on_one_line();
     answer.is(exit, &[words]);
     assert_eq!(answer.output.contains("copy sources/features/mcp"), exit == 4, "{}", answer.output);
 }

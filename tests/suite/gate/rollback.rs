@@ -54,7 +54,8 @@ fn with_another_claim() -> String {
 #[case::the_same_format("redis:7-alpine", false)]
 fn the_heading_warns_of_a_version_without_a_way_back(#[case] image: &str, #[case] warns: bool) {
     let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &CLAIM.replace("redis:7", image))]);
-    let answer = gate(shop.path(), &["--base", "main", "--event", "upgrade", "--format", "markdown"]);
+    let answer =
+        gate(shop.path(), &["--base", "main", "--event", "upgrade", "--format", "markdown"]);
     let warning = "A rollback of the change does not get the data back";
     assert_eq!(answer.output.contains(warning), warns, "{}", answer.output);
     // Without a program for each image, the upgrade is not tested.

@@ -29,10 +29,13 @@ pub(super) fn edited(
 
     for guarantee in system.documents.iter().flat_map(|feature| &feature.guarantees) {
         // If the documents lack the sections that it cites, any part of them may make the promise.
-        let is_linked = old.iter().any(|document| !text_of(document, Some(&guarantee.id)).is_empty());
+        let is_linked =
+            old.iter().any(|document| !text_of(document, Some(&guarantee.id)).is_empty());
         let id = is_linked.then_some(&guarantee.id);
         let mut versions = paths.iter().zip(old.iter().zip(&new));
-        if let Some((path, _)) = versions.find(|(_, (old, new))| text_of(old, id) != text_of(new, id)) {
+        if let Some((path, _)) =
+            versions.find(|(_, (old, new))| text_of(old, id) != text_of(new, id))
+        {
             promises.insert(guarantee.id.clone(), path.clone());
         }
     }
@@ -42,7 +45,8 @@ pub(super) fn edited(
 /// Returns those documents that this version has, with the guarantees that cite each section.
 fn read_linked(side: &ComparedSide<'_>, system: &System, paths: &[PathBuf]) -> Vec<Markdown> {
     let inside = paths.iter().filter(|path| side.version.trust.is_inside_repository(path));
-    let documents = inside.filter_map(|path| Markdown::read(&side.version.working_folder.join(path)).ok());
+    let documents =
+        inside.filter_map(|path| Markdown::read(&side.version.working_folder.join(path)).ok());
     Coverage::new(system, documents.collect()).documents
 }
 

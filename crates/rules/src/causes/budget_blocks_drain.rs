@@ -27,7 +27,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 }
 
 /// Returns how many pods the budget selects. `None` if that is not known.
-pub(super) fn count_selected_pods<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> Option<u64> {
+pub(super) fn count_selected_pods<'a>(
+    facts: &ManifestFacts<'a>,
+    budget: &'a Object,
+) -> Option<u64> {
     let candidates = facts.objects.selectable_workloads(budget);
     let selected_workloads = candidates
         .iter()

@@ -37,7 +37,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Predicts that the old image cannot read the files of the new one. A run misses that as long as
 /// the new Redis has only appended to the files of the old one.
-fn predict_from_tags(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Option<Explanation> {
+fn predict_from_tags(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Option<Explanation> {
     let [old, new] = observation.upgrade.as_ref()?.images.each_ref().map(|it| ImageRef::parse(it));
     let is_unreadable = matches!(old.reads_files_of(&new)?, FileCompatibility::No { .. });
     if old == new || !is_unreadable || !keeps_rdb_files(facts.redis) {

@@ -12,8 +12,7 @@ use redis_conformance_base::{
 };
 use redis_conformance_images::Programs;
 use redis_conformance_manifest::{
-    ManifestSet, Roles, Workload, compose::ComposeService, json::text,
-    roles::Server,
+    ManifestSet, Roles, Workload, compose::ComposeService, json::text, roles::Server,
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::Category;

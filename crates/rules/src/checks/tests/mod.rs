@@ -738,3 +738,16 @@ fn a_run_without_a_symptom_refutes_no_race(
     assert_eq!(diagnosis.race, is_kept.then_some(id));
     assert!(!is_kept || redis_conformance_verdicts::rule_ids::RACES.contains(&id));
 }
+
+#[rstest::rstest]
+#[case("minAvailable: 0", true)]
+#[case("minAvailable: 0%", true)]
+#[case("maxUnavailable: 3", true)]
+#[case("maxUnavailable: 100%", true)]
+#[case("maxUnavailable: 2", false)]
+fn a_budget_that_protects_nothing_is_none(#[case] budget: &str, #[case] fires: bool) {
+    let example =
+        format!("sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {{{budget}}}");
+    let found = findings(&set(&example));
+    assert_eq!(found.iter().any(|finding| finding.id == "no-disruption-budget"), fires);
+}

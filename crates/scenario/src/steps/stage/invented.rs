@@ -51,7 +51,10 @@ pub fn supply_advice(key: &ObjectKey) -> String {
 
 /// Returns each server whose config file is in no manifest, with the reason that it cannot be
 /// tested. `set` has no stand-ins, and `roles` are its roles.
-pub(crate) fn invented_configs<'r>(set: &ManifestSet, roles: &'r Roles) -> Vec<(&'r Server, String)> {
+pub(crate) fn invented_configs<'r>(
+    set: &ManifestSet,
+    roles: &'r Roles,
+) -> Vec<(&'r Server, String)> {
     let lacks_a_file =
         |server: &Server| !server.config.missing.is_empty() || server.config.outside.is_some();
     if !roles.servers().any(lacks_a_file) {
@@ -60,7 +63,10 @@ pub(crate) fn invented_configs<'r>(set: &ManifestSet, roles: &'r Roles) -> Vec<(
 
     let completed = complete(set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
     let completed = Roles::of(&completed.set);
-    roles.servers().filter_map(|server| Some((server, invented_config(server, &completed)?))).collect()
+    roles
+        .servers()
+        .filter_map(|server| Some((server, invented_config(server, &completed)?)))
+        .collect()
 }
 
 /// Whether both are the container of the same name in the same workload.

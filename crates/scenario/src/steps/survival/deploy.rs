@@ -11,8 +11,11 @@ use crate::{
     steps::{
         Failure, StepResult, World,
         stage::{
-            ScenarioStage, assumed, invented::{invented_configs, is_same_container}, live::pods_of,
-            obstacles::no_redis_message, workload::RedisUnderTest,
+            ScenarioStage, assumed,
+            invented::{invented_configs, is_same_container},
+            live::pods_of,
+            obstacles::no_redis_message,
+            workload::RedisUnderTest,
         },
     },
 };
@@ -23,7 +26,8 @@ use redis_conformance_base::{
     wait::Poll,
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis, json::holds, roles::Server,
+    ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis,
+    json::holds, roles::Server,
 };
 use redis_conformance_observation::events::{Event, EventNeeds};
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, peers, why_event_cannot_happen};
