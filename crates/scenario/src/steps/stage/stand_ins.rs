@@ -13,11 +13,15 @@ use crate::{
         stage::{ScenarioStage, apply::claimed_storage_classes},
     },
 };
-use redis_conformance_base::capability::Capability;
+use redis_conformance_base::{
+    assumption::{Assumption, AssumptionKind},
+    capability::Capability,
+};
 use redis_conformance_manifest::{
     CompletedSet, ManifestSet, Object, ObjectKey, Place, Platform, Remark, Roles, Surroundings,
-    complete_set, describe_unrelated_objects, is_built_in,
+    complete_set, describe_unrelated_objects, is_built_in, provisions_disks,
 };
+use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{InactiveObject, Manner, Target};
 use serde_json::{Value, json};
 use std::{
@@ -156,6 +160,24 @@ async fn placeholders(
     by_key(objects)
 }
 
+/// Returns a record for each class of cloud disks, on a target that has only folders of a node in
+/// their place.
+fn disks_that_stay_on_their_node(objects: &[Object]) -> Vec<Assumption> {
+    let mut records = Vec::new();
+    for name in claimed_storage_classes(objects).collect::<BTreeSet<_>>() {
+        let class = objects.iter().find(|it| it.kind() == "StorageClass" && it.name() == name);
+        if provisions_disks(name, class.and_then(|class| class.str_at("/provisioner"))) {
+            let subject = format!("storage class {name}");
+            let text = format!(
+                "the volumes of {subject} follow their pod, and here they stay on their node; \
+                 --target local moves them"
+            );
+            records.push(Assumption::hindering(AssumptionKind::Invented, subject, text));
+        }
+    }
+    records
+}
+
 fn placeholder(kind: &str, name: &str) -> Object {
     Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default())
 }
@@ -190,6 +212,11 @@ impl ScenarioStage {
         self.remark_on_not_started(written);
         let mut objects = written.objects.clone();
         objects.retain(|object| !unapplied.contains(&object.key()));
+        // An existing cluster has its own disks.
+        let pins_disks = !has_disks && target.capability(Capability::StorageClasses).await.is_ok();
+        if pins_disks && self.case.scenario.steps.any_has(Property::NeedsNodes) {
+            self.assumptions.extend(disks_that_stay_on_their_node(&objects));
+        }
         let mut stand_ins =
             SetStandIns { unapplied, nodes, classes, has_disks, ..SetStandIns::default() };
 
@@ -335,6 +362,19 @@ impl ScenarioStage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[rstest::rstest]
+    #[case("gp3", true)]
+    #[case("local-path", false)]
+    fn a_disk_that_cannot_follow_its_pod_explains_a_failure(
+        #[case] class: &str,
+        #[case] explains: bool,
+    ) {
+        let claim =
+            json!({ "kind": "PersistentVolumeClaim", "spec": { "storageClassName": class } });
+        let records = disks_that_stay_on_their_node(&[Object::made(claim, Place::default())]);
+        assert_eq!(records.iter().any(Assumption::explains_failure), explains);
+    }
 
     #[test]
     fn what_a_runbook_applies_fits_the_nodes_and_replaces_no_secret() {
