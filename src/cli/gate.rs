@@ -17,7 +17,10 @@ use redis_conformance_base::argument;
 use redis_conformance_compare::{gate, gate::GateRequest};
 use redis_conformance_local::node::Scratch;
 use redis_conformance_report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line};
-use redis_conformance_scenario::selection::{EventChoice, Selection};
+use redis_conformance_scenario::{
+    run::RoomLimits,
+    selection::{EventChoice, Selection},
+};
 use redis_conformance_systems::BUILT_INS;
 use redis_conformance_verdicts::{Ending, Exit};
 use std::{env, io, path::Path};
@@ -155,7 +158,8 @@ impl Gate {
             base: &self.base,
             staged: self.staged,
             fail_fast: self.fail_fast,
-            jobs: self.what.jobs(),
+            room: self.room(),
+            runs_share_room: self.what.place.target == "local",
             trust_change: self.trust_change,
             variables: &self.variables,
             progress: print_error,
@@ -163,6 +167,17 @@ impl Gate {
         };
         let scratch = Scratch::create().context("there is no temporary folder")?;
         gate::compare(request, scratch.path(), &runtime, &cancel, compared)
+    }
+
+    /// Runs in Docker cannot tell each other their jobs, so two divide them. A cluster or a namespace
+    /// serves one run at a time.
+    fn room(&self) -> RoomLimits {
+        let room = self.what.room();
+        match self.what.place.target.as_str() {
+            "local" => room,
+            "docker" => RoomLimits::fixed(room.max().min(2)),
+            _ => RoomLimits::fixed(1),
+        }
     }
 
     fn selection(&self) -> Selection {

@@ -13,7 +13,7 @@ use redis_conformance_plan::{
 };
 use redis_conformance_scenario::{
     case::OldManifests,
-    run::JOBS_PER_CORE,
+    run::{RoomLimits, RoomShare},
     selection::{ChartSettings, Selection, home::is_checkout},
 };
 use redis_conformance_systems::BUILT_INS;
@@ -68,8 +68,8 @@ pub(super) struct SelectionArgs {
 
     /// Maximum number of Redis and Sentinel pods at once.
     ///
-    /// Default: 10 per core, at most 64; on kind and k3d 2 per core, at most 16; on an existing
-    /// cluster 1 per core and 1 more, at most 8.
+    /// Fewer run while the machine is busy. Default: 64; on kind and k3d 4 per core, at most 16; on
+    /// an existing cluster 1 per core and 1 more, at most 8.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = headings::RUN)]
     jobs: Option<u16>,
 
@@ -91,12 +91,20 @@ pub(super) struct SelectionArgs {
     #[arg(skip)]
     pub(super) rendered_input: Option<PathBuf>,
 
+    // Set if `gate` has other runs that count against the same `--jobs`.
+    #[arg(skip)]
+    pub(super) room_share: Option<RoomShare>,
+
     // The manifests of `--from`, which run before an upgrade.
     #[arg(skip)]
     pub(super) old: Option<OldManifests>,
 
     #[arg(skip)]
     pub(super) on_build_error: OnBuildError,
+
+    // Whether a fault that keeps Redis from starting is repaired in a copy.
+    #[arg(skip)]
+    pub(super) repairs_start: bool,
 
     // The workloads of `--run-applications`. `None` runs none, and an empty list runs all.
     #[arg(skip)]
@@ -116,20 +124,16 @@ fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, !> {
     Ok(T::from(if text == "-" { STANDARD_INPUT } else { text }))
 }
 
-/// Returns the default of `--jobs` for a target.
-pub(super) fn default_jobs(target_args: &TargetArgs) -> u16 {
-    let cores =
-        available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
+/// Returns the limits of a target without `--jobs`.
+pub(super) fn default_room(target_args: &TargetArgs) -> RoomLimits {
+    let cores = available_parallelism().map_or(1, usize::from);
     match target_args.target.as_str() {
-        // Pods wait more than they work, but share one disk. The more there are, the likelier a
-        // Sentinel waits two seconds for the disk, and then takes part in no failover for thirty
-        // seconds. With 16 pods per core that happened now and then.
-        "local" | "docker" => cores.saturating_mul(JOBS_PER_CORE).clamp(4, 64),
-        // The cluster has other users.
-        "cluster" => cores.saturating_add(1).clamp(2, 8),
-        // The nodes of kind and k3d run on this machine's cores. Two scenarios fill a core, and
-        // more of them only wait for each other.
-        _ => cores.saturating_mul(2).clamp(2, 16),
+        // Pods wait more than they work.
+        "local" | "docker" => RoomLimits::new(cores * 5, 64),
+        // The cluster has other users, and the load of this machine says nothing about it.
+        "cluster" => RoomLimits::fixed((cores + 1).min(8)),
+        // The nodes of kind and k3d run on this machine's cores. Two starting scenarios fill one.
+        _ => RoomLimits::new(cores * 2, (cores * 4).min(16)),
     }
 }
 
@@ -244,8 +248,13 @@ impl SelectionArgs {
         Ok((id, store))
     }
 
-    pub(super) fn jobs(&self) -> usize {
-        self.jobs.unwrap_or_else(|| default_jobs(&self.place)).into()
+    pub(super) fn room(&self) -> RoomLimits {
+        let default = default_room(&self.place);
+        match self.jobs.map(usize::from) {
+            None => default,
+            Some(jobs) if self.place.target == "cluster" => RoomLimits::fixed(jobs),
+            Some(jobs) => RoomLimits::new(default.assured(), jobs),
+        }
     }
 
     /// Returns a copy that selects the current folder, if nothing was named and the config file has
@@ -322,6 +331,8 @@ impl SelectionArgs {
             evidence,
             old,
             on_build_error,
+            repairs_start,
+            room_share: _,
             applications,
             rendered,
             trust,
@@ -351,6 +362,7 @@ impl SelectionArgs {
             evidence,
             old_manifests: old,
             on_build_error,
+            repairs_start,
             applications,
         }
     }

@@ -110,7 +110,8 @@ impl RunSession {
 
         let runner = Runner {
             provider,
-            jobs: selection_args.jobs(),
+            room: selection_args.room(),
+            room_share: selection_args.room_share.clone(),
             store,
             result_json: redis_conformance_report::scenario_json,
             keeping: keeper,
@@ -240,7 +241,7 @@ impl RunSession {
 
     /// Returns the resources that these cases need of a cluster.
     pub(super) fn demand(&self, cases: &[Case]) -> NodeDemand {
-        self.wait_for(NodeDemand::for_cases(cases, self.runner.jobs))
+        self.wait_for(NodeDemand::for_cases(cases, self.runner.room.max()))
     }
 
     /// Tells the provider if a few nodes are enough from here on. With an operator or a step in
@@ -277,7 +278,7 @@ impl RunSession {
             run_id: self.id.clone(),
             purpose,
             selected,
-            jobs: self.runner.jobs,
+            jobs: self.runner.room.max(),
         };
         send(&self.runner.events, started);
 

@@ -17,6 +17,7 @@ mod addresses;
 pub mod capacity;
 mod exporters;
 pub mod fake;
+mod ignored;
 mod inactive;
 #[cfg_attr(
     not(target_os = "linux"),
@@ -37,6 +38,7 @@ pub use accepted::{RefusedObject, apply_accepted, strategy_patch};
 pub use addresses::{ForeignServer, OwnAddresses};
 use async_trait::async_trait;
 pub use capacity::{Disk, Volume};
+pub use ignored::IgnoredField;
 pub use inactive::{DOCKER_STORE, InactiveObject, InactiveObjects, InactiveReason, POLLED_LIMIT};
 pub use links::{Link, Loss};
 pub use manner::Manner;

@@ -253,7 +253,7 @@ fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> Ex
 /// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
 /// Prints a note if `RUST_TEST_THREADS` lowers the number.
 fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize> {
-    let usual_jobs = usize::from(super::selection_args::default_jobs(target_args));
+    let usual_jobs = super::selection_args::default_room(target_args).max();
     if let Some(max_threads) = flags.most_threads
         && max_threads < usual_jobs
         && !flags.common.list

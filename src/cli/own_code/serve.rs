@@ -71,6 +71,7 @@ pub(in crate::cli) fn run(mut args: SelectionArgs, config: &Config) -> Result<Ex
     // Do not go on with a repaired copy of manifests that fail to build: a passing test could not
     // report that it ran on such a copy.
     args.on_build_error = OnBuildError::Stop;
+    args.repairs_start = false;
 
     let keep_running = false;
     let mut session = RunSession::open(

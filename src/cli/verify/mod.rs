@@ -33,8 +33,8 @@ use redis_conformance_plan::{
 use redis_conformance_report::{FORMATS, RunReport, plural};
 use redis_conformance_scenario::{
     case::{Case, OldManifests},
-    protocol::{self, CompareOptions, RunRequest, TestFilter},
-    run::dry_run,
+    protocol::{self, CompareOptions, RunRequest, ScenarioLine, TestFilter},
+    run::{RoomShare, dry_run},
     selection::{ConfigNames, EventChoice, Subjects},
 };
 use redis_conformance_verdicts::{Exit, survival::Event};
@@ -237,7 +237,9 @@ impl VerifyArgs {
             is_old_supplied,
             releases: only_releases_to_render,
             rendered_input,
-            repairs_copy,
+            repairs_build,
+            repairs_start,
+            room_share,
             ..
         } = self.compare_options();
         selection.old = self
@@ -247,7 +249,9 @@ impl VerifyArgs {
         selection.rendered = only_releases_to_render;
         selection.rendered_input = rendered_input;
         selection.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
-        selection.on_build_error = if self.is_comparison() && !repairs_copy {
+        selection.room_share = room_share.map(RoomShare::new);
+        selection.repairs_start = repairs_start || !self.is_comparison();
+        selection.on_build_error = if self.is_comparison() && !repairs_build {
             OnBuildError::Stop
         } else {
             OnBuildError::RepairCopy
@@ -556,6 +560,11 @@ impl VerifyArgs {
                 && self.tags.as_ref().is_none_or(matches_tags)
         });
         cases.retain(|case| self.runs_case(case, config));
+        let left_out = self.compare_options().left_out;
+        cases.retain(|case| {
+            let line = case.scenario.place.line;
+            !left_out.contains(&ScenarioLine { guarantee: case.guarantee.clone(), line })
+        });
 
         let exemptions = self.exemptions(subjects, config);
         let mut candidates = Vec::new();

@@ -281,16 +281,14 @@ impl<'a> Verification<'a> {
         )
     }
 
-    /// Sends one result at once, so that `gate` sees a regression before the other scenarios have
-    /// ended. This happens only if `gate` has listed the scenarios to run.
+    /// Sends one result at once, so that `gate` can act on it before the other scenarios have ended.
     ///
-    /// A scenario that is repeated for each of several Redis workloads is not sent, because one
-    /// case has only a part of its results.
+    /// A listed scenario that is repeated for each of several Redis workloads is not sent, because
+    /// one case has only a part of its results.
     fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
         let Some(RunRequest::Compare(comparison)) = &self.settings.flags.request else { return };
-        let has_listed_scenarios = comparison.scenarios.is_some();
-        let is_one_of_several_redis = case.redis.is_some();
-        if !has_listed_scenarios || is_one_of_several_redis || self.session.cancel.is_cancelled() {
+        let is_part_of_scenario = comparison.scenarios.is_some() && case.redis.is_some();
+        if is_part_of_scenario || self.session.cancel.is_cancelled() {
             return;
         }
         if let Err(error) = RunMessage::Scenario(Box::new(result.clone())).send() {

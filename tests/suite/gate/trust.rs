@@ -123,12 +123,13 @@ fn a_shell_step(
     ];
     with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat())
         .is(exit, &[if exit == 0 { "nothing got worse" } else { REMEDY }]);
-    // The base's step runs on both versions of the manifests.
-    assert_eq!(Some(written.read()), trace.map(|line| line.repeat(2)));
+    // The base's step runs on the changed manifests, and on the base only if the step is edited.
+    let runs = if exit == 0 { 1 } else { 2 };
+    assert_eq!(Some(written.read()), trace.map(|line| line.repeat(runs)));
 }
 
 #[rstest]
-#[case::of_the_base_runs("job.sh", "sh job.sh", "base", 0, "base\nbase\n")]
+#[case::of_the_base_runs("job.sh", "sh job.sh", "base", 0, "base\n")]
 #[case::that_the_change_alters_does_not_run("job.sh", "sh ./job.sh", "base", 4, "base\nbase\n")]
 #[case::whose_script_the_change_alters_does_not_run("job.sh", "sh job.sh", "change", 4, "base\n")]
 #[case::whose_yaml_file_the_change_alters_does_not_run(
@@ -257,5 +258,5 @@ fn a_verdict_of_a_trusted_run_is_not_used_without_that_trust() {
             .is(0, &["nothing got worse"]);
         fs::read_dir(cache.path().join("redis-conformance/verdicts")).expect("verdicts").count()
     };
-    assert_eq!([cached_after(&[REMEDY]), cached_after(&[]), cached_after(&[])], [2, 4, 4]);
+    assert_eq!([cached_after(&[REMEDY]), cached_after(&[]), cached_after(&[])], [1, 2, 2]);
 }

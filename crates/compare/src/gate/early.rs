@@ -1,9 +1,11 @@
 //! Lets `gate` find regressions among the scenarios that have ended, while the others still run.
 //!
 //! The runs of both sides send each result as soon as they have it. A scenario can be judged when
-//! all its results have arrived from both.
+//! all its results have arrived from both. An event needs no base if it confirms an error that
+//! `check` has only after the change.
 
 use super::{
+    lesser_loss::is_error_about_loss,
     results::SetResults,
     rules::{ScenarioKey, is_result_of},
     set::ComparedSet,
@@ -11,7 +13,11 @@ use super::{
     version::Side,
 };
 use redis_conformance_scenario::case::Case;
-use redis_conformance_verdicts::{Outcome, ScenarioResult};
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult,
+    finding::{Basis, Finding, Severity},
+    rule_ids::RACES,
+};
 use std::collections::BTreeMap;
 
 /// The results that the runs of both sides have sent so far.
@@ -20,6 +26,10 @@ pub(super) struct EarlyResults {
     scenarios: BTreeMap<String, AwaitedScenario>,
     /// For each side, the fingerprint of each case.
     fingerprints: [BTreeMap<ScenarioKey, String>; 2],
+    /// The new errors of `check` that one event can confirm.
+    predictions: Vec<Finding>,
+    /// The events of the change that have confirmed one.
+    confirmations: Vec<ScenarioResult>,
 }
 
 /// One scenario in both versions. Several Rules may have it, so each version has a list of cases.
@@ -37,42 +47,67 @@ struct AwaitedCase {
 impl EarlyResults {
     /// Awaits the scenarios of a set, except those of the Rules that the change edits.
     pub(super) fn new(set: &ComparedSet) -> Self {
-        let mut scenarios = BTreeMap::<String, AwaitedScenario>::new();
-        let mut fingerprints = [BTreeMap::new(), BTreeMap::new()];
-        let Some(rules) = &set.rules else { return Self { scenarios, fingerprints } };
+        let mut early = Self {
+            scenarios: BTreeMap::new(),
+            fingerprints: [BTreeMap::new(), BTreeMap::new()],
+            predictions: confirmable_errors(set).cloned().collect(),
+            confirmations: Vec::new(),
+        };
+        let Some(rules) = &set.rules else { return early };
 
         for side in Side::BOTH {
             for case in set.states[side].iter().flat_map(DeploymentState::cases) {
                 let fingerprint = case.scenario.fingerprint();
-                fingerprints[side].insert(ScenarioKey::of_case(&case), fingerprint.clone());
-                let scenario = scenarios.entry(fingerprint).or_default();
+                early.fingerprints[side].insert(ScenarioKey::of_case(&case), fingerprint.clone());
+                let scenario = early.scenarios.entry(fingerprint).or_default();
                 scenario.by_side[side].push(AwaitedCase { case, result: None });
             }
         }
 
         // An edited Rule can be judged only with both versions of all its scenarios.
         let edited = rules.scenarios_of(&rules.changed_ids());
-        scenarios.retain(|fingerprint, _| !edited.contains(fingerprint));
-        Self { scenarios, fingerprints }
+        early.scenarios.retain(|fingerprint, _| !edited.contains(fingerprint));
+        early
     }
 
     /// Records a result, and returns whether it completes a regression.
     pub(super) fn add(&mut self, side: Side, result: &ScenarioResult) -> bool {
+        if side == Side::Change && self.confirms_prediction(result) {
+            self.confirmations.push(result.clone());
+            return true;
+        }
+
         let fingerprint = self.fingerprints[side].get(&ScenarioKey::of_result(result));
         let scenario = fingerprint.and_then(|fingerprint| self.scenarios.get_mut(fingerprint));
         scenario.is_some_and(|scenario| scenario.add(side, result) && scenario.is_regression())
     }
 
-    /// Returns both results of each scenario that held before the change and is violated after it.
-    /// Only a repeated run can still clear such a scenario.
+    fn confirms_prediction(&self, result: &ScenarioResult) -> bool {
+        let mut proven = result.findings();
+        proven.retain(|found| found.severity == Severity::Error && found.basis == Basis::Observed);
+        self.predictions.iter().any(|error| proven.iter().any(|found| found.has_cause_of(error)))
+    }
+
+    /// Returns both results of each scenario that held before the change and is violated after it,
+    /// and the confirmations. Only a repeated run can still clear such a scenario.
     pub(super) fn regressions(&self) -> SetResults {
         let mut regressions = SetResults::default();
+        regressions.change.scenarios.clone_from(&self.confirmations);
         for scenario in self.scenarios.values().filter(|scenario| scenario.is_regression()) {
             regressions.base.scenarios.extend(scenario.results(Side::Base).cloned());
             regressions.change.scenarios.extend(scenario.results(Side::Change).cloned());
         }
         regressions
     }
+}
+
+/// Returns the new errors of `check` that block the change as soon as a run shows them. A loss does
+/// not, because the base may lose more, nor does a race.
+pub(super) fn confirmable_errors(set: &ComparedSet) -> impl Iterator<Item = &Finding> {
+    set.predictions.iter().filter(|finding| {
+        let needs_base = is_error_about_loss(finding) || RACES.contains(&finding.id.as_str());
+        finding.severity == Severity::Error && !needs_base
+    })
 }
 
 impl AwaitedScenario {

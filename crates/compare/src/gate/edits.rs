@@ -15,7 +15,7 @@ use std::{
 
 impl ComparedSet {
     /// Returns the inputs of its runs that differ between the versions.
-    fn edited_inputs(&self) -> BTreeSet<&RunInput> {
+    pub(super) fn edited_inputs(&self) -> BTreeSet<&RunInput> {
         let no_inputs = BTreeMap::new();
         let [old, new] = self
             .states

@@ -15,7 +15,7 @@ use super::{
     systems::{SystemNames, label},
     version::Side,
 };
-use redis_conformance_manifest::inventory::DeploymentCandidate;
+use redis_conformance_manifest::inventory::{DeploymentCandidate, OnBuildError};
 use redis_conformance_scenario::{problem::CommandError, selection::Selection};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
@@ -263,7 +263,11 @@ async fn render(
         }
     }
 
-    let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
+    let options = selection.load_options(&side.config);
+    let as_written = candidate.load(&options).await;
+    let loaded = Box::pin(as_written.reload_from_repaired_copy(OnBuildError::RepairCopy, &options))
+        .await
+        .loaded;
     let name = side.version.path_argument(&candidate.path().to_string_lossy());
     side.render_one(&selection.for_path_events(), &name, Some(loaded)).await
 }

@@ -2,10 +2,10 @@
 //!
 //! A scenario is identified by its fingerprint, a hash of its steps.
 
-use super::{request::GateRequest, rules::RuleVersions, set::ComparedSet};
+use super::{equal_sides, request::GateRequest, rules::RuleVersions, set::ComparedSet};
 use redis_conformance_observation::events::Event;
 use redis_conformance_scenario::{case::Case, selection::EventChoice};
-use redis_conformance_target::Manner;
+use redis_conformance_target::{IgnoredField, Manner};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of jobs, in the order in which they start.
@@ -17,6 +17,8 @@ pub(super) enum JobKind {
     SharedScenarios,
     /// All other scenarios of normal length. If the scenarios are not split by kind, all of them.
     Scenarios,
+    /// The upgrade between equal versions, which takes the place of their events.
+    Upgrade,
     /// The selected events, including the upgrade.
     Events,
     /// Scenarios that take a long time.
@@ -39,22 +41,21 @@ pub(super) struct GateJob {
 impl GateJob {
     /// Returns the jobs of a set. Only runs on the local runtime are split into several jobs.
     /// Anywhere else each job might start a cluster of its own, so a set has only one.
-    pub(super) fn plan(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<Self> {
+    ///
+    /// `ignored_edits` is `Some` if the versions differ only in these fields.
+    pub(super) fn plan(
+        set: &ComparedSet,
+        request: &GateRequest<'_>,
+        ignored_edits: Option<&[IgnoredField]>,
+    ) -> Vec<Self> {
         match &set.rules {
-            Some(rules) => scenario_jobs(set, rules, request),
+            Some(rules) => scenario_jobs(set, rules, request, ignored_edits),
+            None if ignored_edits.is_some() => {
+                let events = vec![EventChoice::One(Event::Upgrade)];
+                vec![Self { kind: JobKind::Upgrade, events, scenarios: None }]
+            }
             None => event_jobs(set, request),
         }
-    }
-
-    /// Counts the events that the job runs on one version of one Redis, without the upgrade. For a
-    /// Redis with a single pod, the events that need several pods are left out.
-    pub(super) fn event_count(&self, is_single_pod: bool) -> usize {
-        Event::ALL
-            .iter()
-            .copied()
-            .filter(|event| *event != Event::Upgrade && self.runs_event(*event))
-            .filter(|event| !is_single_pod || !event.spec().needs.requires_several_pods())
-            .count()
     }
 
     /// Whether the values of `--event` include this one.
@@ -130,11 +131,12 @@ fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
 }
 
 /// Returns one job for each kind of scenario that must run. If the content of the set is unchanged,
-/// only the scenarios of edited Rules must run.
+/// only the scenarios of edited Rules must run, and those that may read the `ignored_edits`.
 fn scenario_jobs(
     set: &ComparedSet,
     rules: &RuleVersions,
     request: &GateRequest<'_>,
+    ignored_edits: Option<&[IgnoredField]>,
 ) -> Vec<GateJob> {
     let kind_by_scenario = selected_scenarios(set, rules, request);
 
@@ -148,11 +150,16 @@ fn scenario_jobs(
         None
     };
 
+    let mut affected = set.cases();
+    affected.retain(|case| ignored_edits.is_none_or(|fields| equal_sides::may_read(case, fields)));
+    let affected: BTreeSet<String> =
+        affected.iter().map(|case| case.scenario.fingerprint()).collect();
+
     let mut by_kind = BTreeMap::<JobKind, BTreeSet<String>>::new();
     for (scenario, kind) in kind_by_scenario {
         if edited_scenarios.contains(&scenario) {
             by_kind.entry(common_kind_of_edited.unwrap_or(kind)).or_default().insert(scenario);
-        } else if set.content_differs() {
+        } else if set.content_differs() && affected.contains(&scenario) {
             by_kind.entry(kind).or_default().insert(scenario);
         }
     }

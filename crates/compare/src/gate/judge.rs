@@ -565,8 +565,8 @@ fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Change
 
     if let Some(fault) = after.scenarios.iter().flat_map(blocked::repaired_faults).next() {
         changes.remarks.push(format!(
-            "{} blocks guarantees of {}, so they ran on a repaired copy of both versions",
-            fault.id, set.name
+            "{} has the fault {}, so a repaired copy was tested",
+            set.name, fault.id
         ));
     }
 
@@ -649,7 +649,7 @@ mod tests {
             base: results.clone(),
             change: results.clone(),
             upgrade: results,
-            replaced: RunResults::default(),
+            ..SetResults::default()
         };
         add_remarks(&ComparedSet::default(), &set_results, &mut changes);
         assert_eq!((changes.remarks.len(), changes.undecided.len()), (shown, undecided));

@@ -76,7 +76,7 @@ pub(super) fn excuse(after: &mut Verdict, base: &Verdict) {
 }
 
 /// Eviction is another kind of harm, and is not ranked against the loss at a fault.
-fn is_error_about_loss(finding: &Finding) -> bool {
+pub(super) fn is_error_about_loss(finding: &Finding) -> bool {
     let category = category(&finding.id);
     let is_about_loss =
         category.is_loss() || matches!(category, Category::DataRisk | Category::DataLeftBehind);

@@ -9,10 +9,11 @@
 //! undecided.
 
 mod account;
+mod admission;
 mod applications;
 mod applied_objects;
+mod base_need;
 mod blocked;
-mod budget;
 mod build_context;
 mod charts;
 mod configs;
@@ -20,6 +21,7 @@ mod diff;
 mod digest;
 mod early;
 mod edits;
+mod equal_sides;
 mod flattened;
 mod forms;
 mod gaps;

@@ -3,6 +3,7 @@
 //! A job runs on the base, on the change, and as an upgrade from one to the other.
 
 use super::{
+    equal_sides,
     jobs::GateJob,
     judge::{accepted_reason, redis_pairs},
     request::GateRequest,
@@ -17,6 +18,7 @@ use redis_conformance_manifest::{Object, Roles};
 use redis_conformance_observation::events::{Event, EventNeeds};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::protocol::RunResults;
+use redis_conformance_verdicts::change::{SkippedTests, WhySkipped};
 use std::collections::BTreeSet;
 
 /// Says for each set with an edit to test how it runs, or why it does not.
@@ -24,6 +26,8 @@ use std::collections::BTreeSet;
 pub(super) struct GatePlan<'s> {
     pub(super) to_run: Vec<PlannedSet<'s>>,
     pub(super) skipped: Vec<(&'s ComparedSet, SkipReason)>,
+    /// The guarantees with scenarios that cannot tell the versions of their system apart.
+    pub(super) needless_guarantees: Vec<(&'s ComparedSet, SkippedTests)>,
 }
 
 pub(super) struct PlannedSet<'s> {
@@ -39,6 +43,8 @@ pub(super) enum SkipReason {
     CannotStart,
     /// `--guarantee` selects Rules, and so leaves out the events on the manifests of a system.
     Deselected,
+    /// The target does not carry out what differs, and no scenario reads it.
+    EqualSides,
 }
 
 /// One result that a run gives.
@@ -56,19 +62,42 @@ impl<'s> GatePlan<'s> {
         request: &GateRequest<'_>,
     ) -> Self {
         let mut plan = Self::default();
-        let mut sets_to_run = Vec::new();
         for set in sets.iter().filter(|set| set.needs_run()) {
             match reason_to_skip(set, configs, request) {
                 Some(reason) => plan.skipped.push((set, reason)),
-                None => sets_to_run.push(set),
+                None => plan.add_jobs(set, request),
             }
         }
 
-        let leaders = sharing::leaders(&sets_to_run, configs);
-        for (set, leader) in sets_to_run.into_iter().zip(leaders) {
-            plan.to_run.push(PlannedSet { set, jobs: GateJob::plan(set, request), leader });
+        let sets_to_run = Vec::from_iter(plan.to_run.iter().map(|planned| planned.set));
+        let leaders = sharing::leaders(&sets_to_run, configs, request.ignored_fields());
+        for (index, leader) in leaders.into_iter().enumerate() {
+            let kinds =
+                |index: usize| Vec::from_iter(plan.to_run[index].jobs.iter().map(|job| job.kind));
+            let leader = leader.filter(|leader| kinds(*leader) == kinds(index));
+            plan.to_run[index].leader = leader;
         }
         plan
+    }
+
+    fn add_jobs(&mut self, set: &'s ComparedSet, request: &GateRequest<'_>) {
+        let ignored_edits = equal_sides::edited_fields(set, request);
+        let jobs = GateJob::plan(set, request, ignored_edits.as_deref());
+
+        if ignored_edits.is_some() {
+            let mut cases = set.cases();
+            cases.retain(|case| !jobs.iter().any(|job| job.runs_case(case)));
+            let mut skipped = SkippedTests::new(WhySkipped::SidesAreEqual);
+            skipped.guarantees.extend(cases.into_iter().map(|case| case.guarantee));
+            if !skipped.guarantees.is_empty() {
+                self.needless_guarantees.push((set, skipped));
+            }
+            if jobs.is_empty() {
+                self.skipped.push((set, SkipReason::EqualSides));
+                return;
+            }
+        }
+        self.to_run.push(PlannedSet { set, jobs, leader: None });
     }
 }
 

@@ -1,30 +1,57 @@
-//! Recognises a change that only makes unreadable manifests or features readable again.
+//! Handles manifests and features that cannot be read as they are written.
 //!
-//! A broken base cannot be tested, so `gate` could never decide on the change that fixes it. A
-//! small repair is tested as a new deployment instead.
+//! Both versions are read from a repaired copy if `verify` can make one. Any other broken base cannot
+//! be tested, so `gate` could never decide on the change that fixes it. The correction of a typo is
+//! tested as a new deployment instead.
 
 use super::{
     diff::Diff,
     set::ComparedSet,
-    side::ComparedSide,
+    side::{ComparedSide, RenderedDeployment, render_problem},
     version::{Side, VersionCheckout},
 };
 use redis_conformance_base::text;
-use redis_conformance_manifest::{inventory::DeploymentCandidate, is_kustomization_file};
+use redis_conformance_manifest::inventory::DeploymentCandidate;
 use redis_conformance_plan::spec::is_feature;
+use redis_conformance_scenario::problem::CommandError;
 use redis_conformance_verdicts::change::Changes;
 use std::{
     collections::BTreeSet,
     io::ErrorKind,
     path::{Path, PathBuf},
+    sync::Arc,
 };
-
-/// The longest edit of a kustomization that counts as a repair. A longer one may do more, and
-/// nothing shows what that does to the data.
-const MAX_REPAIR_LINES: usize = 3;
 
 /// The advice for a change that repairs the base and also does something else.
 const REPAIR_ALONE: &str = "repair the base in a change of its own";
+
+/// Fails with the build error of a set if the change brings it. As in `check`, a repaired copy does
+/// not excuse that.
+pub(super) async fn refuse_new_build_errors(
+    sets: &[ComparedSet],
+    [base, change]: &[ComparedSide<'_>; 2],
+) -> Result<(), CommandError> {
+    let repair_count = |rendered: &RenderedDeployment| rendered.subject.build_repairs().len();
+    let most_in_base = base.rendered.values().flatten().map(repair_count).max().unwrap_or(0);
+
+    for set in sets.iter().filter(|set| set.gaps[Side::Base].is_empty()) {
+        let [old, Some(new)] = &set.states else { continue };
+        // A new set, such as an overlay or a system, may have its errors from an older one.
+        let old_count = old.as_ref().map_or(most_in_base, |old| repair_count(&old.rendered));
+        if repair_count(&new.rendered) <= old_count {
+            continue;
+        }
+
+        let subject = &new.rendered.subject;
+        let of_system = || DeploymentCandidate::from_paths(subject.paths(), &subject.options);
+        let candidate = new.candidate.clone().unwrap_or_else(of_system);
+        let as_written = Box::pin(candidate.load(&subject.options)).await;
+        if let Err(error) = as_written.loaded {
+            return Err(change.version.portable_error(&render_problem(Arc::new(error))));
+        }
+    }
+    Ok(())
+}
 
 /// Lets each repaired set count as a new deployment, and notes in the report that no upgrade was
 /// tested for it.
@@ -145,7 +172,7 @@ impl Heading {
 }
 
 /// Whether the set is unreadable in the base, and the change fixes that in a single file. It may
-/// add the file, correct a typo in it, or edit a few lines of a kustomization.
+/// add the file, or correct a typo in it.
 fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) -> bool {
     // Only the change has a deployment that can run, and the base has exactly one gap.
     let [None, Some(state)] = &set.states else { return false };
@@ -167,10 +194,7 @@ fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) ->
     let old_and_new_text =
         sides.each_ref().map(|side| text::read(&side.version.repository_top.join(file)));
     match old_and_new_text {
-        [Ok(old), Ok(new)] => {
-            corrects_a_typo(&old, &new)
-                || (is_kustomization_file(file) && edited_lines(&old, &new) <= MAX_REPAIR_LINES)
-        }
+        [Ok(old), Ok(new)] => corrects_a_typo(&old, &new),
         // The change adds the file that the base was missing.
         [Err(error), Ok(_)] => error.kind() == ErrorKind::NotFound,
         [_, Err(_)] => false,
@@ -203,15 +227,4 @@ fn words(text: &str) -> Vec<&str> {
 
 fn punctuation(text: &str) -> String {
     text.replace(char::is_alphanumeric, "")
-}
-
-/// Counts the lines from the first one that differs to the last one.
-fn edited_lines(old: &str, new: &str) -> usize {
-    let old: Vec<&str> = old.lines().collect();
-    let new: Vec<&str> = new.lines().collect();
-    let equal_at_start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-
-    let from_end = old[equal_at_start..].iter().rev().zip(new[equal_at_start..].iter().rev());
-    let equal_at_end = from_end.take_while(|(old, new)| old == new).count();
-    old.len().max(new.len()) - equal_at_start - equal_at_end
 }

@@ -7,8 +7,10 @@ use redis_conformance_plan::{
 };
 use redis_conformance_scenario::{
     problem::CommandError,
+    run::RoomLimits,
     selection::{EventChoice, Selection, home::is_checkout},
 };
+use redis_conformance_target::IgnoredField;
 use redis_conformance_verdicts::{Exit, survival::Event};
 use std::path::{Path, PathBuf};
 
@@ -31,8 +33,10 @@ pub struct GateRequest<'a> {
     pub staged: bool,
     /// Ends at the first regression that is not accepted.
     pub fail_fast: bool,
-    /// The value of `--jobs`, or its default.
-    pub jobs: usize,
+    /// Limits the jobs of all runs together.
+    pub room: RoomLimits,
+    /// Whether the runs can tell each other their jobs. If not, each run counts for one.
+    pub runs_share_room: bool,
     /// Lets the change run its own programs on this machine.
     pub trust_change: bool,
     /// The environment variables that `--env` passes on to Compose files and shell steps.
@@ -60,6 +64,11 @@ impl GateRequest<'_> {
         let mut events = Event::ALL.to_vec();
         events.retain(|event| self.events.contains(&EventChoice::One(*event)));
         events
+    }
+
+    /// Returns the fields that the target does not carry out.
+    pub(super) fn ignored_fields(&self) -> &'static [IgnoredField] {
+        if self.selection.is_local { &IgnoredField::ALL } else { &[] }
     }
 
     /// Returns the path of the config file, which may not exist.
@@ -95,6 +104,30 @@ impl GateRequest<'_> {
 
             let source = ManifestArguments { manifests, ..ManifestArguments::default() };
             config.systems.sources.entry(system.name.into()).or_insert(source);
+        }
+    }
+}
+
+#[cfg(test)]
+impl<'a> GateRequest<'a> {
+    /// A plain `gate` in the repository at `top`.
+    pub(super) fn sample(top: &'a Path) -> Self {
+        let trust = redis_conformance_base::trust::Trust::inherited();
+        Self {
+            selection: Selection { names: Vec::new(), ..Selection::for_name("", trust) },
+            config: None,
+            built_ins: BuiltIns::default(),
+            events: &[],
+            current_folder: top,
+            base: "main",
+            staged: false,
+            fail_fast: false,
+            room: RoomLimits::fixed(1),
+            runs_share_room: false,
+            trust_change: false,
+            variables: &[],
+            progress: |_| {},
+            check_config: |_| Ok(()),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::version::Side;
 use redis_conformance_scenario::protocol::RunResults;
+use redis_conformance_verdicts::change::SkippedTests;
 
 /// The results of a set. Those of a run that was not needed are empty.
 #[derive(Clone, Default)]
@@ -15,6 +16,8 @@ pub(super) struct SetResults {
     /// The results of the base's scenarios that the change edits or removes, run on the changed
     /// manifests.
     pub(super) replaced: RunResults,
+    /// The tests that were not needed. `base` has an assumed result for each that the change ran.
+    pub(super) skipped: Vec<SkippedTests>,
 }
 
 impl SetResults {
@@ -31,6 +34,7 @@ impl SetResults {
         merge_results(&mut self.change, &other.change);
         merge_results(&mut self.upgrade, &other.upgrade);
         merge_results(&mut self.replaced, &other.replaced);
+        self.skipped.extend_from_slice(&other.skipped);
     }
 }
 

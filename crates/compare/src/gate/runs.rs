@@ -1,14 +1,15 @@
 //! Runs `verify` for one job of `gate` on both versions, unless the cache has the results.
 //!
-//! A job consists of up to four runs: the base, the change, the upgrade from one to the other, and
-//! the base's edited or removed scenarios on the changed manifests. Scenarios that a fault of the
-//! base blocks then run again, on repaired copies.
+//! A job consists of up to four runs: the change, the upgrade to it, as much of the base as their
+//! results need, and the base's edited or removed scenarios on the changed manifests. Scenarios that
+//! a fault of the base blocks then run again, on repaired copies.
 
 use super::{
+    admission::RunAdmission,
+    base_need::{CleanScenarios, has_failed, has_same_tests, is_clean},
     blocked,
-    budget::PodBudget,
     digest::digest,
-    jobs::GateJob,
+    jobs::{GateJob, JobKind},
     request::GateRequest,
     results::SetResults,
     set::ComparedSet,
@@ -21,21 +22,22 @@ use anyhow::Context as _;
 use redis_conformance_manifest::{Place, normalize_path};
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::{
-    case::{EVENT_PODS_PER_JOB, order},
     problem::CommandError,
     protocol,
     protocol::{CompareOptions, RunMessage, RunResults, VerifyCommand},
     selection::{EventChoice, RenderedInput, Selection},
 };
-use redis_conformance_verdicts::{Exit, ScenarioResult, survival::Event};
+use redis_conformance_verdicts::{
+    Exit, Outcome, ScenarioResult,
+    change::{SkippedTests, WhySkipped},
+    survival::Event,
+};
 use std::{fs, hash::Hash, path::Path};
 use tempfile::TempPath;
 use tokio_util::sync::CancellationToken;
 
 /// The id of the generic guarantee that the upgrade event tests.
 const UPGRADE_GUARANTEE: &str = "GEN-9";
-/// What three pods of an event take from the budget. Five such events keep one core busy.
-const BUDGET_PER_EVENT_JOB: usize = 2;
 
 /// The state that all runs of a comparison share.
 pub(super) struct GateRuns<'r> {
@@ -43,18 +45,8 @@ pub(super) struct GateRuns<'r> {
     pub(super) configs: &'r [Config; 2],
     pub(super) request: &'r GateRequest<'r>,
     pub(super) cache: VerdictCache,
-    budget: PodBudget,
+    admission: RunAdmission,
     docker_images: DockerImages,
-}
-
-/// The pods that a run would start at once if it had the machine to itself.
-#[derive(Clone, Copy)]
-struct PodLoad {
-    /// The number of Redis and Sentinel pods, as the budget counts them.
-    pods: usize,
-    /// How many of these pods count as one towards the `--jobs` flag of `verify`. That flag limits
-    /// the pods that run at once, and has nothing to do with a [`GateJob`].
-    pods_per_job: usize,
 }
 
 /// One execution of a job.
@@ -70,10 +62,13 @@ pub(super) struct JobRun<'r> {
     pub(super) on_scenario: &'r dyn Fn(Side, ScenarioResult),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ManifestForm {
-    AsWritten,
-    /// A copy in which the run repairs the faults that keep Redis from starting.
+/// What a run of one version tests.
+#[derive(Clone, Copy)]
+enum RunScope<'c> {
+    Whole,
+    /// All scenarios of the job but these.
+    Without(&'c CleanScenarios),
+    /// The whole job, on a copy in which the run repairs the faults that keep Redis from starting.
     Repaired,
 }
 
@@ -92,7 +87,6 @@ struct VerifyCall<'c> {
     options: &'c VerifyOptions,
     /// The value of `--from`, for an upgrade.
     old_manifests: Option<&'c str>,
-    load: PodLoad,
 }
 
 /// The results of one version, from a run or from the cache. They are empty if it needed no run.
@@ -101,6 +95,14 @@ struct VersionVerdict {
     results: RunResults,
     /// The key under which to cache the results. `None` unless they come from a new run.
     key_to_cache: Option<String>,
+    /// The tests whose results are only assumed.
+    skipped: Option<SkippedTests>,
+}
+
+impl VersionVerdict {
+    fn from_cache(results: RunResults) -> Self {
+        Self { results, ..Self::default() }
+    }
 }
 
 impl<'r> GateRuns<'r> {
@@ -109,52 +111,178 @@ impl<'r> GateRuns<'r> {
         configs: &'r [Config; 2],
         request: &'r GateRequest<'r>,
     ) -> Self {
-        // Only local runs go side by side. A cluster or a namespace serves one run at a time.
-        let budget = PodBudget::new(if request.selection.is_local { request.jobs } else { 1 });
-
+        let room_folder = versions[Side::Base].repository_top.with_file_name("room");
         Self {
             versions,
             configs,
             request,
             cache: VerdictCache::default(),
-            budget,
+            admission: RunAdmission::new(request.room, room_folder),
             docker_images: DockerImages::find(),
         }
     }
 }
 
 impl JobRun<'_> {
-    /// Runs the base, the change and the upgrade concurrently, and then the replaced scenarios.
+    /// Runs both versions and the upgrade, and then the replaced scenarios.
     ///
     /// # Errors
     /// A run was interrupted, or gave no report.
     pub(super) async fn run(self) -> Result<SetResults, CommandError> {
-        let [base, change] = self.runs.versions;
-        let (before, after, upgrade) = futures::join!(
-            self.run_version(base, ManifestForm::AsWritten),
-            self.run_version(change, ManifestForm::AsWritten),
-            self.run_upgrade()
-        );
-        // Cache first, so that the results of one version survive a failure of another run.
-        self.cache_if_new(&before, &after);
-        self.cache_if_new(&after, &before);
-
-        let mut results = match (before, after, upgrade) {
-            (Ok(before), Ok(after), Ok(upgrade)) => SetResults {
-                base: before.results,
-                change: after.results,
-                upgrade,
-                replaced: RunResults::default(),
-            },
-            (before, after, upgrade) => {
-                return Err(first_failure([before.err(), after.err(), upgrade.err()]));
-            }
+        let mut results = if self.job.kind == JobKind::Upgrade {
+            Box::pin(self.run_equal_sides()).await?
+        } else {
+            Box::pin(self.run_sides()).await?
         };
 
         results.replaced = self.run_replaced(&results.base).await?;
         self.repeat_blocked_scenarios(&mut results).await?;
         drop_unchanged_redis(&mut results, self.set);
         Ok(results)
+    }
+
+    /// Runs the upgrade between equal versions. Events run only to show whether what it finds is
+    /// new: the rollout for a warning, and all for anything worse.
+    async fn run_equal_sides(&self) -> Result<SetResults, CommandError> {
+        let upgrade = self.run_upgrade().await?;
+        let has_passed = !upgrade.scenarios.is_empty()
+            && upgrade.scenarios.iter().all(|result| result.outcome == Outcome::Passed);
+        let mut events = Event::ALL.to_vec();
+        events.retain(|event| !event.is_opt_in() && *event != Event::Upgrade);
+
+        let mut results = SetResults::default();
+        if has_passed && upgrade.scenarios.iter().all(is_clean) {
+            // Without a run, nothing shows that a remark is new.
+            results.base.remarks.clone_from(&upgrade.remarks);
+        } else {
+            let choice =
+                if has_passed { EventChoice::One(Event::Rollout) } else { EventChoice::Default };
+            events.retain(|event| !choice.includes(*event));
+            let job = GateJob { kind: JobKind::Events, events: vec![choice], scenarios: None };
+            let run = JobRun { job: &job, ..*self };
+            results = Box::pin(run.run_both_versions(RunScope::Whole)).await?;
+        }
+
+        if has_passed {
+            let mut skipped = SkippedTests::new(WhySkipped::SidesAreEqual);
+            skipped.events.extend(events);
+            results.skipped.push(skipped);
+        }
+        Ok(SetResults { upgrade, ..results })
+    }
+
+    /// Runs the change and the upgrade, and as much of the base as their results need.
+    async fn run_sides(&self) -> Result<SetResults, CommandError> {
+        let [base, change] = self.runs.versions;
+        // The whole base starts as soon as it is known to be needed.
+        let needs_whole_base = CancellationToken::new();
+        let change_has_ended = CancellationToken::new();
+        if !self.may_leave_out_base() {
+            needs_whole_base.cancel();
+        }
+        let on_scenario = |side: Side, result: ScenarioResult| {
+            if has_failed(&result) {
+                needs_whole_base.cancel();
+            }
+            (self.on_scenario)(side, result);
+        };
+        let watched = JobRun { on_scenario: &on_scenario, ..*self };
+
+        let run_upgrade = async {
+            let upgrade = self.run_upgrade().await;
+            if upgrade.as_ref().is_ok_and(|results| !results.scenarios.iter().all(is_clean)) {
+                needs_whole_base.cancel();
+            }
+            upgrade
+        };
+        let run_change = async {
+            let ended = futures::join!(run_upgrade, watched.run_version(change, RunScope::Whole));
+            change_has_ended.cancel();
+            ended
+        };
+        let run_whole_base = async {
+            tokio::select! {
+                biased;
+                () = needs_whole_base.cancelled() => {
+                    Some(self.run_version(base, RunScope::Whole).await)
+                }
+                () = change_has_ended.cancelled() => None,
+            }
+        };
+        let ((upgrade, after), whole_base) = futures::join!(run_change, run_whole_base);
+
+        let before = match (whole_base, &after) {
+            (Some(before), _) => before,
+            (None, Ok(after)) if upgrade.is_ok() => {
+                Box::pin(self.run_needed_base(&after.results)).await
+            }
+            (None, _) => Err(CommandError::interrupted()),
+        };
+        match (self.cache_and_combine(before, after), upgrade) {
+            (Ok(results), Ok(upgrade)) => Ok(SetResults { upgrade, ..results }),
+            (results, upgrade) => Err(first_failure([results.err(), upgrade.err()])),
+        }
+    }
+
+    /// Whether the base may wait for the results of the change. One that is cached costs nothing.
+    fn may_leave_out_base(&self) -> bool {
+        // An error at a capacity event is old if the base has it at any event of the other job.
+        let has_capacity_events = self.set.rules.is_none()
+            && !(self.set.affected_optional_events().is_empty()
+                && self.set.required_optional_events().is_empty());
+        if self.is_repeat || has_capacity_events || !has_same_tests(self.set, self.job) {
+            return false;
+        }
+
+        let base = &self.runs.versions[Side::Base];
+        let Some(state) = &self.set.states[Side::Base] else { return false };
+        let (_options, key) = self.options_and_key(base, state, RunScope::Whole);
+        self.cached(&key).is_none()
+    }
+
+    /// Runs the base for the results of the `change` that are not clean.
+    async fn run_needed_base(&self, change: &RunResults) -> Result<VersionVerdict, CommandError> {
+        let base = &self.runs.versions[Side::Base];
+        if let Some(clean) = CleanScenarios::find(self.set, change) {
+            let mut partial = VersionVerdict::default();
+            if !clean.are_all {
+                partial = self.run_version(base, RunScope::Without(&clean)).await?;
+            }
+            if let Some(key) = &partial.key_to_cache {
+                self.cache_unless_racy(key, &partial.results, change);
+            }
+            if let Some(results) = clean.complete(partial.results, change) {
+                let skipped = Some(clean.as_skipped());
+                return Ok(VersionVerdict { results, key_to_cache: None, skipped });
+            }
+        }
+        self.run_version(base, RunScope::Whole).await
+    }
+
+    async fn run_both_versions(&self, scope: RunScope<'_>) -> Result<SetResults, CommandError> {
+        let [base, change] = self.runs.versions;
+        let (after, before) =
+            futures::join!(self.run_version(change, scope), self.run_version(base, scope));
+        self.cache_and_combine(before, after)
+    }
+
+    /// Caches first, so that the results of one version survive a failure of the other.
+    fn cache_and_combine(
+        &self,
+        before: Result<VersionVerdict, CommandError>,
+        after: Result<VersionVerdict, CommandError>,
+    ) -> Result<SetResults, CommandError> {
+        self.cache_if_new(&before, &after);
+        self.cache_if_new(&after, &before);
+        match (before, after) {
+            (Ok(before), Ok(after)) => Ok(SetResults {
+                base: before.results,
+                change: after.results,
+                skipped: Vec::from_iter(before.skipped),
+                ..SetResults::default()
+            }),
+            (before, after) => Err(first_failure([before.err(), after.err()])),
+        }
     }
 
     /// Runs the scenarios that a fault of the base blocks on repaired copies of both versions.
@@ -166,26 +294,9 @@ impl JobRun<'_> {
 
         let job = GateJob { scenarios: Some(scenarios), ..self.job.clone() };
         let run = JobRun { job: &job, on_scenario: &|_, _| {}, ..*self };
-        let [base, change] = self.runs.versions;
-        let (before, after) = futures::join!(
-            run.run_version(base, ManifestForm::Repaired),
-            run.run_version(change, ManifestForm::Repaired)
-        );
-        self.cache_if_new(&before, &after);
-        self.cache_if_new(&after, &before);
-
-        match (before, after) {
-            (Ok(before), Ok(after)) => {
-                let repaired = SetResults {
-                    base: before.results,
-                    change: after.results,
-                    ..SetResults::default()
-                };
-                blocked::adopt_results(self.set, results, repaired);
-                Ok(())
-            }
-            (before, after) => Err(first_failure([before.err(), after.err()])),
-        }
+        let repaired = Box::pin(run.run_both_versions(RunScope::Repaired)).await?;
+        blocked::adopt_results(self.set, results, repaired);
+        Ok(())
     }
 
     /// Caches the `verdict` of one version if it comes from a new run. The verdict of the `other`
@@ -195,7 +306,7 @@ impl JobRun<'_> {
         verdict: &Result<VersionVerdict, CommandError>,
         other: &Result<VersionVerdict, CommandError>,
     ) {
-        let Ok(VersionVerdict { results, key_to_cache: Some(key) }) = verdict else { return };
+        let Ok(VersionVerdict { results, key_to_cache: Some(key), .. }) = verdict else { return };
         match other {
             Ok(other) => self.cache_unless_racy(key, results, &other.results),
             Err(_) => self.cache_unless_racy(key, results, &RunResults::default()),
@@ -223,7 +334,7 @@ impl JobRun<'_> {
     async fn run_version(
         &self,
         version: &VersionCheckout,
-        form: ManifestForm,
+        scope: RunScope<'_>,
     ) -> Result<VersionVerdict, CommandError> {
         let Some(state) = &self.set.states[version.side] else {
             return Ok(VersionVerdict::default());
@@ -232,33 +343,47 @@ impl JobRun<'_> {
             return Ok(VersionVerdict::default());
         }
 
-        let mut options = self.options_with_events(version);
-        options.comparison.repairs_copy = form == ManifestForm::Repaired;
-        let key_content =
-            (&state.name, &state.cache_digest, self.runs.docker_images.ids_for(state));
-        let key = self.cache_key(version.side, key_content, &options);
+        let (options, key) = self.options_and_key(version, state, scope);
         if let Some(results) = self.cached(&key) {
             for result in &results.scenarios {
                 (self.on_scenario)(version.side, result.clone());
             }
-            return Ok(VersionVerdict { results, key_to_cache: None });
+            return Ok(VersionVerdict::from_cache(results));
         }
 
-        let load = self.load_of(state).await;
-        let call = VerifyCall { version, state, options: &options, old_manifests: None, load };
-        let on_message = |message| self.forward_result(message, version.side);
+        let call = VerifyCall { version, state, options: &options, old_manifests: None };
+        let on_message = |message| self.forward_result(message, version.side, state);
         let mut results = self.verify(call, on_message).await?;
 
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&state.name);
         }
-        Ok(VersionVerdict { results, key_to_cache: Some(key) })
+        Ok(VersionVerdict { results, key_to_cache: Some(key), skipped: None })
+    }
+
+    /// Returns the options of a run of one version, and the key of its verdict in the cache.
+    fn options_and_key(
+        &self,
+        version: &VersionCheckout,
+        state: &DeploymentState,
+        scope: RunScope<'_>,
+    ) -> (VerifyOptions, String) {
+        let mut options = self.options_with_events(version);
+        match scope {
+            RunScope::Whole => {}
+            RunScope::Without(clean) => options.comparison.left_out.clone_from(&clean.lines),
+            RunScope::Repaired => options.comparison.repairs_start = true,
+        }
+
+        let content = (&state.name, &state.cache_digest, self.runs.docker_images.ids_for(state));
+        let key = self.cache_key(version.side, content, &options);
+        (options, key)
     }
 
     /// Passes the result of a scenario on while its run continues.
-    fn forward_result(&self, message: RunMessage, side: Side) {
+    fn forward_result(&self, message: RunMessage, side: Side, state: &DeploymentState) {
         if let RunMessage::Scenario(result) = message {
-            (self.on_scenario)(side, *result);
+            (self.on_scenario)(side, ScenarioResult { system: state.name.clone(), ..*result });
         }
     }
 
@@ -292,14 +417,8 @@ impl JobRun<'_> {
             .features
             .insert(new.name.clone(), normalize_path(&base.working_folder.join(features)));
 
-        let load = self.load_of(old).await;
-        let call = VerifyCall {
-            version: change,
-            state: new,
-            options: &options,
-            old_manifests: None,
-            load,
-        };
+        let call =
+            VerifyCall { version: change, state: new, options: &options, old_manifests: None };
         let results = self.verify(call, |_message| {}).await?;
 
         // Without these results, an edit that weakens a scenario would pass unchecked.
@@ -355,10 +474,7 @@ impl JobRun<'_> {
         let old_file = write_running_objects(old, version)?;
         let old_path = old_file.display().to_string();
 
-        let event_count = 1;
-        let load = load_of_events(new, event_count).await;
-        let call =
-            VerifyCall { version, state: new, options, old_manifests: Some(&old_path), load };
+        let call = VerifyCall { version, state: new, options, old_manifests: Some(&old_path) };
         let mut results = self.verify(call, |_message| {}).await?;
 
         hide_temporary_file(&mut results, &old_path);
@@ -366,19 +482,6 @@ impl JobRun<'_> {
             scenario.system.clone_from(&new.name);
         }
         Ok(results)
-    }
-
-    /// Returns the pods that this job needs for one version.
-    async fn load_of(&self, state: &DeploymentState) -> PodLoad {
-        if self.job.scenarios.is_none() {
-            return load_of_events(state, self.job.event_count(state.is_single_pod(None))).await;
-        }
-
-        let mut cases = state.cases();
-        cases.retain(|case| self.job.runs_case(case));
-        // `order` also tells how many pods each scenario counts for. The order is not used here.
-        let pods = order(&cases).await.into_iter().map(|(_index, pods)| pods.max(1)).sum();
-        PodLoad { pods, pods_per_job: 1 }
     }
 
     /// Returns the selection with which `verify` reads one version of the set.
@@ -421,7 +524,7 @@ impl JobRun<'_> {
 
     fn options(&self, version: &VersionCheckout, selection: &Selection) -> VerifyOptions {
         let uses = JudgedUses::for_set(self.set, self.runs.configs);
-        // `--jobs` is added later, when the run has its share of the pod budget.
+        // `--jobs` is added later, because no verdict depends on it.
         let without_jobs = Selection { jobs: None, ..selection.clone() };
         let mut flags = without_jobs.verify_arguments(self.runs.request.config.as_deref());
         if !uses.are_all_caches {
@@ -433,6 +536,9 @@ impl JobRun<'_> {
             unchanged: self.set.unchanged_redis(),
             releases: version.selected_releases.clone(),
             scenarios: self.job.scenarios.clone(),
+            repairs_build: self.set.states[version.side]
+                .as_ref()
+                .is_some_and(DeploymentState::is_repaired_copy),
             ..CompareOptions::default()
         };
         VerifyOptions { flags, comparison }
@@ -458,23 +564,23 @@ impl JobRun<'_> {
         if self.is_repeat { None } else { VerdictCache::read(key) }
     }
 
-    /// Waits for a share of the pod budget, and runs `verify` in a child process.
+    /// Waits for room, and runs `verify` in a child process.
     async fn verify(
         &self,
         call: VerifyCall<'_>,
         on_message: impl FnMut(RunMessage),
     ) -> Result<RunResults, CommandError> {
         let version = call.version;
-        let share = self.runs.budget.take(call.load.pods).await?;
-        if self.stop.is_cancelled() {
-            return Err(CommandError::interrupted());
-        }
+        let request = self.runs.request;
+        let admitted = self.stop.run_until_cancelled(self.runs.admission.admit()).await;
+        let share_file = admitted.ok_or_else(CommandError::interrupted)??;
 
         let selection = self.selection(version);
-        let arguments = call.arguments(&selection, share.pods);
+        let arguments = call.arguments(&selection, request);
         let input_file = write_input(call.state, version)?;
         let comparison = CompareOptions {
             rendered_input: input_file.as_deref().map(Path::to_owned),
+            room_share: request.runs_share_room.then(|| share_file.to_path_buf()),
             ..call.options.comparison.clone()
         };
         let child = VerifyCommand {
@@ -514,19 +620,15 @@ fn first_failure(problems: impl IntoIterator<Item = Option<CommandError>>) -> Co
 }
 
 impl VerifyCall<'_> {
-    /// Builds the command line for a run that may start `granted_pods` at once.
-    fn arguments(&self, selection: &Selection, granted_pods: usize) -> Vec<String> {
+    fn arguments(&self, selection: &Selection, request: &GateRequest<'_>) -> Vec<String> {
         let mut arguments = self.options.flags.clone();
         arguments.extend(self.state.arguments());
         arguments.extend(self.old_manifests.map(|file| format!("--from={file}")));
 
-        let jobs = if selection.is_local {
-            Some((granted_pods / self.load.pods_per_job).max(1))
-        } else {
-            selection.jobs.map(usize::from)
-        };
-        if let Some(jobs) = jobs {
-            arguments.push(format!("--jobs={jobs}"));
+        if let Some(jobs) = selection.jobs.map(usize::from) {
+            let runs_that_divide_them =
+                if request.runs_share_room { 1 } else { request.room.max() };
+            arguments.push(format!("--jobs={}", (jobs / runs_that_divide_them).max(1)));
         }
 
         arguments.extend(["--evidence".to_owned(), selection.evidence.display().to_string()]);
@@ -578,18 +680,6 @@ fn write_running_objects(
     fs::write(&file, old.objects_before_upgrade.to_yaml_for_another_run(root)?)
         .context("the old manifests cannot be written")?;
     Ok(file)
-}
-
-async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad {
-    let pods = state.rendered.subject.weight().await;
-    if state.is_single_pod(None) {
-        return PodLoad { pods: pods * event_count, pods_per_job: 1 };
-    }
-
-    // Under `--jobs`, `verify` counts `EVENT_PODS_PER_JOB` pods of an event as one, and starts fewer
-    // under load. The runs of a gate cannot make room for each other, so the budget is stricter.
-    let jobs = pods.div_ceil(EVENT_PODS_PER_JOB) * event_count;
-    PodLoad { pods: jobs * BUDGET_PER_EVENT_JOB, pods_per_job: BUDGET_PER_EVENT_JOB }
 }
 
 /// Removes the events of each Redis that the change does not affect. They decide nothing, even if

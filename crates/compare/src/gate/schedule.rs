@@ -6,7 +6,7 @@
 
 use super::{
     account::FinishedSet,
-    early::EarlyResults,
+    early::{EarlyResults, confirmable_errors},
     jobs::{GateJob, JobKind},
     judge::{ChangeJudge, add_untested_rules},
     plan::{GatePlan, PlannedSet},
@@ -68,11 +68,18 @@ struct Schedule<'s> {
     runs: &'s GateRuns<'s>,
     judge: &'s ChangeJudge<'s>,
     sets: Vec<SetProgress<'s>>,
-    /// Whether the first round, which only checks files, has been handed out. Later rounds run jobs
-    /// of every kind.
-    has_started_file_checks: bool,
+    next_round: RoundKind,
     /// The regressions that were printed, each as the index of its set, a space, and its name.
     announced: BTreeSet<String>,
+}
+
+/// The jobs that a round runs.
+#[derive(Clone, Copy)]
+enum RoundKind {
+    FileChecks,
+    /// With `--fail-fast`, the events of the first set in which they can confirm a new error.
+    Confirmation,
+    All,
 }
 
 struct SetProgress<'s> {
@@ -211,7 +218,7 @@ impl<'s> Schedule<'s> {
             runs,
             judge,
             sets: progress,
-            has_started_file_checks: false,
+            next_round: RoundKind::FileChecks,
             announced: BTreeSet::new(),
         }
     }
@@ -272,22 +279,34 @@ impl<'s> Schedule<'s> {
         Ok(self.announce_regressions(ended.set_index))
     }
 
-    /// Returns the jobs of the next round, each with the index of its set. The first call returns
-    /// only the file checks. Followers get no jobs, because they wait for their leader.
+    /// Returns the jobs of the next round, each with the index of its set. Followers get no jobs,
+    /// because they wait for their leader.
     fn take_next_round(&mut self) -> Vec<(usize, GateJob)> {
+        let round = self.next_round;
+        let set_to_confirm = self.sets.iter().position(|progress| {
+            progress.leader.is_none() && confirmable_errors(progress.set).next().is_some()
+        });
+        self.next_round = match round {
+            RoundKind::FileChecks if self.runs.request.fail_fast => RoundKind::Confirmation,
+            _ => RoundKind::All,
+        };
+
         let mut jobs = Vec::new();
         for (set_index, progress) in self.sets.iter().enumerate() {
-            if progress.leader.is_some() {
-                continue;
-            }
             for job in &progress.open_jobs {
-                if self.has_started_file_checks || job.kind == JobKind::FileChecks {
+                let is_due = match round {
+                    RoundKind::FileChecks => job.kind == JobKind::FileChecks,
+                    RoundKind::Confirmation => {
+                        job.kind == JobKind::Events && set_to_confirm == Some(set_index)
+                    }
+                    RoundKind::All => true,
+                };
+                if is_due && progress.leader.is_none() {
                     jobs.push((set_index, job.clone()));
                 }
             }
         }
 
-        self.has_started_file_checks = true;
         jobs.sort_by_key(|(_, job)| job.kind);
         jobs
     }
@@ -358,6 +377,9 @@ impl<'s> Schedule<'s> {
         for progress in &self.sets {
             let set_results = progress.results();
             self.judge.add_results(progress.set, &set_results, changes);
+            for skipped in &set_results.skipped {
+                changes.add_skipped(&progress.set.name, skipped);
+            }
             if progress.is_complete() {
                 add_untested_rules(progress.set, &set_results, self.runs.request, changes);
                 if let Some(leader) = progress.leader {

@@ -69,6 +69,7 @@ pub(super) async fn build_sets(
     pair_overlays(&mut sets, &sides);
     sets.retain(|set| !is_only_regrouped(set, diff));
     add_systems(&mut sets, system_sets);
+    Box::pin(repaired::refuse_new_build_errors(&sets, &sides)).await?;
     repaired::treat_as_new(&mut sets, &sides, diff, changes);
     provides::compare(&mut sets, &mut sides, diff);
 

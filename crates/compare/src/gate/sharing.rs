@@ -1,5 +1,5 @@
 //! Finds the deployments for which `gate` needs only one run, because they are equal in everything
-//! that an event can depend on.
+//! that an event can depend on. `equal_sides.rs` applies the same comparison to two versions.
 //!
 //! There are two ways to share a run:
 //!
@@ -20,6 +20,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, json, pointer,
 };
 use redis_conformance_plan::config_file::Config;
+use redis_conformance_target::IgnoredField;
 use redis_conformance_verdicts::{ScenarioResult, change::Changes, survival::Event};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,12 +68,16 @@ fn is_copy_of(set: &ComparedSet, other: &ComparedSet) -> bool {
 }
 
 /// Returns for each set the index of an earlier set whose events give the same results, if any.
-pub(super) fn leaders(sets: &[&ComparedSet], configs: &[Config; 2]) -> Vec<Option<usize>> {
+pub(super) fn leaders(
+    sets: &[&ComparedSet],
+    configs: &[Config; 2],
+    ignored: &[IgnoredField],
+) -> Vec<Option<usize>> {
     let mut first_with_key = BTreeMap::new();
     let mut leaders = Vec::new();
     for (index, set) in sets.iter().enumerate() {
-        let first_index =
-            sharing_key(set, configs).map(|key| *first_with_key.entry(key).or_insert(index));
+        let first_index = sharing_key(set, configs, ignored)
+            .map(|key| *first_with_key.entry(key).or_insert(index));
         leaders.push(first_index.filter(|first_index| *first_index != index));
     }
     leaders
@@ -124,7 +129,11 @@ fn rename_workloads(scenario: &mut ScenarioResult, new_names: &BTreeMap<&String,
 
 /// Returns a digest of everything that the events of a set depend on, or `None` if the set cannot
 /// share a run.
-fn sharing_key(set: &ComparedSet, configs: &[Config; 2]) -> Option<String> {
+fn sharing_key(
+    set: &ComparedSet,
+    configs: &[Config; 2],
+    ignored: &[IgnoredField],
+) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
     let compares_guarantees = set.rules.is_some();
     if compares_guarantees || depends_on_more_than_objects(old) || depends_on_more_than_objects(new)
@@ -137,16 +146,44 @@ fn sharing_key(set: &ComparedSet, configs: &[Config; 2]) -> Option<String> {
     let has_logins = configs.iter().any(|config| !config.clients.is_empty());
     let ignored_namespace = if has_logins { None } else { unmentioned_namespace([old, new]) };
     let version_keys = [
-        key_of_version(old, new, ignored_namespace, configs),
-        key_of_version(new, old, ignored_namespace, configs),
+        key_of_version(old, new, ignored_namespace, ignored, configs),
+        key_of_version(new, old, ignored_namespace, ignored, configs),
     ];
     let cache_count = JudgedUses::for_set(set, configs).caches.len();
     let required_events: Vec<&str> =
         set.required_optional_events().into_iter().map(Event::name).collect();
-    Some(digest((version_keys, cache_count, required_events)))
+    // Even an ignored field restarts the pods at an upgrade, and `check` may object to it.
+    let new_hashes = new.objects_before_upgrade.hashes();
+    let mut edited = BTreeSet::new();
+    for object in &old.objects_before_upgrade.objects {
+        if new_hashes.get(&object.key().to_string()) != Some(&object.hash()) {
+            edited.insert((object.kind(), object.name()));
+        }
+    }
+    let predicted: Vec<&String> = set.predictions.iter().map(|finding| &finding.id).collect();
+    Some(digest((version_keys, cache_count, required_events, edited, predicted)))
 }
 
-fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
+/// Returns the objects without those of the `fields` that none of them reads.
+pub(super) fn without_ignored_fields(set: &ManifestSet, fields: &[IgnoredField]) -> ManifestSet {
+    let unread = Vec::from_iter(fields.iter().filter(|field| !field.is_read_in(set)));
+    let mut objects = Vec::new();
+    for object in &set.objects {
+        let mut json = object.json.clone();
+        // An API server checks even the fields that nothing carries out.
+        if let Some(workload) = Workload::of(object)
+            && object.refusals().is_empty()
+        {
+            for field in &unread {
+                field.remove(&mut json, workload);
+            }
+        }
+        objects.push(Object::made(json, object.place.clone()));
+    }
+    ManifestSet::of(objects)
+}
+
+pub(super) fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
     let subject = &state.rendered.subject;
     subject.needs_operator()
         || subject.runs_applications()
@@ -159,6 +196,7 @@ fn key_of_version(
     state: &DeploymentState,
     other: &DeploymentState,
     ignored_namespace: Option<&str>,
+    ignored_fields: &[IgnoredField],
     configs: &[Config; 2],
 ) -> String {
     let other_hashes: BTreeSet<String> =
@@ -169,7 +207,7 @@ fn key_of_version(
     let all_objects =
         normalised_set(&state.rendered.manifests, state, &other_hashes, ignored_namespace);
 
-    let running_hashes = running.hashes();
+    let running_hashes = without_ignored_fields(&running, ignored_fields).hashes();
     let upgraded_hashes = state.objects_after_upgrade.as_ref().map(ManifestSet::hashes);
     let client_fingerprint = ApplicationAnalysis::from_set(&all_objects).fingerprint();
     let connections = &state.applications.connections;

@@ -312,8 +312,10 @@ impl<'a> ComparedSide<'a> {
         let subject =
             subject.ok_or_else(|| CommandError::usage(format!("{name} names nothing to test")))?;
         record_scripts(&subject.system, &selection.trust);
-        if let Some(loaded) = loaded {
-            subject.cache_loaded(&subject.system.manifests, loaded).await;
+        match loaded {
+            Some(loaded) => subject.cache_loaded(&subject.system.manifests, loaded).await,
+            None if subject.render(&subject.system.manifests).await.is_ok() => {}
+            None => subject.load_with_repairs().await,
         }
 
         // The result is not needed. Rendering the variants records which paths and URLs the base
@@ -325,11 +327,7 @@ impl<'a> ComparedSide<'a> {
             Err(error) if matches!(*error, ManifestError::Empty { .. }) => {
                 Ok(RenderedDeployment { subject, manifests: Arc::default() })
             }
-            // As in `check`, what kustomize refuses is a fault of the manifests.
-            Err(error) if matches!(*error, ManifestError::Kustomize { .. }) => {
-                Err(CommandError { exit: Exit::Violated, error: anyhow::Error::new(error) })
-            }
-            Err(error) => Err(anyhow::Error::new(error).into()),
+            Err(error) => Err(render_problem(error)),
         }
     }
 
@@ -345,6 +343,13 @@ impl<'a> ComparedSide<'a> {
             Some((name, rendered.as_ref().ok()?.subject.releases()?))
         })
     }
+}
+
+/// As in `check`, what kustomize refuses is a fault of the manifests.
+pub(super) fn render_problem(error: Arc<ManifestError>) -> CommandError {
+    let is_refused = matches!(*error, ManifestError::Kustomize { .. });
+    let exit = if is_refused { Exit::Violated } else { Exit::Unusable };
+    CommandError { exit, error: anyhow::Error::new(error) }
 }
 
 /// Decides from the files alone whether a candidate is equal in both versions.

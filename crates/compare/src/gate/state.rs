@@ -293,6 +293,11 @@ impl DeploymentState {
         }
     }
 
+    /// Whether the files do not build, so that the objects come from a repaired copy.
+    pub(super) fn is_repaired_copy(&self) -> bool {
+        !self.rendered.subject.build_repairs().is_empty()
+    }
+
     /// Returns the `limits` of this version's config file that cover a Redis workload.
     pub(super) fn limits_for(&self, redis: &str) -> Vec<&PathLimits> {
         limits_of_redis(&self.rendered.subject.config, &self.paths, &self.needed_objects, redis)

@@ -142,6 +142,7 @@ impl ScratchCopy {
         let temp_dir = tempfile::tempdir_in(env::temp_dir().canonicalize()?)?;
         // The copies contain Secrets.
         fs::set_permissions(&temp_dir, Permissions::from_mode(0o700))?;
+        options.trust.record_copy(temp_dir.path());
         let copy = Self {
             temp_dir,
             working_dir: options.root().folder()?,

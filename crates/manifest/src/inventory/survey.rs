@@ -98,7 +98,8 @@ impl Survey {
         }
     }
 
-    /// Loads the candidates with these names, except those that another one of them applies.
+    /// Loads the candidates with these names, except those that another one of them applies. One
+    /// that does not build is loaded from a repaired copy if possible.
     pub async fn load(
         &self,
         names: &BTreeSet<String>,
@@ -117,7 +118,7 @@ impl Survey {
 
         // Also load the candidates that Flux, Argo CD or helmfile installs.
         let loads_declared = true;
-        let loaded = load_all(&mut scan, OnBuildError::Stop, loads_declared, options).await;
+        let loaded = load_all(&mut scan, OnBuildError::RepairCopy, loads_declared, options).await;
         // A chart that is incomplete with its default values is dropped if it was also loaded with
         // a values file.
         let mut deployments = without_bare_charts(loaded, options.root());

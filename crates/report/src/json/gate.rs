@@ -5,10 +5,14 @@ use crate::{Compared, Style};
 use redis_conformance_base::build;
 use redis_conformance_verdicts::{
     Standing,
-    change::{AccountedEdit, Change, EditKind, EditState, Found, NotRun, RuleEdit, Turn},
-    survival::Fate,
+    change::{
+        AccountedEdit, Change, EditKind, EditState, Found, NotRun, RuleEdit, SkippedTests, Turn,
+        WhySkipped,
+    },
+    survival::{Event, Fate},
 };
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 pub(crate) fn render(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
@@ -32,6 +36,7 @@ pub(crate) fn render(compared: &Compared, _: &Style) -> String {
         remarks: &changes.remarks,
         not_run: each(&changes.not_run),
         shared_runs: shared_runs.collect(),
+        skipped_runs: each(&changes.skipped),
     };
     render_report(build::version(), report)
 }
@@ -51,6 +56,7 @@ struct GateJson<'a> {
     remarks: &'a [String],
     not_run: Vec<NotRunJson<'a>>,
     shared_runs: Vec<SharedRunJson<'a>>,
+    skipped_runs: Vec<SkippedRunJson<'a>>,
 }
 
 #[derive(Serialize)]
@@ -163,4 +169,18 @@ impl<'a> From<&'a NotRun> for NotRunJson<'a> {
 struct SharedRunJson<'a> {
     system: &'a str,
     shared_by: &'a [String],
+}
+
+#[derive(Serialize)]
+struct SkippedRunJson<'a> {
+    system: &'a str,
+    reason: WhySkipped,
+    guarantees: &'a BTreeSet<String>,
+    events: &'a BTreeSet<Event>,
+}
+
+impl<'a> From<&'a (String, SkippedTests)> for SkippedRunJson<'a> {
+    fn from((system, tests): &'a (String, SkippedTests)) -> Self {
+        Self { system, reason: tests.reason, guarantees: &tests.guarantees, events: &tests.events }
+    }
 }

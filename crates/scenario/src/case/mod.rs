@@ -31,7 +31,7 @@ use redis_conformance_survival::run::why_event_cannot_happen;
 use redis_conformance_target::{Target, TargetError};
 use redis_conformance_verdicts::survival;
 pub(crate) use sharing::order_for_cluster;
-pub use sharing::{DISRUPTIVE, EVENT_PODS_PER_JOB, Environments, SHARED, WAITS_TAG, order};
+pub use sharing::{DISRUPTIVE, Environments, SHARED, WAITS_TAG};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{ExporterCrash, FirstStart, SubjectParts};

@@ -34,7 +34,7 @@ pub const WAITS_TAG: &str = "waits";
 /// The pods of a scenario that injects an event, such as a failover, are divided by this number
 /// when the load on the machine is counted: six such pods count as two. They run without
 /// applications and exporters, and mostly wait for their probes.
-pub const EVENT_PODS_PER_JOB: usize = 3;
+pub(super) const EVENT_PODS_PER_JOB: usize = 3;
 
 impl Case {
     /// Returns how much the scenario may change, according to its tags and its steps.
@@ -221,13 +221,9 @@ impl Environments {
 /// 4. Cases that share an environment, in one unbroken sequence. A disruptive case between them
 ///    would wait for their environment to end, and the remaining ones would wait behind it.
 /// 5. The rest. Those that deploy more and take longer come first: a late start means a late end.
-pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
-    let can_remove_nodes = false;
-    order_for_cluster(cases, can_remove_nodes).await
-}
-
-/// Like [`order`]. If the cluster can remove nodes during the run, the cases that need all nodes
-/// come before those that fit on a few.
+///
+/// If the cluster can remove nodes during the run, the cases that need all nodes come before those
+/// that fit on a few.
 pub(crate) async fn order_for_cluster(
     cases: &[Case],
     can_remove_nodes: bool,
@@ -488,7 +484,8 @@ mod tests {
             .zip(repetitions)
             .map(|(tags, repetition)| case("a", repetition, tags))
             .collect();
-        let order: Vec<usize> = order(&cases).await.into_iter().map(|(index, _)| index).collect();
+        let order: Vec<usize> =
+            order_for_cluster(&cases, false).await.into_iter().map(|(index, _)| index).collect();
         assert_eq!(order, [5, 2, 1, 6, 3, 0, 4]);
     }
 
@@ -523,7 +520,10 @@ spec:
             heavy(&["shared"]),
             heavy(&["long", "waits"]),
         ];
-        assert_eq!(order(&cases).await, [(4, 0), (2, 3), (3, 1), (1, 3), (0, 1)]);
+        assert_eq!(
+            order_for_cluster(&cases, false).await,
+            [(4, 0), (2, 3), (3, 1), (1, 3), (0, 1)]
+        );
 
         let steps: [&[&str]; 5] = [
             &["Given Redis runs"],

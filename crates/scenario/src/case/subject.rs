@@ -623,7 +623,7 @@ impl Subject {
             return rendered;
         }
 
-        let loaded = Box::pin(self.load_repaired_copy(path)).await;
+        let loaded = Box::pin(self.load_repaired_copy(&[path.to_owned()])).await;
         if let Ok((_, releases)) = &loaded
             && releases.repaired.iter().all(|repair| self.has_build_repair(repair))
         {
@@ -634,9 +634,9 @@ impl Subject {
         self.render(path).await
     }
 
-    async fn load_repaired_copy(&self, path: &Path) -> LoadResult {
+    async fn load_repaired_copy(&self, paths: &[PathBuf]) -> LoadResult {
         let options = &self.options;
-        let deployment = DeploymentCandidate::from_path(path, options).load(options).await;
+        let deployment = DeploymentCandidate::from_paths(paths, options).load(options).await;
         deployment.reload_from_repaired_copy(OnBuildError::RepairCopy, options).await.loaded
     }
 
@@ -654,7 +654,7 @@ impl Subject {
     }
 
     /// Returns the changes that were made in a copy of the manifests so that they build.
-    pub(crate) fn build_repairs(&self) -> &[BuildRepair] {
+    pub fn build_repairs(&self) -> &[BuildRepair] {
         self.releases().map_or(&[], |releases| &releases.repaired)
     }
 
@@ -725,6 +725,13 @@ impl Subject {
                 .loaded;
         }
         ManifestSet::load_with_releases(path, options).await
+    }
+
+    /// Loads the manifests into the cache. If they fail to build with an error that has a known
+    /// repair, loads a repaired copy instead.
+    pub async fn load_with_repairs(&self) {
+        let loaded = Box::pin(self.load_repaired_copy(self.paths())).await;
+        self.cache_loaded(&self.system.manifests, loaded).await;
     }
 
     /// Caches manifests that were loaded elsewhere, so that the path is not rendered again.

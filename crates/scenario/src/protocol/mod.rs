@@ -25,7 +25,7 @@ pub use conversation::{
 pub use fixture_server::{EXAMPLE_FILE, FixtureServer};
 use redis_conformance_base::build;
 pub use reply::{RunMessage, RunResults, TestOutcome};
-pub use request::{CompareOptions, RunRequest, TestFilter};
+pub use request::{CompareOptions, RunRequest, ScenarioLine, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

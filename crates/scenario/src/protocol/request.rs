@@ -76,13 +76,27 @@ pub struct CompareOptions {
     pub features: BTreeMap<String, PathBuf>,
     /// The fingerprints of the only scenarios to run. `None` means all.
     pub scenarios: Option<BTreeSet<String>>,
+    /// The scenarios that do not run, because the other version's results make them needless.
+    pub left_out: BTreeSet<ScenarioLine>,
     /// The file with the rendered objects to test. `None` for a system, which the config file
     /// defines.
     pub rendered_input: Option<PathBuf>,
+    /// Whether a build error is repaired in a copy, as in a plain `verify`.
+    pub repairs_build: bool,
     /// Whether a fault that blocks scenarios is repaired in a copy, as in a plain `verify`.
-    pub repairs_copy: bool,
+    pub repairs_start: bool,
     /// Whether a system tries the connections of its applications, as in a plain `verify`.
     pub tries_connections: bool,
+    /// The file in which the run counts its jobs, if other runs share the machine with it.
+    pub room_share: Option<PathBuf>,
+}
+
+/// Identifies a scenario, for all Redis workloads that it is repeated for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ScenarioLine {
+    pub guarantee: String,
+    /// The line of the scenario in its feature file.
+    pub line: u64,
 }
 
 impl RunRequest {

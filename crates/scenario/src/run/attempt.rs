@@ -8,7 +8,7 @@
 //! A *job* is a Redis or Sentinel pod, and the limit on jobs decides how many cases run at once. A
 //! result's field `survival` holds what was measured during its event.
 
-use super::{Round, end::ScenarioEnd, load::Throttle};
+use super::{Round, end::ScenarioEnd, room::RoomLimits};
 use crate::{
     case::Case,
     steps::{
@@ -20,7 +20,7 @@ use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffe
 use redis_conformance_observation::result::Severity;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, doubt::Doubt, finding::Finding};
 
-/// A retry after a stall or an overload may use the usual number of jobs divided by this.
+/// A retry after a stall or an overload may use the assured number of jobs divided by this.
 const RETRY_JOBS_DIVISOR: usize = 4;
 
 /// One run of a case.
@@ -108,7 +108,7 @@ impl CaseAttempt {
     }
 
     /// Whether the case was already retried because of the load of the machine.
-    fn was_retried_for_load(&self) -> bool {
+    pub(super) fn was_retried_for_load(&self) -> bool {
         self.load_retry_reason.is_some()
     }
 
@@ -117,23 +117,19 @@ impl CaseAttempt {
     /// Ordinary attempts thus run first, then the retries with fewer jobs, and last the retries
     /// that run alone.
     pub(super) fn take_round(pending: &mut Vec<Self>) -> Vec<Self> {
-        let no_limit = usize::MAX;
-        let most_jobs = pending.iter().map(|attempt| attempt.max_jobs(no_limit)).max();
-        pending.extract_if(.., |attempt| Some(attempt.max_jobs(no_limit)) == most_jobs).collect()
+        let rank = |attempt: &Self| (attempt.is_alone, attempt.was_retried_for_load());
+        let first = pending.iter().map(rank).min();
+        pending.extract_if(.., |attempt| Some(rank(attempt)) == first).collect()
     }
 
-    /// Returns the maximum number of jobs in this attempt's round, given the limit of the whole
-    /// run.
-    pub(super) fn max_jobs(&self, run_limit: usize) -> usize {
+    /// Returns the limits of this attempt's round, given those of the whole run.
+    pub(super) fn room(&self, of_run: RoomLimits) -> RoomLimits {
         if self.is_alone {
-            1
+            RoomLimits::fixed(1)
         } else if self.was_retried_for_load() {
-            // The load of the first round may have caused the stall. `run_limit` may be more than
-            // this machine has cores for, so divide the number with which a round really starts.
-            let usual_jobs = Throttle::up_to(run_limit).jobs;
-            usual_jobs.div_ceil(RETRY_JOBS_DIVISOR)
+            RoomLimits::fixed(of_run.assured().div_ceil(RETRY_JOBS_DIVISOR))
         } else {
-            run_limit
+            of_run
         }
     }
 
@@ -466,7 +462,7 @@ mod tests {
         for expected in [(1, 40), (0, 1)] {
             let round: Vec<_> = CaseAttempt::take_round(&mut open)
                 .iter()
-                .map(|attempt| (attempt.index, attempt.max_jobs(40)))
+                .map(|attempt| (attempt.index, attempt.room(RoomLimits::new(10, 40)).max()))
                 .collect();
             assert_eq!(round, [expected]);
         }

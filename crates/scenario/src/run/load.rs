@@ -1,24 +1,21 @@
-//! Measures whether the run waits for a processor, and starts fewer scenarios while it does.
+//! Measures whether the machine is idle, and whether the run waits for a processor.
 //!
 //! With the target `local`, the process that runs the steps also imitates the kubelet, DNS and
 //! Services. When it waits for a processor, probes and Sentinel elections time out.
 
 use std::{
     fs,
-    thread::available_parallelism,
     time::{Duration, Instant},
 };
 
-/// How often the number of jobs is adjusted.
-pub(super) const ADJUSTMENT_PERIOD: Duration = Duration::from_secs(1);
-/// The default of `--jobs` for each core. A run that is allowed more jobs starts with this many.
-pub const JOBS_PER_CORE: u16 = 10;
-/// The number of jobs for each core that a run keeps under any load.
-const MIN_JOBS_PER_CORE: usize = 5;
-/// Below this share of time spent waiting for a processor, the number of jobs rises.
-const IDLE_SHARE: f64 = 0.1;
-/// From this share on, the number of jobs falls.
-const BUSY_SHARE: f64 = 0.3;
+/// The shortest time over which the idle share of the machine is measured.
+pub(super) const MEASURING_PERIOD: Duration = Duration::from_millis(300);
+/// The machine is idle if its processors were so for this share of the time. The rest is a margin,
+/// because a scenario causes a part of its load long after its start.
+const MIN_IDLE_SHARE: f64 = 0.3;
+/// From this share of time spent waiting for a processor, the machine is not idle for this run. It
+/// may be in a container with a CPU limit, on a host that has idle processors.
+const BUSY_SHARE: f64 = 0.1;
 /// From this share on, the load may be the cause of a failure.
 const OVERLOADED_SHARE: f64 = 0.5;
 /// A shorter overload does not count, because every run is busy while its first pods start.
@@ -66,45 +63,53 @@ fn time_in_run_queue() -> Duration {
     nanos.map_or(Duration::ZERO, Duration::from_nanos)
 }
 
-/// Adapts the number of jobs to the load of the machine.
-///
-/// The number rises slowly, because a scenario causes most of its load some time after its start.
-pub(super) struct Throttle {
-    /// The number of jobs that may run now.
-    pub(super) jobs: usize,
-    min_jobs: usize,
-    max_jobs: usize,
-    meter: LoadMeter,
+/// The time of all processors since the machine started, in ticks.
+#[derive(Clone, Copy)]
+struct ProcessorTicks {
+    idle: f64,
+    total: f64,
 }
 
-impl Throttle {
-    pub(super) fn up_to(max_jobs: usize) -> Self {
-        Self::for_cores(max_jobs, available_parallelism().map_or(1, usize::from))
+impl ProcessorTicks {
+    /// Returns `None` if the system does not count them.
+    fn read() -> Option<Self> {
+        Self::parse(&fs::read_to_string("/proc/stat").ok()?)
     }
 
-    fn for_cores(max_jobs: usize, cores: usize) -> Self {
-        Self {
-            jobs: max_jobs.min(usize::from(JOBS_PER_CORE) * cores),
-            min_jobs: max_jobs.min(MIN_JOBS_PER_CORE * cores),
-            max_jobs,
-            meter: LoadMeter::start(),
-        }
+    /// Waiting for the disk is not idle. The fields after the eighth repeat earlier ones.
+    fn parse(stat: &str) -> Option<Self> {
+        let fields = stat.lines().next()?.split_whitespace().skip(1).take(8);
+        let ticks: Vec<f64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { idle: *ticks.get(3)?, total: ticks.iter().sum() })
     }
 
-    /// Adjusts the number of jobs, at most once per [`ADJUSTMENT_PERIOD`].
-    pub(super) fn update(&mut self) {
-        if self.meter.began.elapsed() >= ADJUSTMENT_PERIOD {
-            self.adjust(self.meter.waiting_share());
-            self.meter = LoadMeter::start();
-        }
+    fn was_idle_since(self, earlier: Self) -> bool {
+        let total = self.total - earlier.total;
+        total > 0.0 && self.idle - earlier.idle >= total * MIN_IDLE_SHARE
+    }
+}
+
+/// Measures, period by period, whether the machine has processor time to spare for this thread.
+pub(super) struct IdleMeter {
+    own_load: LoadMeter,
+    ticks: Option<ProcessorTicks>,
+}
+
+impl IdleMeter {
+    pub(super) fn start() -> Self {
+        Self { own_load: LoadMeter::start(), ticks: ProcessorTicks::read() }
     }
 
-    fn adjust(&mut self, waiting_share: f64) {
-        if waiting_share >= BUSY_SHARE {
-            self.jobs = self.min_jobs.max(self.jobs * 3 / 4);
-        } else if waiting_share < IDLE_SHARE {
-            self.jobs = self.max_jobs.min(self.jobs + 1);
+    /// Whether a period has just ended in which the machine was idle. Each period counts once.
+    pub(super) fn take_idle_period(&mut self) -> bool {
+        if self.own_load.began.elapsed() < MEASURING_PERIOD {
+            return false;
         }
+
+        let ended = std::mem::replace(self, Self::start());
+        let ticks = self.ticks.zip(ended.ticks);
+        ticks.is_some_and(|(now, earlier)| now.was_idle_since(earlier))
+            && ended.own_load.waiting_share() < BUSY_SHARE
     }
 }
 
@@ -114,19 +119,13 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case::at_first(40, &[], 20)]
-    #[case::idle(40, &[0.0; 30], 40)]
-    #[case::well_used(40, &[0.2; 30], 20)]
-    #[case::overloaded(40, &[0.8; 30], 10)]
-    #[case::idle_again(40, &[0.8, 0.8, 0.8, 0.0, 0.0], 12)]
-    #[case::one_job(1, &[0.0, 0.8, 0.8], 1)]
-    fn jobs_follow_the_load_on_two_cores(
-        #[case] allowed: usize,
-        #[case] waiting_shares: &[f64],
-        #[case] expected: usize,
-    ) {
-        let mut throttle = Throttle::for_cores(allowed, 2);
-        waiting_shares.iter().for_each(|share| throttle.adjust(*share));
-        assert_eq!(throttle.jobs, expected);
+    #[case::half_idle("cpu  130 0 100 130 100 0 0 0 0 0\ncpu0 1 1 1 1", true)]
+    #[case::busy("cpu  150 0 105 105 100 0 0 0 0 0", false)]
+    #[case::waiting_for_the_disk("cpu  110 0 100 100 150 0 0 0 0 0", false)]
+    #[case::taken_by_the_host("cpu  100 0 100 110 100 0 0 50 0 0", false)]
+    #[case::counters_that_stand_still("cpu  100 0 100 100 100 0 0 0 0 0", false)]
+    fn only_idle_processors_are_room(#[case] stat: &str, #[case] expected: bool) {
+        let earlier = ProcessorTicks::parse("cpu  100 0 100 100 100 0 0 0 0 0").unwrap();
+        assert_eq!(ProcessorTicks::parse(stat).unwrap().was_idle_since(earlier), expected);
     }
 }

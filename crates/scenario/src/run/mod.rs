@@ -23,6 +23,7 @@ mod load;
 mod mistakes;
 mod other_findings;
 mod refusals;
+mod room;
 mod side_checks;
 mod steps;
 mod targeted;
@@ -39,8 +40,6 @@ pub use dry_run::dry_run;
 pub use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{KeptScenario, ScenarioKeeper};
-pub use load::JOBS_PER_CORE;
-use load::Throttle;
 pub use mistakes::MistakeExperiment;
 pub use other_findings::{RunScope, add_connection_findings, add_other_findings};
 use redis_conformance_base::{
@@ -50,6 +49,7 @@ use redis_conformance_base::{
 use redis_conformance_evidence::Store;
 use redis_conformance_traffic::Progress;
 use redis_conformance_verdicts::{Outcome, ScenarioResult, SurvivalLimits, progress::Event};
+pub use room::{ROOM_POLL_INTERVAL, Room, RoomLimits, RoomShare};
 pub use side_checks::mark_untried;
 use std::{
     collections::VecDeque,
@@ -74,9 +74,10 @@ pub type LimitsLookup<'a> = &'a dyn Fn(&str, &str) -> SurvivalLimits;
 struct Round<'a> {
     environments: Arc<Environments>,
     limits: LimitsLookup<'a>,
-    /// The limit for the total weight of the running cases. The weight of a case is the number of
-    /// Redis and Sentinel pods that it counts for.
-    max_jobs: usize,
+    /// The limits for the total weight of the running cases.
+    room: RoomLimits,
+    /// Whether the cases run again because the load of the machine spoiled an attempt.
+    is_retry_for_load: bool,
     /// The limit for the number of running cases, which comes from the limit on open files.
     max_running: usize,
     /// Whether the cases compete for the machine, which makes their measured times longer.
@@ -87,9 +88,10 @@ struct Round<'a> {
 pub struct Runner {
     /// Provides the environments in which the cases run.
     pub provider: Arc<dyn Provider>,
-    /// Another scenario starts only while the running ones have fewer Redis and Sentinel pods than
-    /// this.
-    pub jobs: usize,
+    /// Limits the Redis and Sentinel pods of the scenarios that run at once.
+    pub room: RoomLimits,
+    /// `Some` if other runs count against the same limits.
+    pub room_share: Option<RoomShare>,
     /// Stores the evidence, and holds the clock of the run.
     pub store: Store,
     /// Returns the public form of a result, which the evidence keeps as `result.json`.
@@ -159,17 +161,19 @@ impl Runner {
         let cases: Vec<Case> =
             attempts.iter().map(|attempt| all_cases[attempt.index].clone()).collect();
 
-        // A scenario that only waits has the weight 0, so `max_jobs` does not limit how many of
-        // those run. Each still holds open files, so the number of cases has a limit of its own.
+        // A scenario that only waits has the weight 0, so the room does not limit how many of those
+        // run. Each still holds open files, so the number of cases has a limit of its own.
         let max_running = open_files::max_parallel_jobs();
-        let allowed_jobs = attempts.iter().map(|attempt| attempt.max_jobs(self.jobs)).max();
-        let max_jobs = allowed_jobs.unwrap_or(1).min(max_running);
+        // All attempts of a round are of one kind.
+        let allowed = attempts.first().map_or(self.room, |attempt| attempt.room(self.room));
+        let room = RoomLimits::new(allowed.assured(), allowed.max().min(max_running));
         let round = Round {
             environments: Arc::new(Environments::of(Arc::clone(&self.provider), &cases)),
             limits,
-            max_jobs,
+            room,
+            is_retry_for_load: attempts.iter().any(CaseAttempt::was_retried_for_load),
             max_running,
-            is_crowded: max_jobs > 1 && cases.len() > 1,
+            is_crowded: room.max() > 1 && cases.len() > 1,
         };
 
         let results = self.run_concurrently(&cases, attempts, &round, on_result).await;
@@ -200,32 +204,36 @@ impl Runner {
         let mut running = FuturesUnordered::new();
         let mut running_weight = 0;
         let mut results = vec![None; cases.len()];
-        // The throttle adapts the limit on the total weight to the load of the machine.
-        let mut throttle = Throttle::up_to(round.max_jobs);
+        // A retry does not compete with the other runs. It claims all the room instead.
+        let share = if round.is_retry_for_load { None } else { self.room_share.clone() };
+        let mut room = Room::new(round.room, share);
 
         loop {
-            // Start cases while there is room.
-            throttle.update();
-            while running_weight < throttle.jobs && running.len() < round.max_running {
-                if self.cancel.is_cancelled() {
+            self.record_jobs(running_weight, round);
+            while !self.cancel.is_cancelled()
+                && let Some(&(position, weight)) = waiting.front()
+            {
+                let has_room = running.len() < round.max_running && room.admits(running_weight);
+                // One case always runs, whatever the other runs take.
+                if !has_room && !running.is_empty() {
                     break;
                 }
-                let Some((position, weight)) = waiting.pop_front() else { break };
+                waiting.pop_front();
 
                 // With a limit of one job, cases must run one at a time. A case of weight 0 would
                 // let the next one start beside it, so every case counts as 1.
-                let weight = if round.max_jobs == 1 { 1 } else { weight };
+                let weight = if round.room.max() == 1 { 1 } else { weight };
                 running_weight += weight;
+                self.record_jobs(running_weight, round);
                 running.push(async move {
                     let result = self.run_case(&attempts[position], &cases[position], round).await;
                     (position, weight, result)
                 });
             }
 
-            // Wait until a case ends, or until the throttle is due for an update.
             let ended = tokio::select! {
                 ended = running.next() => ended,
-                () = pause(load::ADJUSTMENT_PERIOD), if !waiting.is_empty() => continue,
+                () = pause(ROOM_POLL_INTERVAL), if !waiting.is_empty() => continue,
             };
             // `None` means that no case runs any more, and none could be started.
             let Some((position, weight, result)) = ended else { break };
@@ -238,6 +246,13 @@ impl Runner {
             results[position] = Some(result);
         }
         results
+    }
+
+    /// Tells the runs that share the room how much of it this one takes.
+    fn record_jobs(&self, running_weight: usize, round: &Round<'_>) {
+        if let Some(share) = &self.room_share {
+            share.record(if round.is_retry_for_load { self.room.max() } else { running_weight });
+        }
     }
 
     async fn skip_after_interruption(
@@ -378,7 +393,8 @@ mod tests {
         let cancel = CancellationToken::new();
         let runner = Runner {
             provider: Arc::new(Nowhere),
-            jobs: 1,
+            room: RoomLimits::fixed(1),
+            room_share: None,
             store,
             result_json: |_| serde_json::Value::Null,
             keeping: ScenarioKeeper::default(),

@@ -55,6 +55,7 @@ impl Selection {
             evidence: PathBuf::new(),
             old_manifests: None,
             on_build_error: OnBuildError::default(),
+            repairs_start: false,
             applications: None,
         }
     }

@@ -79,6 +79,8 @@ pub struct Selection {
     /// Whether manifests that do not build are left with their error, or are loaded from a repaired
     /// copy.
     pub on_build_error: OnBuildError,
+    /// Whether a system that does not start is tested again on a repaired copy.
+    pub repairs_start: bool,
     /// `--run-applications`: the workloads that may start beside Redis.
     ///
     /// - `None`: the flag is not given, and no application starts.

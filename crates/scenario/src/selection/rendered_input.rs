@@ -6,7 +6,7 @@
 use anyhow::Context as _;
 use redis_conformance_manifest::{
     LoadOptions, ManifestSet,
-    inventory::{DeploymentCandidate, DiscoveredDeployment},
+    inventory::{DeploymentCandidate, DiscoveredDeployment, OnBuildError},
 };
 use serde::{Deserialize, Serialize};
 use std::{fs, path::Path};
@@ -34,8 +34,14 @@ impl RenderedInput {
 
     /// Returns the deployment with the given objects. Its files are loaded only for their releases,
     /// which an upgrade and the advice render again.
-    pub(super) async fn into_deployment(self, options: &LoadOptions) -> DiscoveredDeployment {
-        let mut deployment = self.candidate.load(options).await;
+    pub(super) async fn into_deployment(
+        self,
+        on_error: OnBuildError,
+        options: &LoadOptions,
+    ) -> DiscoveredDeployment {
+        let as_written = self.candidate.load(options).await;
+        let mut deployment =
+            Box::pin(as_written.reload_from_repaired_copy(on_error, options)).await;
         if let Ok((set, _)) = &mut deployment.loaded {
             *set = self.set;
         }

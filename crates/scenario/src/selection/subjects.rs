@@ -135,28 +135,17 @@ impl Selection {
 
         // So far `subjects` has only the named systems. Paths are repaired while `add_paths` loads
         // them.
-        if self.on_build_error == OnBuildError::RepairCopy {
-            for subject in &subjects.all {
-                self.load_with_repairs(subject).await;
+        for subject in &subjects.all {
+            if self.on_build_error == OnBuildError::RepairCopy {
+                subject.load_with_repairs().await;
+            }
+            if self.repairs_start {
+                subject.start_history.allow_repairs();
             }
         }
 
         self.add_paths(path_systems, config, &mut subjects).await?;
         Ok(subjects)
-    }
-
-    /// Loads a system's manifests into the subject's cache. If they fail to build with an error
-    /// that has a known repair, loads a repaired copy instead.
-    async fn load_with_repairs(&self, subject: &Subject) {
-        let options = &subject.options;
-        let deployment =
-            DeploymentCandidate::from_paths(subject.paths(), options).load(options).await;
-        let loaded =
-            deployment.reload_from_repaired_copy(self.on_build_error, options).await.loaded;
-
-        subject.cache_loaded(&subject.system.manifests, loaded).await;
-        // Faults that show only when the deployment starts may be repaired in a copy too.
-        subject.start_history.allow_repairs();
     }
 
     /// Adds the subjects of the names that are paths.
@@ -250,7 +239,8 @@ impl Selection {
         options: &LoadOptions,
     ) -> Result<Inventory, CommandError> {
         if let Some(file) = &self.rendered_input {
-            let deployment = RenderedInput::read(file)?.into_deployment(options).await;
+            let deployment =
+                RenderedInput::read(file)?.into_deployment(self.on_build_error, options).await;
             return Ok(Inventory { deployments: vec![deployment], ..Inventory::default() });
         }
 

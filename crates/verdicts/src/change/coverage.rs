@@ -2,7 +2,9 @@
 //! deployments.
 
 use super::{Changes, Found, Turn};
-use crate::ScenarioResult;
+use crate::{ScenarioResult, survival::Event};
+use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// The tests of one set of manifests that had not run when the command `gate` ended early.
 #[derive(Clone, Debug)]
@@ -14,7 +16,54 @@ pub struct NotRun {
     pub events: Vec<String>,
 }
 
+/// Why tests could not have changed the answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WhySkipped {
+    /// They did not run on the base, because their results in the change are as good as can be.
+    ChangeIsClean,
+    /// They ran on neither version, because the target does not carry out what differs.
+    SidesAreEqual,
+}
+
+/// The tests of one set of manifests that were not needed.
+#[derive(Clone, Debug)]
+pub struct SkippedTests {
+    pub reason: WhySkipped,
+    /// The guarantees with at least one such scenario.
+    pub guarantees: BTreeSet<String>,
+    pub events: BTreeSet<Event>,
+}
+
+impl SkippedTests {
+    pub fn new(reason: WhySkipped) -> Self {
+        Self { reason, guarantees: BTreeSet::new(), events: BTreeSet::new() }
+    }
+}
+
 impl Changes {
+    /// Records tests that were not needed. A result of the base that was only assumed is removed.
+    pub fn add_skipped(&mut self, system: &str, skipped: &SkippedTests) {
+        for change in self.changes.iter_mut().filter(|change| change.system == system) {
+            let is_skipped = match change.event {
+                Some(event) => skipped.events.contains(&event),
+                None => skipped.guarantees.contains(&change.subject),
+            };
+            if is_skipped && change.turn == Turn::Same {
+                change.before = None;
+            }
+        }
+
+        let mut known = self.skipped.iter_mut();
+        match known.find(|(name, tests)| name == system && tests.reason == skipped.reason) {
+            Some((_, tests)) => {
+                tests.guarantees.extend(skipped.guarantees.iter().cloned());
+                tests.events.extend(&skipped.events);
+            }
+            None => self.skipped.push((system.to_owned(), skipped.clone())),
+        }
+    }
+
     /// Records tests that did not run, and drops the good results of their guarantees: a partial
     /// run does not show that a guarantee is as good as before.
     pub fn add_not_run(&mut self, not_run: NotRun) {

@@ -18,7 +18,7 @@ mod review;
 
 use super::{Ending, Reported, Standing, Verdict, survival};
 pub use account::{AccountedEdit, EditState};
-pub use coverage::NotRun;
+pub use coverage::{NotRun, SkippedTests, WhySkipped};
 pub use edits::{EditKind, RuleEdit};
 pub use guarantees::GuaranteeRuns;
 use redis_conformance_manifest::{Place, Vocabulary, compose::Wording};
@@ -253,6 +253,8 @@ pub struct Changes {
     pub redis_files: BTreeMap<PathBuf, PathBuf>,
     /// The tests that had not run when the gate ended early.
     pub not_run: Vec<NotRun>,
+    /// The tests that could not have changed the answer, each with its deployment or system.
+    pub skipped: Vec<(String, SkippedTests)>,
     /// For each deployment that ran, the other deployments that share its results.
     pub deployments_sharing_results: BTreeMap<String, Vec<String>>,
 }

@@ -49,11 +49,18 @@ pub(super) fn record(
             SkipReason::CannotStart => {
                 EditState::NotTested { reason: format!("Redis in {} cannot start", set.name) }
             }
+            SkipReason::EqualSides => EditState::WithoutEffect {
+                reason: "the target does not carry it out, and no scenario reads it".into(),
+            },
             SkipReason::Deselected => {
                 EditState::Accepted { reason: "--guarantee leaves out the events".into() }
             }
         };
         record_edits(set, &state, changes);
+    }
+
+    for (set, skipped) in &plan.needless_guarantees {
+        changes.add_skipped(&set.name, skipped);
     }
 
     for set in judge.sets {

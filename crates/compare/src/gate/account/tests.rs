@@ -13,10 +13,10 @@ use crate::{
     versions::Repository,
 };
 use proptest::{collection::btree_map, prelude::*, sample::Index};
-use redis_conformance_base::{capability::Capability, trust::Trust};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_manifest::Roles;
 use redis_conformance_observation::events::EventNeeds;
-use redis_conformance_plan::{built_in::BuiltIns, config_file::Config};
+use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::{
     protocol::RunResults,
     selection::{EventChoice, Selection},
@@ -96,24 +96,6 @@ fn install_generic_features(version: &VersionCheckout) {
     fs::create_dir_all(&features).unwrap();
     let generic = redis_conformance_testing::checkout().join("features/generic");
     std::os::unix::fs::symlink(generic, features.join("generic")).unwrap();
-}
-
-fn request(top: &Path) -> GateRequest<'_> {
-    GateRequest {
-        selection: Selection { names: Vec::new(), ..Selection::for_name("", Trust::inherited()) },
-        config: None,
-        built_ins: BuiltIns::default(),
-        events: &[],
-        current_folder: top,
-        base: "main",
-        staged: false,
-        fail_fast: false,
-        jobs: 1,
-        trust_change: false,
-        variables: &[],
-        progress: |_| {},
-        check_config: |_| Ok(()),
-    }
 }
 
 /// Returns the Redis workloads that a run of this version finds in its input.
@@ -199,7 +181,7 @@ async fn check_edit(layouts: &BTreeMap<usize, Layout>, edited: usize) {
         head: write_tree(top.path(), layouts, Some(edited)),
     };
 
-    let (mut request, mut listed) = (request(top.path()), Changes::default());
+    let (mut request, mut listed) = (GateRequest::sample(top.path()), Changes::default());
     let repository = Repository::of(top.path()).unwrap();
     let changed_files = repository.changed(&commits.base, &commits.head).unwrap();
     let mut versions =
@@ -275,7 +257,7 @@ fn an_event_beyond_the_target_is_untested_if_the_user_names_it(
     #[case] events: &[EventChoice],
     #[case] is_untested: bool,
 ) {
-    let request = GateRequest { events, ..request(Path::new("")) };
+    let request = GateRequest { events, ..GateRequest::sample(Path::new("")) };
     let (set, configs) = (ComparedSet::default(), [Config::default(), Config::default()]);
     let judge = ChangeJudge { configs: &configs, request: &request, sets: &[] };
     let planned = PlannedSet { set: &set, jobs: Vec::new(), leader: None };

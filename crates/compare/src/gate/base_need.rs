@@ -1,0 +1,281 @@
+//! Decides from the results of the change which tests must also run on the base.
+//!
+//! A *clean* result is as good as it can be, so it is no regression whatever the base does. The
+//! base is then assumed to be as good, which is the strictest comparison.
+
+use super::{jobs::GateJob, rules::ScenarioKey, set::ComparedSet, state::DeploymentState};
+use redis_conformance_manifest::{Object, Roles, roles::ContainerId};
+use redis_conformance_scenario::protocol::{RunResults, ScenarioLine};
+use redis_conformance_verdicts::{
+    Outcome, ScenarioResult, Verdict,
+    change::{SkippedTests, WhySkipped},
+    survival::{Fate, Survival},
+};
+use std::collections::BTreeSet;
+
+/// The scenarios that need not run on the base, because all their results in the change are clean.
+pub(super) struct CleanScenarios {
+    pub(super) lines: BTreeSet<ScenarioLine>,
+    /// Their results, and the remarks of the change.
+    results: RunResults,
+    /// Whether the change has no other results.
+    pub(super) are_all: bool,
+}
+
+impl CleanScenarios {
+    /// Returns `None` if the whole base must run. An error may be old at any event of the base, so
+    /// that is the case after any failure.
+    pub(super) fn find(set: &ComparedSet, change: &RunResults) -> Option<Self> {
+        let mut verdict = change.clone().into_verdict();
+        verdict.enforce_newly_missed_limits(&Verdict::default(), |redis| set.limits_for(redis));
+        if verdict.scenarios.iter().any(has_failed) {
+            return None;
+        }
+
+        let others = verdict.scenarios.iter().filter(|result| !is_clean(result));
+        let other_lines: BTreeSet<ScenarioLine> = others.map(line_of).collect();
+        let mut results = change.clone();
+        results.scenarios.retain(|result| !other_lines.contains(&line_of(result)));
+        if results.scenarios.is_empty() {
+            return None;
+        }
+        let lines = results.scenarios.iter().map(line_of).collect();
+        Some(Self { lines, results, are_all: other_lines.is_empty() })
+    }
+
+    /// Completes the results of a base that has run without these scenarios. Returns `None` if the
+    /// whole base must run after all: it has a fault that only its other results can explain.
+    pub(super) fn complete(&self, mut base: RunResults, change: &RunResults) -> Option<RunResults> {
+        let ends_like_the_change = |old: &ScenarioResult| {
+            change.scenarios.iter().any(|new| {
+                line_of(new) == line_of(old) && new.outcome.standing() == old.outcome.standing()
+            })
+        };
+        let mut not_passed = base.scenarios.iter().filter(|old| old.outcome != Outcome::Passed);
+        if !not_passed.all(ends_like_the_change) {
+            return None;
+        }
+
+        // Without a run, nothing shows that a remark is new.
+        if self.are_all {
+            base.remarks.clone_from(&self.results.remarks);
+        }
+        base.scenarios.extend_from_slice(&self.results.scenarios);
+        Some(base)
+    }
+
+    pub(super) fn as_skipped(&self) -> SkippedTests {
+        let mut skipped = SkippedTests::new(WhySkipped::ChangeIsClean);
+        for result in &self.results.scenarios {
+            match &result.survival {
+                Some(survival) => skipped.events.insert(survival.event),
+                None => skipped.guarantees.insert(result.guarantee.clone()),
+            };
+        }
+        skipped
+    }
+}
+
+fn line_of(result: &ScenarioResult) -> ScenarioLine {
+    ScenarioLine { guarantee: result.guarantee.clone(), line: result.place.line }
+}
+
+pub(super) fn has_failed(result: &ScenarioResult) -> bool {
+    matches!(result.outcome, Outcome::Failed { .. })
+}
+
+pub(super) fn is_clean(result: &ScenarioResult) -> bool {
+    let passed_in_full =
+        result.outcome == Outcome::Passed && result.gap.is_none() && result.qualifiers.is_empty();
+    let has_nothing_to_report = result.cause.is_none() && result.findings.is_empty();
+    passed_in_full && has_nothing_to_report && result.survival.as_deref().is_none_or(is_clean_event)
+}
+
+fn is_clean_event(event: &Survival) -> bool {
+    let details = &event.details;
+    let keeps_writes =
+        event.fate == Fate::Keeps && !event.fails_requirement() && details.doubt.is_none();
+    let serves_clients =
+        !event.stays_down() && !details.connections.iter().any(|attempt| attempt.result.fails());
+    keeps_writes && serves_clients && details.findings.is_empty()
+}
+
+/// Whether the job runs the same tests on both versions. Otherwise the base may have a result that
+/// the change lacks, such as a failover.
+pub(super) fn has_same_tests(set: &ComparedSet, job: &GateJob) -> bool {
+    let [Some(old), Some(new)] = &set.states else { return false };
+    if job.scenarios.is_some() {
+        return scenarios_of(job, old) == scenarios_of(job, new);
+    }
+
+    // The base may have workers that the change no longer runs.
+    let has_workers = [old, new].iter().any(|state| state.rendered.subject.runs_applications());
+    !has_workers && redis_shapes(old) == redis_shapes(new)
+}
+
+fn scenarios_of(job: &GateJob, state: &DeploymentState) -> BTreeSet<(ScenarioKey, String)> {
+    let cases = state.cases().into_iter().filter(|case| job.runs_case(case));
+    cases.map(|case| (ScenarioKey::of_case(&case), case.scenario.fingerprint())).collect()
+}
+
+/// What decides which events a Redis gets.
+#[derive(PartialEq)]
+struct RedisShape {
+    id: ContainerId,
+    is_single_pod: bool,
+    is_restored: bool,
+    is_of_compose: bool,
+}
+
+fn redis_shapes(state: &DeploymentState) -> Vec<RedisShape> {
+    let is_of_compose = state.needed_objects.objects.iter().any(Object::is_of_compose);
+    let mut shapes = Vec::new();
+    for redis in Roles::of(&state.needed_objects).redis {
+        shapes.push(RedisShape {
+            is_single_pod: state.is_single_pod(Some(&redis.server.id.workload.to_string())),
+            is_restored: state.applications.restores(&redis),
+            is_of_compose,
+            id: redis.server.id.clone(),
+        });
+    }
+    shapes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gate::{judge::ChangeJudge, request::GateRequest, results::SetResults};
+    use proptest::{prelude::*, sample::select};
+    use redis_conformance_base::capability::Capability;
+    use redis_conformance_manifest::Place;
+    use redis_conformance_plan::config_file::Config;
+    use redis_conformance_verdicts::{
+        Exit,
+        doubt::Doubt,
+        finding::{Finding, Severity},
+        survival::Event,
+    };
+    use std::path::Path;
+
+    /// `None` stands for a scenario of a guarantee.
+    const TESTS: [Option<Event>; 6] = [
+        Some(Event::PodDeleted),
+        Some(Event::Rollout),
+        Some(Event::Failover),
+        Some(Event::MemoryFull),
+        None,
+        None,
+    ];
+
+    #[derive(Clone, Copy, Debug)]
+    enum Ending {
+        Clean,
+        Waits,
+        Lucky,
+        Warning(&'static str, Fate),
+        Error(&'static str, Fate),
+        Unsupported,
+        Broken,
+    }
+
+    fn ending() -> impl Strategy<Value = Ending> {
+        let id = || select(&["pods-overlap", "data-on-no-volume", "out-of-memory"][..]);
+        let fate = || select(&[Fate::Keeps, Fate::Loses, Fate::NeverStarts][..]);
+        prop_oneof![
+            12 => Just(Ending::Clean),
+            4 => select(&[Ending::Waits, Ending::Lucky, Ending::Unsupported, Ending::Broken][..]),
+            3 => (id(), fate()).prop_map(|(id, fate)| Ending::Warning(id, fate)),
+            1 => (id(), fate()).prop_map(|(id, fate)| Ending::Error(id, fate)),
+        ]
+    }
+
+    fn result(line: u64, event: Option<Event>, ending: Ending) -> ScenarioResult {
+        let (step, message) = (String::new(), String::new());
+        let (outcome, fate) = match ending {
+            Ending::Clean | Ending::Lucky => (Outcome::Passed, Fate::Keeps),
+            Ending::Waits => (Outcome::Passed, Fate::Waits),
+            Ending::Warning(_, fate) => (Outcome::Passed, fate),
+            Ending::Error(_, fate) => (Outcome::Failed { step, message }, fate),
+            Ending::Broken => (Outcome::Broken { step, message }, Fate::NotTried),
+            Ending::Unsupported => {
+                let capability = Capability::PowerLoss;
+                (Outcome::Unsupported { capability, reason: message }, Fate::NotTried)
+            }
+        };
+        let mut result = ScenarioResult {
+            scenario: format!("at line {line}"),
+            place: Place { line, ..Place::default() },
+            ..ScenarioResult::sample(if event.is_some() { "GEN-1" } else { "JOB-1" }, outcome)
+        };
+
+        let Some(event) = event else {
+            if let Ending::Warning(id, _) = ending {
+                result.findings.push(Finding::warning(id, String::new(), String::new(), None));
+            }
+            return result;
+        };
+        let mut survival = Survival::sample(event, fate, None);
+        match ending {
+            Ending::Lucky => survival.details.doubt = Some(Doubt::Race),
+            Ending::Warning(id, _) => survival = survival.with(id, Severity::Warning, "A risk."),
+            Ending::Error(id, _) => survival = survival.with(id, Severity::Error, "A fault."),
+            _ => {}
+        }
+        ScenarioResult { survival: Some(Box::new(survival)), ..result }
+    }
+
+    fn run(endings: [Ending; 6]) -> RunResults {
+        let tests = (1..).zip(TESTS).zip(endings);
+        let scenarios = tests.map(|((line, event), ending)| result(line, event, ending)).collect();
+        RunResults { scenarios, ..RunResults::default() }
+    }
+
+    /// Returns the base as the gate sees it, if it leaves a part of it out.
+    fn partial_base(base: &RunResults, change: &RunResults) -> Option<RunResults> {
+        let clean = CleanScenarios::find(&ComparedSet::default(), change)?;
+        let mut base = base.clone();
+        base.scenarios.retain(|result| !clean.lines.contains(&line_of(result)));
+        clean.complete(base, change)
+    }
+
+    fn exits(base: RunResults, change: RunResults) -> [Exit; 2] {
+        let request = GateRequest::sample(Path::new("."));
+        let configs = [Config::default(), Config::default()];
+        let judge = ChangeJudge { configs: &configs, request: &request, sets: &[] };
+        let scenarios = vec![result(9, Some(Event::Upgrade), Ending::Clean)];
+        let upgrade = RunResults { scenarios, ..RunResults::default() };
+        let results = SetResults { base, change, upgrade, ..SetResults::default() };
+        let changes = judge.judge_alone(&ComparedSet::default(), &results);
+        [false, true].map(|strict| changes.exit(strict).exit)
+    }
+
+    proptest! {
+        #![proptest_config(redis_conformance_testing::seeded(2000))]
+
+        #[test]
+        fn skipping_the_base_gives_the_same_exit_code_as_running_it(
+            base in proptest::array::uniform6(ending()),
+            change in proptest::array::uniform6(ending()),
+        ) {
+            let (base, change) = (run(base), run(change));
+            if let Some(partial) = partial_base(&base, &change) {
+                prop_assert_eq!(exits(partial, change.clone()), exits(base, change));
+            }
+        }
+    }
+
+    #[test]
+    fn the_base_runs_only_for_the_results_that_are_not_clean() {
+        let mut endings = [Ending::Clean; 6];
+        let find = |endings| CleanScenarios::find(&ComparedSet::default(), &run(endings));
+        assert!(find(endings).is_some_and(|clean| clean.are_all));
+
+        endings[1] = Ending::Waits;
+        let clean = find(endings).unwrap();
+        assert_eq!(Vec::from_iter(clean.lines.iter().map(|it| it.line)), [1, 3, 4, 5, 6]);
+        assert!(!clean.are_all && !clean.as_skipped().events.contains(&Event::Rollout));
+
+        endings[2] = Ending::Error("pods-overlap", Fate::Loses);
+        assert!(find(endings).is_none());
+    }
+}
