@@ -45,6 +45,7 @@ mod survival;
 mod trace;
 mod traffic;
 mod twins;
+mod under_traffic;
 mod unproven;
 mod variant_advice;
 mod verdict_facts;

@@ -20,6 +20,7 @@ mod origin;
 mod recognize;
 mod start;
 mod statements;
+mod traffic;
 mod uses;
 mod words;
 
@@ -125,6 +126,8 @@ struct ExampleRedis<'f> {
     /// The YAML lines of the key `start` of its system, which lists the workloads that start beside
     /// Redis.
     start_yaml: String,
+    /// The comment with which the feature ends.
+    traffic_comment: String,
 }
 
 /// The names of the system and the feature file that `init` adds.
@@ -610,6 +613,7 @@ impl<'f> ExampleRedis<'f> {
             wording: Wording::of(&set.objects),
             guarantees: FirstGuarantees::new(&members, &usage),
             start_yaml: start::yaml_lines(set, roles),
+            traffic_comment: traffic::comment(set, roles, &usage),
         })
     }
 
@@ -631,7 +635,7 @@ impl<'f> ExampleRedis<'f> {
             let (text, rules) = feature::for_manifests(&self.guarantees, &start_step);
             summary += &rules;
             text
-        });
+        }) + &self.traffic_comment;
 
         let was_written = new_files.add_if_absent(file, &text, out)?;
         if was_written {

@@ -1,0 +1,161 @@
+//! Guarantees through an application to which clients keep sending requests.
+
+use crate::executable;
+use redis_conformance_testing::{Finish as _, Finished, checkout, read, write_script};
+use rstest::rstest;
+use serde_json::{Value, json};
+use std::{fs, path::Path, process::Command};
+use tempfile::TempDir;
+
+const LIBRARIES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/worker-libraries");
+
+/// Returns a fixture in which the first text is replaced by the second.
+fn changed(path: &str, (from, to): (&str, &str)) -> String {
+    let text = read(checkout().join("fixtures").join(path));
+    assert!(text.contains(from), "{path} lacks {from:?}");
+    text.replacen(from, to, 1)
+}
+
+const UNCHANGED: (&str, &str) = ("", "");
+
+/// Makes a system of the program, the feature and the manifests, by the name of each file.
+fn system(program: &Path, feature: &str, manifests: &[(&str, String)]) -> TempDir {
+    let folder = tempfile::tempdir().expect("a folder");
+    let config = json!({
+        "images": {"registry.example/orders:1": program, "registry.example/workers:1": program},
+        "systems": {"orders": {"features": "orders.feature", "manifests": "k8s"}},
+    });
+    fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
+    fs::write(folder.path().join("orders.feature"), feature).expect("written");
+    fs::create_dir(folder.path().join("k8s")).expect("a folder");
+    for (name, text) in manifests {
+        fs::write(folder.path().join("k8s").join(name), text).expect("written");
+    }
+    folder
+}
+
+fn verify(folder: &TempDir, arguments: &[&str]) -> Finished {
+    let mut command = executable::command();
+    command.args(["verify", "orders", "--report=json=report.json"]).args(arguments);
+    let finished = command.current_dir(folder.path()).finish();
+    println!("{}", finished.output);
+    finished.on_one_line()
+}
+
+/// Verifies the service that needs no library, after one change to it and one to its feature.
+fn verify_plain(of_service: (&str, &str), of_feature: (&str, &str)) -> Finished {
+    let feature = changed("traffic/plain/orders.feature", of_feature);
+    let manifests = [("orders.yaml", changed("traffic/plain/k8s/orders.yaml", UNCHANGED))];
+    let folder = system(Path::new("./orders.py"), &feature, &manifests);
+    write_script(&folder.path().join("orders.py"), &changed("traffic/plain/orders.py", of_service));
+    verify(&folder, &[])
+}
+
+const SWALLOWS: (&str, &str) = ("return self.answer(503)", "pass");
+const READ_BACK: &str =
+    r#"And each is read back by GET "/orders/${n}", whose answer contains "tea-${n}""#;
+
+#[test]
+fn orders_that_were_acknowledged_without_redis_are_lost() {
+    verify_plain(SWALLOWS, UNCHANGED)
+        .is(1, &["while Redis was away", "got status 201", "got status 404", "is not stored"]);
+}
+
+#[rstest]
+#[case::correct(UNCHANGED, UNCHANGED, 0, "ORD-1")]
+#[case::a_bound_covers_the_application(
+    SWALLOWS,
+    ("no acknowledged writes", "at most 1 second of acknowledged writes"),
+    1,
+    "while Redis was away"
+)]
+#[case::too_slow(UNCHANGED, ("lasts at most 15 seconds", "lasts at most 1 second"), 1, "orders after")]
+#[case::never_reconnects(
+    ("            connection = None\n", ""),
+    UNCHANGED,
+    1,
+    "requests to orders kept failing"
+)]
+#[case::never_answers(
+    ("self.answer(201)", "self.answer(500)"),
+    UNCHANGED,
+    3,
+    "orders does not work before the fault"
+)]
+#[case::read_finds_anything(
+    ("self.answer(404)", "self.answer(200, b'tea-' + self.path.encode()[8:])"),
+    UNCHANGED,
+    3,
+    "could not show a loss"
+)]
+#[case::read_finds_nothing(UNCHANGED, ("GET \"/orders", "GET \"/order"), 3, "finds no write")]
+#[case::no_read(UNCHANGED, (READ_BACK, ""), 3, "no step says how")]
+#[ignore = "slow: sends requests through an outage"]
+fn the_verdict_follows_the_requests(
+    #[case] of_service: (&str, &str),
+    #[case] of_feature: (&str, &str),
+    #[case] code: i32,
+    #[case] message: &str,
+) {
+    verify_plain(of_service, of_feature).is(code, &[message]);
+}
+
+/// Returns the system of a service with a real library. `bug` may be `correct`.
+fn with_library(program: &str, bug: &str) -> TempDir {
+    let installer = checkout().join("ci/worker-libraries");
+    assert!(Command::new(installer).arg(LIBRARIES).status().expect("it starts").success());
+
+    let arguments = ("redis-py, orders.py, correct", &*format!("{program}, {bug}"));
+    let manifests = [
+        ("orders.yaml", changed("traffic/sentinel/orders.yaml", arguments)),
+        ("redis.yaml", changed("workers/sentinel/redis.yaml", UNCHANGED)),
+    ];
+    let feature = changed("traffic/sentinel/orders.feature", UNCHANGED);
+    system(&Path::new(LIBRARIES).join("run"), &feature, &manifests)
+}
+
+/// Returns the longest time between two orders that the service has logged as stored, in seconds.
+fn longest_gap_in_log(evidence: &Path) -> f64 {
+    let mut times: Vec<f64> = Vec::new();
+    for entry in fs::read_dir(evidence.join("logs")).expect("logs") {
+        let log = read(entry.expect("an entry").path());
+        let stored = log.lines().filter_map(|line| line.strip_prefix("stored "));
+        times.extend(stored.map(|time| time.parse::<f64>().expect("a time")));
+    }
+    times.sort_by(f64::total_cmp);
+    times.array_windows().map(|[earlier, later]| later - earlier).reduce(f64::max).expect("orders")
+}
+
+#[rstest]
+#[ignore = "slow: installs and runs real libraries"]
+fn a_correct_service_holds_and_its_log_confirms_the_outage(
+    #[values("redis-py, orders.py", "ioredis, orders.js")] program: &str,
+) {
+    let folder = with_library(program, "correct");
+    verify(&folder, &[]).passes();
+
+    let report: Value =
+        serde_json::from_str(&read(folder.path().join("report.json"))).expect("JSON");
+    let scenario = &report["guarantees"][0]["scenarios"][0];
+    let outage = &scenario["history"]["applications"][0]["outage"];
+    let seconds = |field: &str| outage[field].as_f64().expect("a time") / 1000.0;
+    let measured = seconds("until_ms") - seconds("from_ms");
+    let evidence = folder.path().join(scenario["evidence"].as_str().expect("a folder"));
+    let logged = longest_gap_in_log(&evidence);
+    assert!((measured - logged).abs() <= 0.5, "measured {measured} s, logged {logged} s");
+}
+
+#[rstest]
+#[case("keeps-first-master", "ORD-1", "requests to orders kept failing")]
+#[case("swallows-errors", "ORD-1", "while Redis was away")]
+#[case("never-reloads", "ORD-1", "but Redis kept its writes")]
+#[case("trusts-one-master", "ORD-2", "as Redis lost its writes")]
+#[ignore = "slow: installs and runs real libraries"]
+fn each_bug_is_red_for_its_reason(
+    #[values("redis-py, orders.py", "ioredis, orders.js")] program: &str,
+    #[case] bug: &str,
+    #[case] guarantee: &str,
+    #[case] reason: &str,
+) {
+    verify(&with_library(program, bug), &["--guarantee", guarantee]).is(1, &[reason]);
+}
