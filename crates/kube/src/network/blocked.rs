@@ -13,7 +13,10 @@ use redis_conformance_base::{
     wait::{at_most, pause},
 };
 use redis_conformance_manifest::{json, network_policy::DNS_PORT};
-use redis_conformance_target::{ContainerRef, ForeignServer, TargetError, status::ContainerStatus};
+use redis_conformance_target::{
+    ContainerRef, ForeignServer, TargetError,
+    status::{ContainerStatus, container_spec},
+};
 use serde_json::Value;
 use std::{
     net::IpAddr,
@@ -29,6 +32,20 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WATCH_TIME: Duration = Duration::from_secs(6);
 /// Shorter than the timeout of such a loop.
 const WATCH_INTERVAL: Duration = Duration::from_millis(700);
+
+/// The containers that Linkerd and Istio add to a pod. They carry all its traffic.
+const MESH_PROXIES: [&str; 2] = ["istio-proxy", "linkerd-proxy"];
+
+/// Returns a record if the pod has the proxy of a service mesh, whose control plane is outside the
+/// run.
+fn cut_off_proxy(pod: &Value, name: &str) -> Option<Assumption> {
+    let proxy = MESH_PROXIES.into_iter().find(|proxy| container_spec(pod, proxy).is_some())?;
+    let text = format!(
+        "the {proxy} of {name} cannot reach its control plane, because the network of a run is \
+         closed; pass --allow-network"
+    );
+    Some(Assumption::hindering(AssumptionKind::Removed, proxy, text))
+}
 
 impl ClusterScenario {
     /// Returns the records so far, after looking at the pods that can affect this verdict.
@@ -79,7 +96,7 @@ impl ClusterScenario {
             return Ok(vec![Assumption::hindering(AssumptionKind::Added, name, text)]);
         }
 
-        let mut records = Vec::new();
+        let mut records = Vec::from_iter(cut_off_proxy(live, name));
         for destination in self.outside_destinations(&self.to_manifest_view(live)).await? {
             let address = self.describe(&destination).await;
             let text = format!(

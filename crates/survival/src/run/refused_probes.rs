@@ -7,18 +7,26 @@
 use super::SurvivalRun;
 use crate::{Result, deadline::WaitProgress};
 use k8s_openapi::api::core::v1::Probe;
+use redis_conformance_base::wait::pause;
 use redis_conformance_observation::{
     observation::RefusedProbe,
     view::{HealthView, Member},
 };
 use redis_conformance_target::status::{ContainerStatus, container_spec};
 use serde::Deserialize as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a wait must be without progress before the probes are tried, and tried again.
 const TRIAL_INTERVAL_MS: u64 = 2000;
-/// Another client may be refused during one attempt.
-const ATTEMPTS: usize = 2;
+
+/// What Redis does with the login of a probe.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProbeLogin {
+    Refused,
+    NotRefused,
+    /// Redis does not answer, or also refuses other clients.
+    Unknown,
+}
 
 /// Tries the probe that keeps each running Redis from being ready. A refusal is final once it has
 /// outlasted the margin, in which a Job may still create the probe's user.
@@ -31,6 +39,8 @@ pub(super) async fn try_blocking_probes(
         return Ok(());
     }
     progress.probes_tried_ms = view.at_ms;
+    progress.has_refused_probe = false;
+    let is_past_margin = view.at_ms > progress.last_milestone_ms + run.timeouts.margin_ms;
 
     for (member, _) in view.redis().filter(|(member, _)| !member.ready && !member.terminating) {
         let pod = run.deployment.pod(member);
@@ -41,43 +51,60 @@ pub(super) async fn try_blocking_probes(
             continue;
         }
 
-        if !try_probe(run, member, field).await? {
-            progress.admitted_probes.insert(key);
-        } else if view.at_ms > progress.last_milestone_ms + run.timeouts.margin_ms {
-            progress.has_refused_probe = true;
+        match try_probe(run, member, field).await? {
+            ProbeLogin::NotRefused => _ = progress.admitted_probes.insert(key),
+            ProbeLogin::Refused => progress.has_refused_probe |= is_past_margin,
+            ProbeLogin::Unknown => {}
         }
     }
     Ok(())
 }
 
-/// Returns whether Redis refuses the probe in this field of its container, and records that.
-pub(super) async fn try_probe(run: &SurvivalRun, member: &Member, field: &str) -> Result<bool> {
+/// Finds out whether Redis refuses the probe in this field of its container, and records that.
+pub(super) async fn try_probe(
+    run: &SurvivalRun,
+    member: &Member,
+    field: &str,
+) -> Result<ProbeLogin> {
     let pod = run.deployment.pod(member);
     let spec = container_spec(&pod.json, &member.container).map(|container| &container[field]);
-    let Some(spec) = spec.filter(|spec| spec["exec"].is_object()) else { return Ok(false) };
-    let is_refused = is_refused(run, member, &Probe::deserialize(spec)?).await?;
-
-    let probe = RefusedProbe {
-        pod: member.pod.clone(),
-        container: member.container.clone(),
-        field: field.to_owned(),
+    let Some(spec) = spec.filter(|spec| spec["exec"].is_object()) else {
+        return Ok(ProbeLogin::NotRefused);
     };
-    let probes = &mut run.recorder.edit().refused_probes;
-    probes.retain(|other| *other != probe);
-    probes.extend(is_refused.then_some(probe));
-    Ok(is_refused)
+
+    let spec = Probe::deserialize(spec)?;
+    let mut login = attempt(run, member, &spec).await?;
+    // Another client may be refused by chance during one attempt.
+    if login == ProbeLogin::Refused {
+        login = attempt(run, member, &spec).await?;
+    }
+
+    if login != ProbeLogin::Unknown {
+        let probe = RefusedProbe {
+            pod: member.pod.clone(),
+            container: member.container.clone(),
+            field: field.to_owned(),
+        };
+        let probes = &mut run.recorder.edit().refused_probes;
+        probes.retain(|other| *other != probe);
+        probes.extend((login == ProbeLogin::Refused).then_some(probe));
+    }
+    Ok(login)
 }
 
-async fn is_refused(run: &SurvivalRun, member: &Member, probe: &Probe) -> Result<bool> {
-    for _ in 0..ATTEMPTS {
-        let Some(before) = run.info(member).await? else { return Ok(false) };
-        let code = run.exit_code_of_probe(member, probe, Duration::ZERO).await?;
-        let Some(after) = run.info(member).await? else { return Ok(false) };
-
-        let has_failed = code.is_some_and(|code| code != 0);
-        if !has_failed || after.refused_logins() <= before.refused_logins() {
-            return Ok(false);
-        }
+/// Counts the refused logins while the probe runs, and then for as long without it.
+async fn attempt(run: &SurvivalRun, member: &Member, probe: &Probe) -> Result<ProbeLogin> {
+    let Some(before) = run.info(member).await? else { return Ok(ProbeLogin::Unknown) };
+    let began = Instant::now();
+    let code = run.exit_code_of_probe(member, probe, Duration::ZERO).await?;
+    let Some(after) = run.info(member).await? else { return Ok(ProbeLogin::Unknown) };
+    if code == Some(0) || after.refused_logins() == before.refused_logins() {
+        return Ok(ProbeLogin::NotRefused);
     }
-    Ok(true)
+
+    pause(began.elapsed()).await;
+    let later = run.info(member).await?;
+    let are_others_silent =
+        later.is_some_and(|later| later.refused_logins() == after.refused_logins());
+    Ok(if code.is_some() && are_others_silent { ProbeLogin::Refused } else { ProbeLogin::Unknown })
 }
