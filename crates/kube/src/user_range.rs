@@ -79,7 +79,7 @@ fn set_user_of_additions(
 ) {
     let Some(spec) = manifest.pointer_mut(&workload.pod_spec()) else { return };
     let object = workload.object;
-    let is_pod_of_a_step = object.kind() == "Pod" && object.place.file.as_os_str().is_empty();
+    let is_pod_of_a_step = object.kind() == "Pod" && object.is_invented();
     if is_pod_of_a_step {
         pointer::set(spec, RUN_AS_USER, user.into());
     }
@@ -95,7 +95,7 @@ fn set_user_of_additions(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redis_conformance_manifest::{Object, Place};
+    use redis_conformance_manifest::{ManifestSet, Object, Place};
     use rstest::rstest;
     use serde_json::json;
 
@@ -108,15 +108,20 @@ mod tests {
     }
 
     #[rstest]
-    #[case::of_the_manifests(Place::of_file("redis.yaml"), 999)]
-    #[case::of_a_step(Place::default(), 5000)]
-    fn only_what_the_run_has_added_gets_the_user(#[case] place: Place, #[case] pod_user: i64) {
+    #[case::of_the_manifests(true, 999)]
+    #[case::of_a_step(false, 5000)]
+    fn only_what_the_run_has_added_gets_the_user(#[case] is_written: bool, #[case] pod_user: i64) {
         let context = json!({ "runAsUser": 999 });
         let container = |image: &str| json!({ "image": image, "securityContext": context });
         let init = [container("ours"), container(CLIENT_IMAGE), container("redis")];
         let spec = json!({ "securityContext": context, "initContainers": init, "containers": [] });
-        let mut pod = json!({ "apiVersion": "v1", "kind": "Pod", "spec": spec });
-        let object = Object::made(pod.clone(), place);
+        let mut pod =
+            json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "a" }, "spec": spec });
+        let object = if is_written {
+            ManifestSet::parse(&pod.to_string(), "a.yaml").expect("a pod").objects.remove(0)
+        } else {
+            Object::made(pod.clone(), Place::default())
+        };
 
         set_user_of_additions(Workload::of(&object).expect("a workload"), &mut pod, "ours", 5000);
 
