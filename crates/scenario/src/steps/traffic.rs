@@ -89,17 +89,20 @@ pub(super) async fn check_outages(
 
     let observation = run.observation();
     let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
-    let mut has_measured = false;
+    let mut has_measured_last_fault = false;
     for (client, record) in run.clients.applications().iter().zip(&observation.applications) {
         let ledger = client.ledger();
-        if !faults_unix_ns.last().is_some_and(|fault| has_writes_around(&ledger, *fault)) {
-            continue;
-        }
+        let is_under_traffic = |fault: &u64| has_writes_around(&ledger, *fault);
+        has_measured_last_fault |= faults_unix_ns.last().is_some_and(is_under_traffic);
         let outages = fault_windows(&faults_ms)
             .filter_map(|window| Some((record.outage(&window)?, observation.outage(&window))));
         let worst = outages.max_by_key(|(outage, _)| (outage.is_ongoing, outage.down_ms));
-        let Some((outage, of_redis)) = worst else { continue };
-        has_measured = true;
+        let Some((outage, of_redis)) =
+            worst.filter(|_| faults_unix_ns.iter().any(is_under_traffic))
+        else {
+            let service = &record.service;
+            return Err(Failure::broken(format!("no fault follows the requests to {service}")));
+        };
 
         let summary = describe_outages(&record.service, outage, of_redis.unwrap_or_default());
         if !outage.is_ongoing && Duration::from_millis(outage.down_ms) <= limit {
@@ -120,8 +123,8 @@ pub(super) async fn check_outages(
         return Err(unless_stalled(run, failure.titled(&summary).standing_at(places)));
     }
 
-    if !has_measured {
-        return Err(Failure::broken("this step needs a fault while clients keep sending"));
+    if !has_measured_last_fault {
+        return Err(Failure::broken("an earlier check stopped the requests before the last fault"));
     }
     Ok(())
 }

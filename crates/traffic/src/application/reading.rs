@@ -17,6 +17,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Writes are lost only if no other has turned up for this long. An application may store them
 /// after its answer, or load them after its start.
 const QUIET_TIME: Duration = Duration::from_secs(3);
+/// The same while none has turned up at all.
+const QUIET_TIME_IF_EMPTY: Duration = Duration::from_secs(10);
 
 /// The proof that a read can both find a write and miss one.
 #[derive(Clone, Debug)]
@@ -183,7 +185,8 @@ impl<'a> Reader<'a> {
         }
 
         let first_missed = *open.first_missed.get_or_insert(now);
-        if first_missed.max(self.last_found) + QUIET_TIME <= now {
+        let quiet_time = if self.kept == 0 { QUIET_TIME_IF_EMPTY } else { QUIET_TIME };
+        if first_missed.max(self.last_found) + quiet_time <= now {
             self.lost.push(Missing { write: open.write.clone(), response });
         } else {
             self.open.push_back(open);
@@ -272,6 +275,7 @@ mod tests {
     #[case::some_lost(|number, _| if number > 15 { 404 } else { 200 }, 404, (15, 5, 0))]
     #[case::fails_for_a_while(|_, time| if time < 20 { 503 } else { 200 }, 404, (20, 0, 0))]
     #[case::loads_slowly(|number, time| if number > time { 404 } else { 200 }, 404, (20, 0, 0))]
+    #[case::loads_late(|_, time| if time < 8 { 404 } else { 200 }, 404, (20, 0, 0))]
     #[case::never_answers(|_, _| 503, 404, (0, 0, 20))]
     #[case::has_lost_the_session(|_, _| 401, 404, (0, 0, 20))]
     #[case::one_read_fails(|number, _| if number == 2 { 503 } else { 200 }, 404, (19, 0, 1))]

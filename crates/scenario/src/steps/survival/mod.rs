@@ -81,10 +81,12 @@ impl SurvivalState {
         let with_background_writes = true;
         self.ledger = run.ledger(with_background_writes);
         if !self.ledger.writes.is_empty() {
-            let mut lines = self.ledger.to_json_lines();
+            // The requests come before the writes to Redis, because a long file is cut.
+            let mut lines = json_lines(&self.ledger.workloads);
             for client in run.clients.applications() {
                 lines.extend(client.ledger().to_json_lines());
             }
+            lines.extend(json_lines(&self.ledger.writes));
             evidence.file("ledger.jsonl", lines);
         }
         if let Some(observed) = &self.observed {
