@@ -21,7 +21,6 @@ enum FieldSupport {
     /// The field is ignored, and an assumption records how that affects the verdicts about a topic,
     /// such as capacity. The effect is one of these:
     /// - `Helps`: a test may pass only because the field is ignored.
-    /// - `Hinders`: a test may fail only because the field is ignored.
     /// - `Decides`: neither a pass nor a failure counts.
     /// - `None`: no verdict depends on it.
     Recorded(VerdictEffect, VerdictTopic),
@@ -37,8 +36,8 @@ const TOO_NEW: FieldSupport =
     Refused("this field came after Kubernetes 1.34, and is not enforced here");
 /// For a container whose policy differs from its pod's. That of a sidecar is enforced.
 const OWN_RESTART_POLICY: FieldSupport = Refused("only the pod's restart policy is followed here");
-/// For a field without which the scheduler may refuse a node that a cluster would choose.
-const STRICTER_WITHOUT: FieldSupport = Recorded(VerdictEffect::Hinders, VerdictTopic::Any);
+/// For a field without which the scheduler may take a node that a cluster would refuse.
+const MILDER_WITHOUT: FieldSupport = Recorded(VerdictEffect::Helps, VerdictTopic::Any);
 
 /// Rows of a field path and its support. A row also covers the fields below its path, unless a row
 /// with a longer path matches. `[]` in a path stands for any entry of a list.
@@ -55,31 +54,11 @@ const POD_FIELDS: &FieldTable = &[
     ("nodeName", Enforced),
     ("nodeSelector", Enforced),
     ("affinity", Enforced),
-    (
-        "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[].matchLabelKeys",
-        STRICTER_WITHOUT,
-    ),
-    (
-        "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[].mismatchLabelKeys",
-        STRICTER_WITHOUT,
-    ),
-    (
-        "affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[].matchLabelKeys",
-        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
-    ),
-    (
-        "affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[].mismatchLabelKeys",
-        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
-    ),
     ("tolerations", Enforced),
     ("topologySpreadConstraints", Enforced),
-    ("topologySpreadConstraints[].matchLabelKeys", STRICTER_WITHOUT),
-    ("topologySpreadConstraints[].nodeTaintsPolicy", STRICTER_WITHOUT),
-    (
-        "topologySpreadConstraints[].nodeAffinityPolicy",
-        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
-    ),
-    ("topologySpreadConstraints[].minDomains", Recorded(VerdictEffect::Helps, VerdictTopic::Any)),
+    ("topologySpreadConstraints[].minDomains", MILDER_WITHOUT),
+    ("topologySpreadConstraints[].nodeAffinityPolicy", MILDER_WITHOUT),
+    ("topologySpreadConstraints[].nodeTaintsPolicy", MILDER_WITHOUT),
     ("hostname", Enforced),
     ("subdomain", Enforced),
     ("hostnameOverride", Refused("the host name is that of the pod here")),

@@ -125,28 +125,38 @@ fn delete_next_outdated_pods(
     update_revision: &str,
 ) {
     let partition = partition(set);
-    let mut budget = max_unavailable(set);
+    let is_available =
+        |ordinal: &i64| existing.get(ordinal).is_some_and(|pod| is_settled(context, set, pod));
+    let limit = max_unavailable(set);
+    // One at a time, a pod waits only for those above it.
+    let mut unavailable = if limit == 1 {
+        0
+    } else {
+        desired_ordinals(set).filter(|ordinal| !is_available(ordinal)).count()
+    };
 
     for ordinal in desired_ordinals(set).rev().take_while(|ordinal| *ordinal >= partition) {
-        if budget == 0 {
+        let is_counted = limit > 1 && !is_available(&ordinal);
+        if unavailable >= limit && !is_counted {
             return;
         }
-        match existing.get(&ordinal) {
-            Some(pod)
-                if text(pod, REVISION_LABEL) != update_revision && !pods::is_terminating(pod) =>
-            {
-                delete_pod(context, set, pod);
-            }
-            Some(pod) if is_settled(context, set, pod) => continue,
-            _ => {}
+
+        let outdated = existing.get(&ordinal).filter(|pod| {
+            text(pod, REVISION_LABEL) != update_revision && !pods::is_terminating(pod)
+        });
+        if let Some(pod) = outdated {
+            delete_pod(context, set, pod);
         }
-        budget -= 1;
+        if !is_counted && (outdated.is_some() || !is_available(&ordinal)) {
+            unavailable += 1;
+        }
     }
 }
 
-fn max_unavailable(set: &Value) -> i64 {
+fn max_unavailable(set: &Value) -> usize {
     let written = &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
-    resolve_int_or_percent(written, desired_replicas(set), Rounding::Down).unwrap_or(1).max(1)
+    let pods = resolve_int_or_percent(written, desired_replicas(set), Rounding::Down);
+    pods.and_then(|pods| usize::try_from(pods).ok()).unwrap_or(1).max(1)
 }
 
 /// Whether the pod is running, has been ready for `minReadySeconds`, and is not being deleted. If

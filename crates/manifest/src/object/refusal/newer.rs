@@ -16,8 +16,8 @@ k8s_openapi::k8s_if_le_1_36! {
 /// Charts switch a part of their values on with this key, and often render it by mistake.
 const CHART_SWITCH: &str = "enabled";
 
-/// The names of the fields of a pod and its usual parts. A field at the wrong level has one of them.
-static POD_FIELD_NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+/// The names of the fields of workloads and their usual parts. A misplaced field has one of them.
+static USUAL_NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let container = json!({
         "env": [{ "valueFrom": {} }],
         "lifecycle": {},
@@ -33,8 +33,12 @@ static POD_FIELD_NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         "securityContext": {},
         "volumes": [{ "configMap": {}, "persistentVolumeClaim": {} }],
     });
-    let pod = json!({ "metadata": {}, "spec": spec });
-    schema::decode_object("v1", "Pod", &pod).map_or_default(|decoded| decoded.known_names)
+    let workload = json!({ "spec": { "template": { "metadata": {}, "spec": spec } } });
+    ["Deployment", "StatefulSet"]
+        .into_iter()
+        .filter_map(|kind| schema::decode_object("apps/v1", kind, &workload))
+        .flat_map(|decoded| decoded.known_names)
+        .collect()
 });
 
 /// Returns why an unknown field cannot be judged, or `None` if it is a mistake: a known name that is
@@ -49,7 +53,7 @@ pub(super) fn doubt_about_field(pointer: &str, known_names: &[&str]) -> Option<S
     }
 
     let is_meant = |known: &&str| is_attempt_at(name, known);
-    if known_names.iter().any(is_meant) || POD_FIELD_NAMES.iter().any(is_meant) {
+    if known_names.iter().any(is_meant) || USUAL_NAMES.iter().any(is_meant) {
         return None;
     }
     Some(format!(
@@ -107,6 +111,7 @@ mod tests {
     #[case::misspelt("POD/containers/0/comand", "a", false)]
     #[case::cut_short("POD/priorityClass", "a", false)]
     #[case::at_the_wrong_level("POD/containers/0/securityContext/fsGroup", "1", false)]
+    #[case::of_another_kind("/spec/strategy", "a", false)]
     #[case::of_a_chart("POD/securityContext/enabled", "true", false)]
     #[case::no_name_of_kubernetes("POD/containers/0/mem_limit", "1g", false)]
     #[case::outside_the_spec("/checkpointPolicy", "Always", false)]

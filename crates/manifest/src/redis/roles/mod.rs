@@ -300,8 +300,8 @@ impl Roles {
         // a Redis only if the pod has no other.
         guessed.sort_by_key(|(inspected, _)| !products::is_server_name(inspected.container.name()));
         for (inspected, files) in guessed {
-            let has_server_name = products::is_server_name(inspected.container.name());
-            if roles.redis.is_empty() && (roles.sentinels.is_empty() || has_server_name) {
+            let is_expected = program::is_expected_as_redis(index, &inspected.container);
+            if roles.redis.is_empty() && (roles.sentinels.is_empty() || is_expected) {
                 roles.redis.push(redis::describe_redis(index, &inspected, &files));
             } else {
                 unclassified.push(inspected);

@@ -11,6 +11,7 @@ use super::{
     launch::{ScriptWord, ServerLaunch, StartedProgram},
     mounted::MountedFile,
     script::ScriptWalk,
+    selectors,
     service_links::ServiceLinks,
 };
 use crate::{
@@ -236,9 +237,7 @@ pub(super) fn read_start(
 
     let program = match &server {
         Some(launch) => launch.program,
-        None if is_too_long && !has_redis_port(container) && !names_server(container, files) => {
-            StartedProgram::Other
-        }
+        None if is_too_long && !may_be_server(index, container, files) => StartedProgram::Other,
         None if incomplete_reason.is_some() => guess_from_image_and_ports(container),
         None => StartedProgram::Other,
     };
@@ -326,6 +325,25 @@ fn guess_from_image_and_ports(container: &Container<'_>) -> StartedProgram {
 fn is_named_sentinel(container: &Container<'_>) -> bool {
     let name = container.name();
     !has_redis_port(container) && (name == "sentinel" || is_sentinel_image(name))
+}
+
+/// Whether anything but its image suggests that a container with a long script starts a server.
+fn may_be_server(
+    index: &ObjectIndex<'_>,
+    container: &Container<'_>,
+    files: &[MountedFile],
+) -> bool {
+    has_redis_port(container)
+        || is_expected_as_redis(index, container)
+        || names_server(container, files)
+}
+
+/// Whether the container's name, its probes or a Service expect a Redis.
+pub(super) fn is_expected_as_redis(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
+    let uses_tls = false;
+    is_server_name(container.name())
+        || probes_redis_port(container)
+        || !selectors::services(index, &container.workload, REDIS_PORT, uses_tls).is_empty()
 }
 
 /// Whether the container's command or one of its files has the name of a server's program.

@@ -52,6 +52,7 @@ impl SchedulerView<'_> {
     fn selects(&self, owner: &Value, term: &Value, pod: &Value) -> bool {
         self.covers_namespace(owner, term, text(pod, "/metadata/namespace"))
             && selector::matches(&term["labelSelector"], labels(pod))
+            && fits_label_keys(owner, term, pod)
     }
 
     /// Whether a term applies to a namespace. By default it applies only to that of its owner.
@@ -70,6 +71,17 @@ impl SchedulerView<'_> {
             .filter(|object| text(object, "/metadata/name") == namespace)
             .any(|object| selector::matches(namespace_selector, labels(object)))
     }
+}
+
+/// Whether `pod` shares the owner's value for each of the term's `matchLabelKeys`, and for none of
+/// its `mismatchLabelKeys`. A key that the owner lacks is ignored.
+fn fits_label_keys(owner: &Value, term: &Value, pod: &Value) -> bool {
+    let is_shared = |key: &Value| {
+        let key = key.as_str()?;
+        Some(Some(label(owner, key)?) == label(pod, key))
+    };
+    list(term, "/matchLabelKeys").iter().filter_map(is_shared).all(|shared| shared)
+        && !list(term, "/mismatchLabelKeys").iter().filter_map(is_shared).any(|shared| shared)
 }
 
 /// Returns the reason why other pods rule the node out for this pod, or `None` if they do not.

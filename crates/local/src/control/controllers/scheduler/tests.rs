@@ -40,6 +40,8 @@ fn affinity(kind: &str, terms: &Value) -> Value {
 #[case::selected(json!({ "nodeSelector": { "zone": "two" } }), "c")]
 #[case::by_node_affinity(affinity("nodeAffinity", &json!({ "nodeSelectorTerms": [{ "matchExpressions": [{ "key": HOSTNAME, "operator": "NotIn", "values": ["a", "b"] }] }] })), "c")]
 #[case::away_from_a_zone(affinity("podAntiAffinity", &json!([term("zone", "red")])), "c")]
+#[case::away_only_from_its_own_colour(affinity("podAntiAffinity", &json!([{ "topologyKey": "zone", "labelSelector": {}, "matchLabelKeys": ["colour"] }])), "b")]
+#[case::away_from_other_colours(affinity("podAntiAffinity", &json!([{ "topologyKey": "zone", "labelSelector": {}, "mismatchLabelKeys": ["colour"] }])), "c")]
 #[case::near_in_the_zone(affinity("podAffinity", &json!([term("zone", "red")])), "b")]
 #[case::first_of_its_own(affinity("podAffinity", &json!([term("zone", "blue")])), "b")]
 #[case::preferred(json!({ "affinity": { "nodeAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [
