@@ -82,8 +82,8 @@ pub(super) struct ComparedEvent {
     /// Whether the event is optional and does not fit this Redis, as a failover does not fit a
     /// single pod. It could not be tried, although other events of this Redis were.
     pub(super) is_inapplicable: bool,
-    /// Whether a finding about it rests on a guess.
-    has_guess: bool,
+    /// The subjects of its findings that rest on a guess.
+    guessed_subjects: Vec<String>,
     /// Becomes [`Change::question`]. The comparison with the base sets it.
     question: Option<OpenQuestion>,
 }
@@ -229,14 +229,18 @@ impl ComparedEvent {
             turn = Turn::Worse;
         }
 
-        let breaks_connection = self.connection_works.iter().any(|(connection, works)| {
-            !works && old.connection_works.get(connection) == Some(&true)
-        });
-        if matches!(turn, Turn::Accepted | Turn::Worse) || !breaks_connection {
+        let mut cut_off_clients = Vec::new();
+        for (connection @ (client, _setting), works) in &self.connection_works {
+            if !works && old.connection_works.get(connection) == Some(&true) {
+                cut_off_clients.push(client);
+            }
+        }
+        if matches!(turn, Turn::Accepted | Turn::Worse) || cut_off_clients.is_empty() {
             return turn;
         }
         // A connection that its client certainly uses fails with an error.
-        if self.has_guess && self.error_ids.is_empty() {
+        let is_guess = cut_off_clients.iter().any(|client| self.guessed_subjects.contains(client));
+        if is_guess && self.error_ids.is_empty() {
             self.question = Some(OpenQuestion::GuessedConnection);
             return Turn::Unknown;
         }
@@ -462,7 +466,11 @@ fn summarize(
         }),
         is_optional,
         is_inapplicable: is_optional && any_tried && cannot_run,
-        has_guess: findings.iter().any(|finding| finding.assumes.is_some()),
+        guessed_subjects: findings
+            .iter()
+            .filter(|finding| finding.assumes.is_some())
+            .map(|finding| finding.subject.clone())
+            .collect(),
         question: None,
     }
 }

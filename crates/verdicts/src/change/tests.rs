@@ -552,6 +552,7 @@ fn a_lost_connection_blocks_by_its_own_finding(#[case] assumes: Option<&str>, #[
     };
     let mut blocked =
         connecting(ConnectionOutcome::Faulty).with("client-blocked", Severity::Warning, "No way.");
+    blocked.details.findings[1].subject = "Deployment shop/web".into();
     blocked.details.findings[1].assumes = assumes.map(str::to_owned);
 
     let before = Verdict::of_events([connecting(ConnectionOutcome::Works)]);
