@@ -602,3 +602,14 @@ pub(super) fn excerpt_for_message(text: &str, redactor: &Redactor) -> String {
     }
     if text.is_empty() { "(empty)".into() } else { text }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lines_of_info_are_shown_without_carriage_returns() {
+        let excerpt = excerpt_for_message("# Replication\r\nrole:master\r\n", &Redactor::default());
+        assert_eq!(excerpt, "# Replication\nrole:master\n");
+    }
+}
