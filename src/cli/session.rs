@@ -210,6 +210,13 @@ impl RunSession {
         let mut manifest_paths = selection_args.selection().with;
         manifest_paths.extend(selection_args.selection().manifests());
         let prepare = Box::pin(async {
+            if !selection_args.place.is_local() {
+                for subject in &self.subjects.all {
+                    if let Ok((needed, _)) = subject.needed().await {
+                        provider.will_apply(&needed.objects);
+                    }
+                }
+            }
             provider.prepare(&self.id, store.folder()).await?;
             // On a real cluster, an operator may create the Redis from a custom resource. This
             // installs such operators, and adds the objects that they create to each subject.

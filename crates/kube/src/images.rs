@@ -11,12 +11,13 @@ use super::{
     error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
+use futures::future::join_all;
 use redis_conformance_base::{capability::Capability, image::ImageRef, wait::Look};
 use redis_conformance_images::{
     Image, Programs, is_without_registries, shell, tools::replace_applets,
 };
 use redis_conformance_manifest::{
-    ManifestSet, Object, ObjectIndex, Place, compose::BuiltImage, json,
+    ManifestSet, Object, ObjectIndex, Place, Workload, compose::BuiltImage, json,
 };
 use redis_conformance_target::{
     Applied, TargetError, Unsupported,
@@ -56,6 +57,31 @@ impl Cluster {
             Arc::clone(checks.entry(request).or_default())
         };
         cached.get_or_try_init(|| self.import_or_probe_image(image, pull_policy)).await.cloned()
+    }
+
+    /// Loads the Redis images of these objects into a kind or k3d cluster that outlives the run.
+    ///
+    /// In a new cluster they wait for the client image, which brings a layer that they may share.
+    pub async fn preload_redis_images(&self, objects: &[Object]) {
+        if self.info.nodes.is_none() || !self.source.stays() {
+            return;
+        }
+
+        self.note_replaced_applets(objects);
+        let mut loads = Vec::new();
+        for workload in objects.iter().filter_map(Workload::of) {
+            for container in workload.containers() {
+                let image = json::text(container.json, "/image");
+                // An image with a digest needs a probe pod, and that needs the client image.
+                if Programs::is_redis(image) && ImageRef::parse(image).digest.is_none() {
+                    let default_pull_policy = "";
+                    loads.push(self.ensure_image(image, default_pull_policy));
+                }
+            }
+        }
+        for error in join_all(loads).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(%error, "the scenario that needs the image loads it again");
+        }
     }
 
     /// Fails unless the cluster can run the image of the client pods.

@@ -4,6 +4,7 @@
 use super::TargetArgs;
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
+use futures::future::join;
 use redis_conformance_images::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier};
 use redis_conformance_kube::{
     Access, Cluster, Journal, Network, source,
@@ -17,7 +18,7 @@ use std::{
     env,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -32,6 +33,8 @@ pub(in crate::cli) struct SharedCluster {
     /// Set once no remaining scenario needs more than a few nodes. If that happens before
     /// `prepare`, a small cluster is created. If it happens later, `start` removes idle nodes.
     needs_few_nodes: AtomicBool,
+    /// The objects whose Redis images `prepare` loads.
+    expected_objects: Mutex<Vec<Object>>,
     /// The programs of this machine that can run in the place of an image.
     programs: Programs,
     /// Brings images into a kind or k3d cluster.
@@ -73,6 +76,7 @@ impl SharedCluster {
             target_args: target_args.clone(),
             keep,
             needs_few_nodes: AtomicBool::new(false),
+            expected_objects: Mutex::default(),
             programs,
             supplier: Arc::new(supplier),
             resources: OnceCell::new(),
@@ -151,7 +155,9 @@ impl Provider for SharedCluster {
             .cluster
             .get_or_try_init(|| source::reach(source, run_name, programs, network, journal))
             .await?;
-        cluster.make_ready().await
+        let objects = self.expected_objects.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (ready, ()) = join(cluster.make_ready(), cluster.preload_redis_images(&objects)).await;
+        ready
     }
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
@@ -175,6 +181,11 @@ impl Provider for SharedCluster {
     /// Records the announcement that no remaining scenario needs more than a few nodes.
     fn needs_few_nodes(&self) {
         self.needs_few_nodes.store(true, Ordering::Relaxed);
+    }
+
+    fn will_apply(&self, objects: &[Object]) {
+        let mut expected = self.expected_objects.lock().unwrap_or_else(PoisonError::into_inner);
+        expected.extend_from_slice(objects);
     }
 
     async fn install_operator(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {

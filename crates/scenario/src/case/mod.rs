@@ -83,6 +83,10 @@ pub trait Provider: Send + Sync {
     #[doc(hidden)]
     fn needs_few_nodes(&self) {}
 
+    /// Announces objects that the cases will apply, so that [`Self::prepare`] can load their images.
+    #[doc(hidden)]
+    fn will_apply(&self, _objects: &[Object]) {}
+
     /// Installs an operator for the whole run, and waits until it runs. Returns a remark if the
     /// operator was left out.
     ///
