@@ -27,6 +27,8 @@ use redis_conformance_verdicts::{
 };
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
+mod ignored_fields;
+
 const FOLDERS: [&str; 5] = ["ops/dev", "ops/prod", "ops/prod/jobs", "ops", "shop"];
 const NAMESPACE: &str = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n";
 
@@ -173,6 +175,25 @@ fn account(
     changes
 }
 
+/// Lists the edits between two trees of the repository that the request is made in.
+async fn list(
+    request: &mut GateRequest<'_>,
+    commits: &ComparedCommits,
+    scratch: &Path,
+) -> (GitChange, Vec<ComparedSet>, Changes) {
+    let mut listed = Changes::default();
+    let repository = Repository::of(request.current_folder).unwrap();
+    let changed_files = repository.changed(&commits.base, &commits.head).unwrap();
+    let mut versions =
+        write_versions(request, &repository, commits, scratch, Path::new("")).unwrap();
+    install_generic_features(&versions[Side::Base]);
+    let unused_configs = configs::choose(request, &versions, &[], &changed_files, &mut listed);
+    let configs = prepare_configs(request, &mut versions, &unused_configs, &mut listed).unwrap();
+    let mut change = GitChange { versions, changed_files, configs, unused_configs };
+    let sets = Box::pin(list_edits(request, &mut change, &mut listed)).await.unwrap();
+    (change, sets, listed)
+}
+
 async fn check_edit(layouts: &BTreeMap<usize, Layout>, edited: usize) {
     let (top, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     git(top.path(), &["init", "--quiet"]);
@@ -181,17 +202,8 @@ async fn check_edit(layouts: &BTreeMap<usize, Layout>, edited: usize) {
         head: write_tree(top.path(), layouts, Some(edited)),
     };
 
-    let (mut request, mut listed) = (GateRequest::sample(top.path()), Changes::default());
-    let repository = Repository::of(top.path()).unwrap();
-    let changed_files = repository.changed(&commits.base, &commits.head).unwrap();
-    let mut versions =
-        write_versions(&request, &repository, &commits, scratch.path(), Path::new("")).unwrap();
-    install_generic_features(&versions[Side::Base]);
-    let unused_configs = configs::choose(&mut request, &versions, &[], &changed_files, &mut listed);
-    let configs =
-        prepare_configs(&mut request, &mut versions, &unused_configs, &mut listed).unwrap();
-    let mut change = GitChange { versions, changed_files, configs, unused_configs };
-    let sets = Box::pin(list_edits(&request, &mut change, &mut listed)).await.unwrap();
+    let mut request = GateRequest::sample(top.path());
+    let (change, sets, listed) = Box::pin(list(&mut request, &commits, scratch.path())).await;
 
     let plan = GatePlan::new(&sets, &change.configs, &request);
     let mut results = Vec::new();
