@@ -4,7 +4,7 @@
 //! base is then assumed to be as good, which is the strictest comparison.
 
 use super::{jobs::GateJob, rules::ScenarioKey, set::ComparedSet, state::DeploymentState};
-use redis_conformance_manifest::{Object, Roles, roles::ContainerId};
+use redis_conformance_manifest::{Object, ObjectKey, Roles};
 use redis_conformance_scenario::protocol::{RunResults, ScenarioLine};
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult, Verdict,
@@ -121,7 +121,8 @@ fn scenarios_of(job: &GateJob, state: &DeploymentState) -> BTreeSet<(ScenarioKey
 /// What decides which events a Redis gets.
 #[derive(PartialEq)]
 struct RedisShape {
-    id: ContainerId,
+    workload: ObjectKey,
+    container: String,
     is_single_pod: bool,
     is_restored: bool,
     is_of_compose: bool,
@@ -135,7 +136,8 @@ fn redis_shapes(state: &DeploymentState) -> Vec<RedisShape> {
             is_single_pod: state.is_single_pod(Some(&redis.server.id.workload.to_string())),
             is_restored: state.applications.restores(&redis),
             is_of_compose,
-            id: redis.server.id.clone(),
+            workload: redis.server.id.workload.clone(),
+            container: redis.server.id.name.clone(),
         });
     }
     shapes
