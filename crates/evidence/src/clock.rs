@@ -30,6 +30,12 @@ impl Clock {
         self.started.elapsed()
     }
 
+    /// Time from the beginning of the run until this moment.
+    #[must_use]
+    pub fn at(&self, moment: Instant) -> Duration {
+        moment - self.started
+    }
+
     /// Returns the wall-clock time as the start plus the elapsed time, so it never steps back.
     #[must_use]
     pub fn wall(&self) -> SystemTime {

@@ -1,13 +1,10 @@
-//! Works out from a series of polls how an action affected Redis, and when Redis was healthy again.
+//! Works out from a series of polls how an action affected Redis.
 //!
 //! An *action* is a scenario step whose effect is not known in advance, such as a Redis command or
 //! a shell script from a runbook. The caller does the polling and passes in each result as a view.
 
 use super::view::{HealthView, Member};
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Instant};
 
 /// The observed effect of one action on Redis.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,56 +98,11 @@ fn loses_master_role(old: &Member, view: &HealthView) -> bool {
     })
 }
 
-/// Tracks when a condition, such as "Redis is healthy", became true. The exact moment lies between
-/// two polls.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Recovery {
-    /// The last poll at which the condition did not hold.
-    pub last_failing_poll: Option<Instant>,
-    /// The first poll since which the condition has held; `None` if it does not hold now.
-    pub held_since: Option<Instant>,
-    /// A lower bound of the time for which the condition did not hold: the total time between
-    /// successive polls at which it did not.
-    pub failed_at_least: Duration,
-    /// An upper bound of that time. It adds the gaps to the polls before and after the failing
-    /// polls.
-    pub failed_at_most: Duration,
-    /// The time of the latest poll.
-    pub polled_at: Option<Instant>,
-}
-
-impl Recovery {
-    /// Records one poll. `was_interrupted` says that a process has ended since the last poll, even
-    /// if a new one has replaced it.
-    pub fn record(&mut self, polled_at: Instant, holds: bool, was_interrupted: bool) {
-        let previous_poll = self.polled_at.replace(polled_at);
-        let held_throughout = holds && !was_interrupted && self.held_since.is_some();
-        if held_throughout {
-            return;
-        }
-
-        if let Some(previous_poll) = previous_poll {
-            self.failed_at_most += polled_at.saturating_duration_since(previous_poll);
-        }
-        if holds {
-            self.held_since = Some(polled_at);
-            return;
-        }
-
-        if self.held_since.is_none()
-            && let Some(missed_at) = self.last_failing_poll
-        {
-            self.failed_at_least += polled_at.saturating_duration_since(missed_at);
-        }
-        self.last_failing_poll = Some(polled_at);
-        self.held_since = None;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+    use std::time::Duration;
 
     fn master_with(changes: &Value) -> HealthView {
         let mut member = json!({"pod": "redis-0", "uid": "a", "run_id": "1", "ready": true, "state": {"redis": {}}});
@@ -196,38 +148,5 @@ mod tests {
             watch.effect,
             ActionEffect { began: Some(start + Duration::from_secs(2)), pods: BTreeSet::new() }
         );
-    }
-
-    #[test]
-    fn every_series_of_ten_polls_gives_the_end_of_its_last_outage() {
-        let start = Instant::now();
-        let at = |poll: usize| start + Duration::from_secs(poll as u64);
-        for bits in 0..1024 {
-            let polls: Vec<bool> = (0..10).map(|poll| bits & (1 << poll) != 0).collect();
-            let mut recovery = Recovery::default();
-            for (poll, holds) in polls.iter().enumerate() {
-                recovery.record(at(poll), *holds, false);
-            }
-
-            let missed = polls.iter().rposition(|holds| !holds);
-            let held_since = polls[9].then(|| at(missed.map_or(0, |poll| poll + 1)));
-            let missed_for = Duration::from_secs(
-                polls.windows(2).filter(|pair| !pair.contains(&true)).count() as u64,
-            );
-            let missed_at_most = Duration::from_secs(
-                polls.windows(2).filter(|pair| pair.contains(&false)).count() as u64,
-            );
-            assert_eq!(
-                recovery,
-                Recovery {
-                    last_failing_poll: missed.map(at),
-                    held_since,
-                    failed_at_least: missed_for,
-                    failed_at_most: missed_at_most,
-                    polled_at: Some(at(9))
-                },
-                "{polls:?}"
-            );
-        }
     }
 }

@@ -4,7 +4,10 @@
 //! each. The survival engine injects one and records an `EventObservation`, which is plain data.
 //! Start there, in `observation.rs`.
 //!
-//! `check/` turns that observation into an `EventVerdict`: the symptoms, and the `Fate` of the
+//! `log/` is the one record of a scenario's faults. The engine and the steps add entries to it, and
+//! recovery, premises and the timeline are its queries.
+//!
+//! `check/` turns the observation into an `EventVerdict`: the symptoms, and the `Fate` of the
 //! data, such as kept or lost. Nothing here reaches a pod, so recorded observations test it.
 //! Finding the causes is left to the rules.
 
@@ -14,6 +17,7 @@ pub mod check;
 pub mod effect;
 pub mod events;
 pub mod listening;
+pub mod log;
 pub mod observation;
 pub mod outage;
 pub mod persistence;

@@ -338,7 +338,8 @@ pub struct SettledState {
     pub waited_ms: u64,
 }
 
-/// One injected fault. The event `failover` injects up to four, and every other event one.
+/// One fault of Redis, as [`FaultLog::faults`](crate::log::FaultLog::faults) finds it. The event
+/// `failover` injects up to four, and every other event one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InjectedFault {

@@ -137,7 +137,7 @@ pub struct LiveDeployment {
     /// The result of the last poll.
     latest_view: RefCell<HealthView>,
     /// The moment from which [`Self::now_ms`] counts.
-    clock_start: Instant,
+    pub(crate) clock_start: Instant,
     /// The latest version of each pod that a poll has seen, by UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
 }

@@ -19,7 +19,7 @@ use super::{
     result::{EventVerdict, Failover, Fate, Severity, Symptom, SymptomKind},
     view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
 };
-use crate::events::Event;
+use crate::{events::Event, outage::fault_windows};
 use std::{collections::BTreeMap, ops::Range};
 
 /// The start of the message for a result that is worthless because the machine stalled.
@@ -638,8 +638,8 @@ impl EventObservation {
 
     /// Returns the period from the fault with this index until the next fault.
     fn fault_window(&self, fault_index: usize) -> Range<u64> {
-        let end_ms = self.faults.get(fault_index + 1).map_or(u64::MAX, |next| next.at_ms);
-        self.faults[fault_index].at_ms..end_ms
+        let faults_ms: Vec<u64> = self.faults.iter().map(|fault| fault.at_ms).collect();
+        fault_windows(&faults_ms).nth(fault_index).unwrap_or_default()
     }
 
     /// Returns the first view in which a shard had two writable masters. Returns `None` if there

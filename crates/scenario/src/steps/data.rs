@@ -258,7 +258,7 @@ impl World {
         run_with_updated_records(self).await?;
 
         let run = recovered_run(self).await?;
-        if run.has_faults() && !run.has_lasting_fault() {
+        if run.has_faults() && !run.lasting.any() {
             // Wait for all pods, and not only for a master. An old master that comes back empty may
             // still make its replicas drop their data.
             run.await_recovery().await?;
@@ -781,7 +781,7 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResu
         if checks_redis {
             redis_is_back.clone()?;
         }
-        if redis_is_back.is_ok() && !run.has_lasting_fault() {
+        if redis_is_back.is_ok() && !run.lasting.any() {
             // An old master takes writes until it ends or is demoted, so the outage may be still to
             // come.
             run.await_goal(WaitGoal::Recovered, None).await?;

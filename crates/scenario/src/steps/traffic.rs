@@ -169,7 +169,7 @@ pub(super) fn require_complete_read_back(world: &World, run: &SurvivalRun) -> St
 
         let title = format!("{service} fails the reads of {count} acknowledged writes");
         let message = format!("{title}\n{}", describe_request(&client, example));
-        let stopped = &world.fault_timeline.stopped_applications;
+        let stopped = &world.faults.stopped_applications;
         let is_stopped = client.plan.workloads.iter().any(|key| stopped.contains_key(key));
         // A refusal, such as of a session that has expired, says nothing about the write.
         let is_refusal = matches!(example.response.status, ResponseStatus::Http(..500));

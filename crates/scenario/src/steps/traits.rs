@@ -53,7 +53,7 @@ impl RunTraits {
         let view = run.view();
         let down_after_ms =
             view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
-        let has_lasting_fault = run.has_lasting_fault();
+        let has_lasting_fault = run.lasting.any();
 
         let observation = run.observation();
         let Some(fault) = observation.faults.last() else {

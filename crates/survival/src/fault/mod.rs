@@ -10,6 +10,7 @@
 //! `awaited` describes the condition for the timeout message.
 
 mod container;
+pub mod lasting;
 mod links;
 mod replacement;
 
@@ -24,7 +25,7 @@ use redis_conformance_manifest::{ObjectKey, json};
 use redis_conformance_target::{ContainerRef, Kill, Process, Target, TargetError};
 use redis_conformance_traffic::TrafficError;
 pub(crate) use replacement::{
-    Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
+    can_suspend, is_placeholder, resume_replacement, suspend_replacement,
 };
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};

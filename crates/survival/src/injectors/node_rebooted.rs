@@ -5,7 +5,7 @@ use crate::{
     Result, fault,
     run::{SurvivalRun, Victim},
 };
-use redis_conformance_observation::view::Member;
+use redis_conformance_observation::{log::FaultDetail, view::Member};
 use serde_json::json;
 
 /// Kubernetes' default for `tolerationSeconds`. Test clusters evict sooner.
@@ -33,7 +33,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         run.await_election(&master).await?;
         // `waits` marks an outage that lasts until someone undoes the fault. A rebooted node
         // returns by itself, so this outage has an end that can be measured.
-        run.update_fault(|fault| fault.waits = false);
+        run.add_fault_detail(FaultDetail::Waits(false));
     }
     // Healing starts the node again.
     run.heal().await

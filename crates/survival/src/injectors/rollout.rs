@@ -4,7 +4,7 @@
 use super::NO_STEADY_PERIOD_MS;
 use crate::{Result, fault, fault::Deletion, run::SurvivalRun};
 use redis_conformance_manifest::ObjectKey;
-use redis_conformance_observation::view::Member;
+use redis_conformance_observation::{log::FaultDetail, view::Member};
 use std::collections::BTreeSet;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
@@ -65,8 +65,9 @@ async fn restart_sentinels(run: &SurvivalRun, workloads: &BTreeSet<&ObjectKey>) 
     let is_sentinel = |member: &Member| names.contains(&member.workload);
     let old_members: Vec<Member> = run.view().members.into_iter().filter(is_sentinel).collect();
 
-    let old_pods = old_members.iter().map(|member| member.pod.clone());
-    run.update_fault(|fault| fault.pods.extend(old_pods));
+    let mut pods = run.latest_fault().pods;
+    pods.extend(old_members.iter().map(|member| member.pod.clone()));
+    run.add_fault_detail(FaultDetail::Pods(pods));
 
     restart(run, workloads, &old_members, &is_sentinel).await?;
     Ok(())

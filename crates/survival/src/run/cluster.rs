@@ -269,7 +269,7 @@ impl SurvivalRun {
     fn assume_about_setup(&self, summary: &str, reason: String) {
         let assumption =
             Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, summary, reason);
-        self.tracker.borrow_mut().setup_assumptions.push(assumption);
+        self.faults.add_setup_assumption(assumption);
     }
 
     /// Waits for a new pod in place of each node. Returns the new nodes that started in time.

@@ -67,8 +67,7 @@ impl SurvivalRun {
     pub async fn command_stats(&self) -> Result<Option<CommandStats>> {
         let view = self.poll().await?;
         let are_sentinels = false;
-        if self.has_lasting_fault()
-            || view.redis().count() < self.deployment.expected_pods(are_sentinels)
+        if self.lasting.any() || view.redis().count() < self.deployment.expected_pods(are_sentinels)
         {
             return Ok(None);
         }

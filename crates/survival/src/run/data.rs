@@ -184,9 +184,8 @@ impl SurvivalRun {
 
     /// Whether each replica of the master has reached the offset or is under a lasting fault.
     fn replicas_have_offset(&self, view: &HealthView, master: &Member, offset: u64) -> bool {
-        view.replicas_of(master).all(|(member, replica)| {
-            replica.offset >= offset || self.is_under_lasting_fault(member)
-        })
+        view.replicas_of(master)
+            .all(|(member, replica)| replica.offset >= offset || self.lasting.affects(member))
     }
 
     /// Compares the ledger with the data of this master.

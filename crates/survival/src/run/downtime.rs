@@ -69,7 +69,7 @@ impl SurvivalRun {
                 target.apply(std::slice::from_ref(pod)).await?;
             }
         }
-        self.tracker.borrow_mut().record_healing();
+        self.faults.record_healing();
         Ok(())
     }
 

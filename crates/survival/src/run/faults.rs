@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::Platform;
 use redis_conformance_observation::{
+    log::{Fact, FaultDetail, Onset},
     observation::{Election, InjectedFault},
     view::{HealthView, Member, MemberState, RedisTopology},
 };
@@ -58,36 +59,41 @@ impl SurvivalRun {
     /// Records that a fault hits these members from now on. `verb` follows the name of a pod in
     /// reports: `is killed`.
     pub fn begin_fault(&self, members: &[Member], verb: &str) {
-        let distinct_pods: BTreeSet<String> =
-            members.iter().map(|member| member.pod.clone()).collect();
-        let pods: Vec<String> = distinct_pods.into_iter().collect();
-        let description = match pods.as_slice() {
+        self.begin_described_fault(members, |pods| match pods {
             [pod] => format!("{pod} {verb}"),
             _ => format!("each of {} {}s {verb}", pods.len(), self.plan.set.words().pod),
-        };
-        let fault = InjectedFault {
-            at_ms: self.deployment.now_ms(),
-            what: description,
-            pods,
-            master: self.master().pod,
-            ..InjectedFault::default()
-        };
-
-        self.tracker.borrow_mut().begin_injected_fault();
-        let mut observation = self.recorder.edit();
-        observation.views.push(self.view());
-        observation.faults.push(fault);
+        });
     }
 
-    /// Returns a copy of the record of the latest fault, or an empty record if there is no fault.
-    fn latest_fault_record(&self) -> InjectedFault {
+    /// Like [`Self::begin_fault`], with the description that `describe` makes from the pods.
+    pub(super) fn begin_described_fault(
+        &self,
+        members: &[Member],
+        describe: impl FnOnce(&[String]) -> String,
+    ) {
+        let pods: BTreeSet<String> = members.iter().map(|member| member.pod.clone()).collect();
+        let pods = Vec::from_iter(pods);
+        let onset = Onset { what: describe(&pods), pods, master: self.master().pod };
+
+        // Later changes are due to this fault, and not to an earlier action.
+        self.faults.forget_action();
+        self.faults.log().add(Fact::Injected(Box::new(onset)));
+        let mut observation = self.recorder.edit();
+        observation.views.push(self.view());
+        observation.faults = self.faults.log().faults();
+    }
+
+    /// Returns the latest fault, or an empty record if there is none.
+    pub fn latest_fault(&self) -> InjectedFault {
         self.observation().faults.last().cloned().unwrap_or_default()
     }
 
-    /// Calls `update` with the record of the latest fault, and returns its result. If there is no
-    /// fault, returns the default value instead.
-    pub fn update_fault<T: Default>(&self, update: impl FnOnce(&mut InjectedFault) -> T) -> T {
-        self.recorder.edit().faults.last_mut().map_or_default(update)
+    /// Adds to the record of the latest fault, if there is one.
+    pub(crate) fn add_fault_detail(&self, detail: FaultDetail) {
+        if self.has_faults() {
+            self.faults.log().add(Fact::Detail(Box::new(detail)));
+            self.recorder.edit().faults = self.faults.log().faults();
+        }
     }
 
     /// Sends SIGKILL to the containers of all these members at once.
@@ -118,7 +124,9 @@ impl SurvivalRun {
         }
 
         let is_graceful = deletion == Deletion::InOrder;
-        self.tracker.borrow_mut().has_deleted_gracefully |= is_graceful;
+        if is_graceful {
+            self.faults.log().add(Fact::DeletedGracefully);
+        }
         let are_stopped_first = workloads
             .iter()
             .all(|workload| !Platform::of(self.plan.set.get(workload)).has_rollouts);
@@ -158,11 +166,8 @@ impl SurvivalRun {
             }
             _ => false,
         };
-        self.update_fault(|fault| {
-            fault.election = election;
-            // `waits` means that Redis stays down until the run restores the node or the pod.
-            fault.waits = are_clients_still_failing;
-        });
+        self.add_fault_detail(FaultDetail::Election(election));
+        self.add_fault_detail(FaultDetail::Waits(are_clients_still_failing));
         Ok(is_promoted)
     }
 
@@ -207,7 +212,7 @@ impl SurvivalRun {
 
     /// Returns the last view that was recorded before the latest fault began.
     fn view_at_latest_fault(&self) -> HealthView {
-        let fault = self.latest_fault_record();
+        let fault = self.latest_fault();
         self.observation().view_before(&fault).cloned().unwrap_or_default()
     }
 
@@ -228,27 +233,14 @@ impl SurvivalRun {
             Ok(Poll::Ready(problem))
         });
         let problem = watching.await?;
-
-        self.update_fault(|fault| {
-            // The rules that explain a failure need the pods' labels as they are at the end of the
-            // wait.
-            if problem.is_some()
-                && let Some(election) = &mut fault.election
-            {
-                election.view = self.view();
-            }
-            // `waits`: Redis is down for the clients until the run restores the old master.
-            // `stranded`: the reason why they did not switch to the new one.
-            fault.waits = problem.is_some();
-            fault.stranded = problem;
-        });
+        self.add_fault_detail(FaultDetail::Clients(problem, self.view()));
         Ok(())
     }
 
     /// Waits while a node is down, until its pods run on other nodes or turn out to be unable to.
     /// If the master's pod cannot move, waits for an election.
     pub(crate) async fn await_rescheduling(&self) -> Result {
-        let fault = self.latest_fault_record();
+        let fault = self.latest_fault();
         let before = self.view_at_latest_fault();
         if self.await_other_nodes(&fault, &before).await? {
             return Ok(());
@@ -264,7 +256,7 @@ impl SurvivalRun {
                 }
             }
             // Nothing replaces the pods, so Redis stays down until the run restores the node.
-            _ => self.update_fault(|fault| fault.waits = true),
+            _ => self.add_fault_detail(FaultDetail::Waits(true)),
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use super::SurvivalRun;
 use crate::fault::grace_period;
-use redis_conformance_observation::view::HealthView;
+use redis_conformance_observation::{log::FaultDetail, view::HealthView};
 use redis_conformance_target::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
@@ -136,14 +136,10 @@ impl SurvivalRun {
         }
 
         for sighting in gone.into_values() {
-            self.update_fault(|fault| {
-                if let Some(containers) =
-                    sighting.overdue_containers(fault.at_ms, self.deployment.now_ms())
-                {
-                    fault.outlived_grace = true;
-                    fault.overdue.extend(containers);
-                }
-            });
+            let fault_ms = self.latest_fault().at_ms;
+            if let Some(overdue) = sighting.overdue_containers(fault_ms, self.deployment.now_ms()) {
+                self.add_fault_detail(FaultDetail::OutlivedGrace(overdue));
+            }
         }
     }
 }

@@ -9,11 +9,18 @@
 use super::SurvivalRun;
 use crate::{
     Result, SurvivalError, fault,
-    fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
+    fault::{
+        Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT,
+        lasting::{LastingFault, LinkCheck},
+    },
 };
 use futures::future::try_join_all;
 use redis_conformance_base::capability::Capability;
-use redis_conformance_observation::{events::Event, view::Member};
+use redis_conformance_observation::{
+    events::Event,
+    log::{Fact, FaultDetail, Impact},
+    view::Member,
+};
 use redis_conformance_target::{ContainerRef, Link, Loss, Target, TargetError};
 use redis_conformance_traffic::{Answer, Endpoint, Limits};
 use std::{
@@ -86,48 +93,6 @@ impl RedisFaultKind {
             Self::LoseNode => Event::NodeLost,
         }
     }
-}
-
-/// A connection that shows whether links are cut, also called the witness of the cut. The proof is
-/// a `PING` over it that gets no answer (`Canary::Lost`) where it got one before (`Canary::Heard`).
-pub struct LinkCheck {
-    /// The container that sends `PING`; `None` for the client pod.
-    from: Option<ContainerRef>,
-    to: Endpoint,
-}
-
-/// A fault that lasts until it is healed.
-pub(super) enum LastingFault {
-    /// The processes of this container are paused.
-    Frozen(ContainerRef),
-    /// These links lose packets.
-    Cut {
-        links: Vec<Link>,
-        /// Which packets are lost: all, or a share of them.
-        loss: Loss,
-        /// The connection that proved the cut, and that later proves the healing.
-        witness: Option<Box<LinkCheck>>,
-    },
-    /// The node of this name is cordoned.
-    NodeCordoned(String),
-    /// The node of this name is stopped.
-    NodeStopped(String),
-    /// Pods are stopped and kept from coming back.
-    KeptStopped(RestartBarrier),
-}
-
-/// The means by which stopped pods are kept from coming back.
-pub(super) enum RestartBarrier {
-    /// The pods are deleted, and their workload cannot replace them. `None` if an earlier fault has
-    /// already suspended the workload.
-    Workload(Option<Box<fault::Suspension>>),
-    /// The pods are deleted, and these nodes take no pods. This is for a Redis with an operator,
-    /// which would undo a change of its workload.
-    Nodes(Vec<String>),
-    /// The pods stay frozen, and are replaced when the fault is healed.
-    Frozen,
-    /// This container of a Compose service is stopped until a command starts it.
-    Container(ContainerRef),
 }
 
 /// Sends `PING` from within a container. Returns `Canary::Lost` only if nothing comes back within a
@@ -270,7 +235,7 @@ impl SurvivalRun {
             .await?;
 
         for container in containers {
-            self.add_lasting_fault(victims, LastingFault::Frozen(container));
+            self.lasting.add(victims, LastingFault::Frozen(container));
         }
         Ok(())
     }
@@ -289,10 +254,8 @@ impl SurvivalRun {
                 .await?;
 
             if outlived_grace {
-                self.update_fault(|fault| {
-                    fault.outlived_grace = true;
-                    fault.overdue.push((container.pod, container.container));
-                });
+                let overdue = vec![(container.pod, container.container)];
+                self.add_fault_detail(FaultDetail::OutlivedGrace(overdue));
             }
             // Remember this process, because the status of its pod may still show it as ready.
             self.deployment.ended_by_faults.borrow_mut().push(victim.clone());
@@ -303,17 +266,18 @@ impl SurvivalRun {
     /// Drains the victim's node. `limit` is how long a disruption budget may block an eviction.
     pub async fn drain(&self, victim: &Member, limit: Duration) -> Result {
         let members = self.begin_node_fault(victim, "is drained").await?;
-        self.add_lasting_fault(&members, LastingFault::NodeCordoned(victim.node.clone()));
+        self.lasting.add(&members, LastingFault::NodeCordoned(victim.node.clone()));
         self.poll_during(fault::drain_node(self.target(), &victim.node, limit)).await
     }
 
     /// Stops the victim's node. `verb` describes the fault in reports: `is lost`.
     pub(crate) async fn stop_node(&self, victim: &Member, verb: &str) -> Result {
         let members = self.begin_node_fault(victim, verb).await?;
-        let pods = members.iter().map(|member| member.pod.clone());
-        self.tracker.borrow_mut().pods_on_stopped_nodes.extend(pods);
+        for member in &members {
+            self.faults.log().add(Fact::NodeStopped(member.pod.clone()));
+        }
 
-        self.add_lasting_fault(&members, LastingFault::NodeStopped(victim.node.clone()));
+        self.lasting.add(&members, LastingFault::NodeStopped(victim.node.clone()));
         self.poll_during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR_TIMEOUT)).await
     }
 
@@ -323,10 +287,8 @@ impl SurvivalRun {
 
         let members: Vec<Member> =
             self.view().members.into_iter().filter(|member| member.node == victim.node).collect();
-        self.begin_fault(&members, verb);
-        // `begin_fault` has described a fault of the pods. Reports must name their node instead.
-        self.update_fault(|fault| {
-            fault.what = format!("the node of {} {verb}", fault.pods.join(" and "));
+        self.begin_described_fault(&members, |pods| {
+            format!("the node of {} {verb}", pods.join(" and "))
         });
         Ok(members)
     }
@@ -372,7 +334,7 @@ impl SurvivalRun {
         let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (from, to)));
         let open_pairs = pairs.filter(|(from, to)| {
             let link = Link { from: self.deployment.key(from), to: self.deployment.key(to) };
-            from.uid != to.uid && !self.is_link_cut(&link)
+            from.uid != to.uid && !self.lasting.is_link_cut(&link)
         });
         let Some((from, to)) = open_pairs.max_by_key(|(from, to)| (to.answers(), from.answers()))
         else {
@@ -383,12 +345,6 @@ impl SurvivalRun {
             from: Some(self.deployment.container(from)),
             to: self.deployment.endpoint(to)?,
         }))
-    }
-
-    fn is_link_cut(&self, link: &Link) -> bool {
-        self.lasting_faults.borrow().iter().any(|(_, fault)| {
-            matches!(fault, LastingFault::Cut { links, loss: Loss::Every, .. } if links.contains(link))
-        })
     }
 
     /// Makes links lose packets. `witness` is a connection over one of them, which is tried before
@@ -408,15 +364,13 @@ impl SurvivalRun {
                 // the time when all are cut.
                 let cutting = fault::cut_off(self.target(), &links, loss, || self.ping(witness));
                 let all_cut_at = self.poll_during(cutting).await?;
-                self.tracker.borrow_mut().injected_at = Some(all_cut_at);
+                self.faults.log().add_at(all_cut_at, Fact::Affected(Impact::Hit));
             }
             None => self.poll_during(self.target().cut(&links, loss)).await?,
         }
 
-        self.add_lasting_fault(
-            victims,
-            LastingFault::Cut { links, loss, witness: witness.map(Box::new) },
-        );
+        self.lasting
+            .add(victims, LastingFault::Cut { links, loss, witness: witness.map(Box::new) });
         Ok(())
     }
 
@@ -438,54 +392,6 @@ impl SurvivalRun {
         })
     }
 
-    /// Remembers a fault that must be healed later.
-    pub(super) fn add_lasting_fault(&self, victims: &[Member], fault: LastingFault) {
-        self.lasting_faults.borrow_mut().push((victims.to_vec(), fault));
-    }
-
-    pub fn has_lasting_fault(&self) -> bool {
-        !self.lasting_faults.borrow().is_empty()
-    }
-
-    /// Whether a lasting fault still affects this member.
-    pub fn is_under_lasting_fault(&self, member: &Member) -> bool {
-        for (victims, fault) in &*self.lasting_faults.borrow() {
-            // A freeze affects one process. The other faults affect every process of the pod.
-            let affects_whole_pod = !matches!(fault, LastingFault::Frozen(_));
-            let is_affected = victims.iter().any(|victim| {
-                victim.uid == member.uid && (affects_whole_pod || victim.run_id == member.run_id)
-            });
-            if is_affected {
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Whether a fault that is not healed has cut this pod off from a peer. A peer that is isolated
-    /// itself does not count.
-    pub fn is_cut_off(&self, pod: &str) -> bool {
-        self.lasting_faults.borrow().iter().any(|(victims, fault)| match fault {
-            LastingFault::Cut { links, loss: Loss::Every, .. } if victims.is_empty() => {
-                links.iter().any(|link| link.to.name == pod)
-            }
-            LastingFault::Cut { loss: Loss::Every, .. } => {
-                victims.iter().any(|victim| victim.pod == pod)
-            }
-            _ => false,
-        })
-    }
-
-    /// Returns the names of the pods that lasting faults have hit.
-    pub fn pods_under_lasting_faults(&self) -> Vec<String> {
-        self.lasting_faults
-            .borrow()
-            .iter()
-            .flat_map(|(victims, _)| victims)
-            .map(|victim| victim.pod.clone())
-            .collect()
-    }
-
     /// Heals every lasting fault, the latest first.
     pub async fn heal(&self) -> Result {
         self.heal_where(|_any_fault| true).await
@@ -497,11 +403,7 @@ impl SurvivalRun {
     }
 
     async fn heal_where(&self, should_heal: impl Fn(&LastingFault) -> bool) -> Result {
-        let faults: Vec<_> = self
-            .lasting_faults
-            .borrow_mut()
-            .extract_if(.., |(_, fault)| should_heal(fault))
-            .collect();
+        let faults = self.lasting.take(should_heal);
         if faults.is_empty() {
             return Err(SurvivalError::Undecided(
                 "there is no such fault to heal: only a freeze, a stop, cut links, and a drained \
@@ -541,7 +443,7 @@ impl SurvivalRun {
             LastingFault::KeptStopped(barrier) => {
                 Box::pin(self.lift_barrier(victims, barrier)).await?;
                 for victim in victims {
-                    self.record_requested_start(&victim.pod);
+                    self.faults.log().add(Fact::StartRequested(victim.pod.clone()));
                 }
             }
         }

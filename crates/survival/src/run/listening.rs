@@ -403,7 +403,7 @@ impl SurvivalRun {
         let view = self.view();
         let mut text = String::new();
 
-        for (member, _) in view.redis().filter(|(member, _)| !self.is_under_lasting_fault(member)) {
+        for (member, _) in view.redis().filter(|(member, _)| !self.lasting.affects(member)) {
             let endpoint = self.deployment.endpoint(member)?;
             let request = self.deployment.client.command_within(&endpoint, command, POLL_TIMEOUTS);
             // `watched` passes reports of this wait to `drop`, so the progress display omits it.

@@ -41,13 +41,13 @@ pub mod tracker;
 mod upgrade;
 
 use self::{
-    clients::Clients, inject::LastingFault, logs::FollowedLogs, route::LiveRoute, shards::Shards,
-    stall::Heartbeat,
+    clients::Clients, logs::FollowedLogs, route::LiveRoute, shards::Shards, stall::Heartbeat,
 };
 use super::{
     Result, SurvivalError,
     deadline::{Timeouts, WaitProgress},
     deployment::LiveDeployment,
+    fault::lasting::LastingFaults,
     recorder::Recorder,
 };
 pub use budget::full_data_size;
@@ -152,10 +152,8 @@ pub struct SurvivalRun {
     /// The time that `LiveDeployment::now_ms` counts from.
     pub clock_origin: SystemTime,
 
-    /// The faults that are not healed, each with its victims.
-    lasting_faults: RefCell<Vec<(Vec<Member>, LastingFault)>>,
-    /// Times the recovery from the latest fault.
-    pub tracker: RefCell<tracker::RunTracker>,
+    pub faults: tracker::Faults,
+    pub lasting: LastingFaults,
     /// The recording of the servers' roles that the client pod makes in the background. It is made
     /// only for a deployment with Sentinels.
     role_recording: RefCell<Option<Observing>>,
@@ -181,6 +179,7 @@ impl SurvivalRun {
         deployment.expected.of_compose = of_compose;
         Self {
             timeouts: group::timeouts(&plan, deployment.target.as_ref()),
+            faults: tracker::Faults::new(deployment.clock_start),
             deployment,
             recorder: Recorder::new(EventObservation {
                 workload: plan.redis.server.id.workload.to_string(),
@@ -196,8 +195,7 @@ impl SurvivalRun {
             shards: Shards::default(),
             data: data::WrittenData::default(),
             clients: Clients::default(),
-            lasting_faults: RefCell::default(),
-            tracker: RefCell::default(),
+            lasting: LastingFaults::default(),
             role_recording: RefCell::default(),
             recorded_roles: RefCell::default(),
 

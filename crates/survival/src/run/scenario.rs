@@ -10,6 +10,7 @@ use crate::{Result, deadline::WaitProgress};
 use redis_conformance_base::wait::{Poll, pause};
 use redis_conformance_manifest::roles::ContainerId;
 use redis_conformance_observation::{
+    log::FaultDetail,
     observation::{Election, SettledState},
     result::{Severity::Error, Symptom, SymptomKind},
     view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
@@ -124,7 +125,7 @@ impl SurvivalRun {
     /// A lasting fault is not healed here, so the run does not wait for a recovery from it.
     pub async fn conclude(&self, reads_back: bool) -> Result {
         // Under a lasting fault, the data can only be read if a master serves right now.
-        if reads_back && self.has_lasting_fault() && self.observation().after.is_none() {
+        if reads_back && self.lasting.any() && self.observation().after.is_none() {
             let after = self.await_masters(Some(NEXT_WRITE_TIMEOUT)).await?;
             if after.problems.is_empty() {
                 self.recorder.edit().after = Some(after);
@@ -133,7 +134,7 @@ impl SurvivalRun {
         }
 
         // An upgrade has already waited for its own recovery.
-        if self.has_lasting_fault() || self.observation().is_upgrade() {
+        if self.lasting.any() || self.observation().is_upgrade() {
             return self.collect_evidence().await;
         }
 
@@ -170,7 +171,7 @@ impl SurvivalRun {
         problems.extend(client_problems.cloned());
 
         let mut symptoms = Vec::new();
-        if self.has_lasting_fault() {
+        if self.lasting.any() {
             problems.retain(counts_during_lasting_fault);
             if settled.problems.iter().any(|problem| problem.kind == ProblemKind::NoMaster) {
                 symptoms.extend(self.record_failed_election());
@@ -206,12 +207,12 @@ impl SurvivalRun {
 
         // A running master means that the old one is back. In a Cluster it proves nothing, because
         // the other shards still have their masters.
-        let has_master = view.masters().any(|(master, _)| !self.is_under_lasting_fault(master));
+        let has_master = view.masters().any(|(master, _)| !self.lasting.affects(master));
         if has_master && view.topology() != RedisTopology::Cluster {
             return None;
         }
 
-        self.update_fault(|fault| fault.election = Some(Election { promoted: None, view }));
+        self.add_fault_detail(FaultDetail::Election(Some(Election { promoted: None, view })));
         Some(Symptom {
             kind: SymptomKind::NotPromoted { fault: last_fault_index },
             severity: Error,
@@ -221,8 +222,7 @@ impl SurvivalRun {
 
     /// Whether this master accepts writes and is not under a lasting fault.
     pub(super) fn is_serving_master(&self, master: &Member) -> bool {
-        !self.is_under_lasting_fault(master)
-            && master.redis().is_some_and(|redis| redis.refuses.is_none())
+        !self.lasting.affects(master) && master.redis().is_some_and(|redis| redis.refuses.is_none())
     }
 
     /// Returns the time since a poll first saw the first shard's current master as a master.

@@ -9,13 +9,13 @@
 //! a container once it has exited. A pass may depend on an [`Assumption`] with
 //! [`VerdictEffect::Helps`], and one with [`VerdictEffect::Hinders`] can explain a failure.
 
-use super::{
-    SurvivalRun,
-    inject::{LastingFault, RedisFaultKind, RestartBarrier},
-};
+use super::{SurvivalRun, inject::RedisFaultKind};
 use crate::{
     Result, SurvivalError, fault,
-    fault::{Deletion, FaultError},
+    fault::{
+        Deletion, FaultError,
+        lasting::{LastingFault, RestartBarrier},
+    },
 };
 use futures::future::try_join_all;
 use redis_conformance_base::{
@@ -23,7 +23,10 @@ use redis_conformance_base::{
     capability::Capability,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Platform, compose::Restart, json, roles};
-use redis_conformance_observation::view::{HealthView, Member};
+use redis_conformance_observation::{
+    log::{Fact, FaultDetail},
+    view::{HealthView, Member},
+};
 use redis_conformance_target::{ContainerRef, Order, TargetError, status::ContainerStatus};
 use serde_json::Value;
 use std::{net::IpAddr, slice};
@@ -68,11 +71,11 @@ impl SurvivalRun {
             // The target cannot freeze pods, so they are deleted gracefully. That is no option if
             // the freeze is all that keeps them away.
             Err(FaultError::Target(TargetError::Unsupported(_))) if !stays_frozen => {
+                self.add_fault_detail(FaultDetail::Graceful);
                 Deletion::InOrder
             }
             Err(error) => return Err(error.into()),
         };
-        self.update_fault(|fault| fault.was_graceful = deletion == Deletion::InOrder);
         self.keep_away(&members, barrier, deletion).await
     }
 
@@ -124,7 +127,9 @@ impl SurvivalRun {
             let has_outlived_grace = self
                 .poll_during(fault::stop_container(self.target(), &container, grace_period))
                 .await?;
-            self.update_fault(|fault| fault.outlived_grace |= has_outlived_grace);
+            if has_outlived_grace {
+                self.add_fault_detail(FaultDetail::OutlivedGrace(Vec::new()));
+            }
         }
         Ok(true)
     }
@@ -147,8 +152,9 @@ impl SurvivalRun {
 
         let is_stopped = self.stop_if_compose(victims, fault_description, mode).await?;
         if is_stopped {
-            let pods = victims.iter().map(|victim| victim.pod.clone());
-            self.tracker.borrow_mut().pods_left_stopped.extend(pods);
+            for victim in victims {
+                self.faults.log().add(Fact::LeftStopped(victim.pod.clone()));
+            }
         }
         Ok(is_stopped)
     }
@@ -174,20 +180,11 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Records that the scenario has asked for a start of this pod, which needs no restart policy.
-    pub(super) fn record_requested_start(&self, pod: &str) {
-        let fault_count = self.observation().faults.len();
-        let mut tracker = self.tracker.borrow_mut();
-        tracker.faults_before_start.insert(pod.to_owned(), fault_count);
-        tracker.pods_left_stopped.remove(pod);
-    }
-
     /// Returns the Compose service of a server that has ended, and that no restart policy starts.
     pub fn service_left_stopped(&self) -> Option<&Object> {
         let view = self.view();
-        let tracker = self.tracker.borrow();
         let member =
-            view.members.iter().find(|member| tracker.pods_left_stopped.contains(&member.pod))?;
+            view.members.iter().find(|member| self.faults.log().is_left_stopped(&member.pod))?;
         self.compose_service_of(member)
     }
 
@@ -203,10 +200,9 @@ impl SurvivalRun {
 
     /// Whether the member has restarted after a fault, and no start was requested since that fault.
     fn has_restarted_unrequested(&self, member: &Member) -> bool {
-        let first_fault =
-            self.tracker.borrow().faults_before_start.get(&member.pod).copied().unwrap_or(0);
+        let fault_count = self.faults.log().faults_since_start_of(&member.pod);
         let observation = self.observation();
-        let faults = observation.faults.iter().skip(first_fault);
+        let faults = observation.faults.iter().rev().take(fault_count);
         faults
             .filter(|fault| fault.pods.contains(&member.pod))
             .filter_map(|fault| observation.view_before(fault))
@@ -226,7 +222,7 @@ impl SurvivalRun {
             .capacity
             .as_ref()
             .is_some_and(|capacity| capacity.dropped_bytes.is_some());
-        if had_power_cut || self.tracker.borrow().pods_on_stopped_nodes.contains(&member.pod) {
+        if had_power_cut || self.faults.log().has(&Fact::NodeStopped(member.pod.clone())) {
             return lifecycle.restart == Restart::Always;
         }
 
@@ -243,13 +239,13 @@ impl SurvivalRun {
         }
 
         for member in &view.members {
-            if member.terminating || self.is_under_lasting_fault(member) {
+            if member.terminating || self.lasting.affects(member) {
                 continue;
             }
             let pod = self.deployment.pod(member);
             if ContainerStatus::for_container(&pod.json, &member.container).is_left_stopped() {
                 self.mark_container_stopped(&self.deployment.container(member));
-                self.tracker.borrow_mut().pods_left_stopped.insert(member.pod.clone());
+                self.faults.log().add(Fact::LeftStopped(member.pod.clone()));
             }
         }
     }
@@ -257,7 +253,7 @@ impl SurvivalRun {
     /// Returns the assumption that the DNS lookup of a stopped Redis fails fast. Returns `None`
     /// unless a Redis container was stopped and Sentinels monitor a Redis by name.
     pub fn dns_lookup_assumption(&self) -> Option<Assumption> {
-        if !self.tracker.borrow().has_stopped_a_redis {
+        if !self.faults.log().has(&Fact::RedisStopped) {
             return None;
         }
 
@@ -284,7 +280,7 @@ impl SurvivalRun {
             let result = self.target().order(&container, Order::Remove).await;
             // A target that follows this order gives the next pod the same address. One that does
             // not support it gives a new address. The report states which it was.
-            self.tracker.borrow_mut().kept_addresses = Some(result.is_ok());
+            self.faults.log().add(Fact::AddressesKept(result.is_ok()));
             match result {
                 Ok(()) | Err(TargetError::Unsupported(_)) => {}
                 Err(error) => return Err(error.into()),
@@ -296,7 +292,7 @@ impl SurvivalRun {
     /// Returns the assumption that Compose containers keep their addresses over a reboot. Returns
     /// `None` unless their host was stopped, and Sentinels or Cluster nodes store the addresses.
     pub fn reboot_address_assumption(&self) -> Option<Assumption> {
-        if self.tracker.borrow().pods_on_stopped_nodes.is_empty() {
+        if !self.faults.log().has_stopped_a_node() {
             return None;
         }
         let text = self.address_change_warning("a reboot")?;
@@ -311,7 +307,7 @@ impl SurvivalRun {
     /// Returns the assumption about the addresses of Compose containers after `down` and `up`. On a
     /// Kubernetes cluster all addresses change, whereas Docker may keep them.
     pub fn down_address_assumption(&self) -> Option<Assumption> {
-        let are_addresses_kept = self.tracker.borrow().kept_addresses?;
+        let are_addresses_kept = self.faults.log().kept_addresses()?;
         let warning = self.address_change_warning("`down` and `up`");
         let (effect, subject, text) = if are_addresses_kept {
             (VerdictEffect::Helps, "the same addresses", warning?)
@@ -406,12 +402,10 @@ impl SurvivalRun {
         }
 
         if members.iter().any(|member| !member.is_sentinel) {
-            self.tracker.borrow_mut().has_stopped_a_redis = true;
+            self.faults.log().add(Fact::RedisStopped);
         }
-        self.add_lasting_fault(
-            &members,
-            LastingFault::KeptStopped(RestartBarrier::Container(container.clone())),
-        );
+        self.lasting
+            .add(&members, LastingFault::KeptStopped(RestartBarrier::Container(container.clone())));
         true
     }
 
@@ -443,24 +437,16 @@ impl SurvivalRun {
     /// Records that a procedure, such as a runbook, has stopped or started a container. While the
     /// container is stopped, its servers count as under the fault `stopped`.
     pub fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
-        self.lasting_faults.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
+        self.lasting.take(|fault| keeps_stopped(fault, container));
         if !is_stopped {
-            self.record_requested_start(&container.pod);
+            self.faults.log().add(Fact::StartRequested(container.pod.clone()));
             return;
         }
 
         let has_servers = self.mark_container_stopped(container);
         if has_servers {
-            self.update_fault(|fault| fault.stops.push(container.pod.clone()));
+            self.add_fault_detail(FaultDetail::Stop(container.pod.clone()));
         }
-    }
-
-    /// Whether any pod is still under the fault `stopped`.
-    pub fn has_stopped_pods(&self) -> bool {
-        self.lasting_faults
-            .borrow()
-            .iter()
-            .any(|(_, fault)| matches!(fault, LastingFault::KeptStopped(_)))
     }
 
     /// Returns all Redis and Sentinel containers in the pods of the victims.
@@ -536,7 +522,7 @@ impl SurvivalRun {
         deletion: Deletion,
     ) -> Result {
         let stays_frozen = matches!(barrier, RestartBarrier::Frozen);
-        self.add_lasting_fault(members, LastingFault::KeptStopped(barrier));
+        self.lasting.add(members, LastingFault::KeptStopped(barrier));
         if stays_frozen { Ok(()) } else { self.delete(members, deletion).await }
     }
 }

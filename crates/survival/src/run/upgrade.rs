@@ -75,7 +75,7 @@ impl SurvivalRun {
         new_run.logs = self.logs.take();
         // A rollback applies the old plan next.
         new_run.versions.set_next(self.plan.clone());
-        new_run.tracker.get_mut().injected_at = self.tracker.borrow().injected_at;
+        new_run.faults.join(self.faults.log());
         self.versions.successor.replace(Some(Box::new(new_run)));
         Ok(())
     }

@@ -135,7 +135,7 @@ pub(in crate::steps) async fn ensure_started(
     workload: &Workload<'_>,
 ) -> StepResult {
     let key = workload.object.key();
-    if world.fault_timeline.stopped_applications.contains_key(&key) {
+    if world.faults.stopped_applications.contains_key(&key) {
         return Ok(());
     }
     let is_first_use = world.applications.started.insert(key.clone());

@@ -128,17 +128,16 @@ async fn start_failover_clock(world: &mut World) -> StepResult<Instant> {
     // A command such as `SENTINEL FAILOVER` can cause a failover too. If there was no fault, or an
     // earlier step has already seen the failover of the last one, the run records the last command
     // or procedure as the fault.
-    let has_seen_last_failover = world.fault_timeline.accepted_new_master.is_some();
+    let has_seen_last_failover = world.fault_timeline.accepted_new_master().is_some();
     if !run.has_faults() || has_seen_last_failover {
         tracker::count_as_fault(&run);
         world.record_faults(&run);
     }
 
     // Such a command may not have shown an effect yet. The time then counts from when it was sent.
-    let command_as_fault = run.tracker.borrow().watched_fault();
-    if let Some((step_index, effect)) = command_as_fault
+    if let Some((step_index, effect_began)) = run.faults.watched_fault()
         && world.fault_timeline.fault_awaiting_recovery().is_none()
-        && let Some(began) = effect.began.or(world.fault_timeline.first_action_since(step_index))
+        && let Some(began) = effect_began.or(world.fault_timeline.first_action_since(step_index))
     {
         return Ok(began);
     }
@@ -147,15 +146,12 @@ async fn start_failover_clock(world: &mut World) -> StepResult<Instant> {
     // master is frozen, replaced and only then thawed, the healing cannot have caused the
     // promotion, so the time counts from the fault.
     let is_replaced = old_master(&run).is_ok_and(|old| has_successor(&run, &old));
-    let Some(record) = world.fault_timeline.last_redis_record() else {
+    let Some(fault) = world.fault_timeline.last_redis_fault() else {
         return last_fault_or_healing_time(world);
     };
     let was_promoted_before_healing = is_replaced
-        && record
-            .fault_healed_at
-            .is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
-    let began =
-        if was_promoted_before_healing { record.fault_began_at } else { record.recovery_start() };
+        && fault.healed.is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
+    let began = if was_promoted_before_healing { fault.began } else { fault.recovery_start() };
     match began {
         Some(began) => Ok(began),
         None => last_fault_or_healing_time(world),
@@ -308,7 +304,6 @@ async fn await_new_master(
     }
 
     record_failover(world, &run, began);
-    world.fault_timeline.accepted_new_master = Some(run.master().pod);
     world.stage.note(format!("after {:.1} s: {outcome}", began.elapsed().as_secs_f64()));
 
     let view = run.view();

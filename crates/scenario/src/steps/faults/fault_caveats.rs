@@ -5,17 +5,14 @@
 //! whose effect only polling can show. The [`SurvivalRun`] does that polling, and keeps what it has
 //! seen in its `observation`.
 
-use super::{
-    record::{self, FaultRecord},
-    retried,
-    watch::poll_for_unfinished_rollout,
-};
+use super::{record, retried, watch::poll_for_unfinished_rollout};
 use crate::steps::{Failure, StepResult, World};
 use cucumber::gherkin::StepType;
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
-use redis_conformance_manifest::{Object, ObjectKey, Workload};
+use redis_conformance_manifest::{Object, Workload};
 use redis_conformance_observation::{
     events::Event,
+    log::Fact,
     observation::{EventObservation, ShardRecord},
     persistence::{PersistenceSetup, StorageKind},
     view::Member,
@@ -50,15 +47,15 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     if let Some(reason) = poll_for_unfinished_rollout(world).await? {
         add_caveat(world, "before the end of the rollout", reason);
     } else if may_have_meant_restart(world) {
-        if world.fault_timeline.records.values().any(FaultRecord::has_hit_anything) {
+        let first_step = 0;
+        if world.fault_timeline.has_hit_anything_since(first_step) {
             qualify_spared_pods(world).await?;
         } else {
-            let first_step = 0;
             qualify_unless_redis_was_hit(world, first_step);
         }
     }
 
-    if world.fault_timeline.has_read_stale_replica {
+    if world.faults.has_read_stale_replica {
         let reason = "a replica answered before it had the data of its master; first wait with: \
                       Then Redis recovers within 60 seconds";
         add_caveat(world, "before the replicas synchronised", reason);
@@ -158,13 +155,8 @@ fn is_pinned_to_node(object: &Object) -> bool {
 /// Adds a caveat for each workload whose old pods outlived an operation that may have been meant to
 /// replace them.
 async fn qualify_spared_pods(world: &mut World) -> StepResult {
-    let spared: Vec<ObjectKey> = world
-        .fault_timeline
-        .request_steps
-        .keys()
-        .filter(|key| world.fault_timeline.has_spared(key))
-        .cloned()
-        .collect();
+    let mut spared = world.fault_timeline.requested_workloads();
+    spared.retain(|key| world.fault_timeline.has_spared(key));
     let first_step = 0;
     for workload in &spared {
         let again =
@@ -175,10 +167,12 @@ async fn qualify_spared_pods(world: &mut World) -> StepResult {
 
     let target = world.stage.target().await?;
     let mut partly_updated = BTreeSet::new();
-    for record in world.fault_timeline.records.values().filter(|record| record.is_operation) {
-        partly_updated.extend(record.pods.partly_updated_workloads(target.as_ref()).await?);
+    for (step, pods) in &world.faults.pod_watches {
+        if world.fault_timeline.is_operation(*step) {
+            partly_updated.extend(pods.partly_updated_workloads(target.as_ref()).await?);
+        }
     }
-    for workload in partly_updated.iter().filter(|workload| !spared.contains(workload)) {
+    for workload in partly_updated.difference(&spared) {
         let reason = format!(
             "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
         );
@@ -210,8 +204,7 @@ pub(in crate::steps) fn qualify_unless_redis_was_hit(world: &mut World, first_st
         return;
     }
 
-    let mut records = world.fault_timeline.records.range(first_step..);
-    let has_hit_other_workload = records.any(|(_, record)| record.has_hit_anything());
+    let has_hit_other_workload = world.fault_timeline.has_hit_anything_since(first_step);
     if has_hit_other_workload {
         add_caveat(
             world,
@@ -238,9 +231,8 @@ pub(in crate::steps) async fn require_finished_rollout(world: &mut World) -> Ste
 /// Whether a master has read its data from a node that was stopped, and would have lost some of
 /// that data in a power cut. A stopped node keeps the writes that Redis has not synced to disk.
 fn relies_on_page_cache(run: &SurvivalRun) -> bool {
-    let tracker = run.tracker.borrow();
-    let pods_on_stopped_nodes = &tracker.pods_on_stopped_nodes;
-    if pods_on_stopped_nodes.is_empty() {
+    let log = run.faults.log();
+    if !log.has_stopped_a_node() {
         return false;
     }
 
@@ -251,7 +243,7 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
         // memory.
         let ran_on_another_node = before
             .redis()
-            .any(|(old, _)| old.pod == master.pod && !pods_on_stopped_nodes.contains(&old.pod));
+            .any(|(old, _)| old.pod == master.pod && !log.has(&Fact::NodeStopped(old.pod.clone())));
         let syncs_later = shard.persistence.append_only
             && shard.config.get("appendfsync").is_none_or(|policy| policy != "always");
         if !ran_on_another_node && syncs_later {

@@ -25,19 +25,21 @@ use crate::steps::{Failure, StepResult, World, survival::workers, words};
 use cucumber::{given, when};
 pub(super) use early_snapshot::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub use failover::QuickRestart;
-pub(crate) use record::FaultTimeline;
+pub(super) use record::FaultState;
 pub use record::{record_fault_start, record_healing_step, record_item, restart_recovery_clock};
 pub(super) use recovery::{Downtime, await_delayed_refusal, require_unaided_recovery};
 use redis_conformance_base::{assumption::VerdictTopic, capability::Capability};
 use redis_conformance_manifest::Place;
-use redis_conformance_observation::events::Event;
+use redis_conformance_observation::{
+    events::Event,
+    log::{Fact, RecoveryLimit},
+};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{
     fault::FaultError,
     injectors::injector_for,
     run::{RedisFaultKind, SurvivalRun, Victim},
 };
-use redis_conformance_verdicts::history::{Limit, Span};
 use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {
@@ -73,10 +75,8 @@ impl World {
         Box::pin(self.start_clients_before_restore(&run)).await?;
         run.prepare_fault(similar_event).await?;
 
-        // A step may inject several faults, as when it deletes each pod in turn. Save what is known
-        // about the previous one, because the run times only the latest recovery.
         self.record_faults(&run);
-        record::save_as_earlier_fault(self, &run);
+        self.fault_timeline.add(Fact::Injecting);
 
         if similar_event.is_some_and(|event| event.spec().graceful) {
             // The verdict now depends on how Redis behaves when it is asked to stop.
@@ -98,11 +98,11 @@ impl World {
 
         // `run.heal()` fails if the run has no lasting fault. That is the right answer to a
         // scenario with nothing to heal, but not to one that has only stopped an application.
-        let has_stopped_applications = !self.fault_timeline.stopped_applications.is_empty();
-        let has_only_applications_to_heal = has_stopped_applications && !run.has_lasting_fault();
+        let has_stopped_applications = !self.faults.stopped_applications.is_empty();
+        let has_only_applications_to_heal = has_stopped_applications && !run.lasting.any();
         if !has_only_applications_to_heal {
             Box::pin(run.heal()).await?;
-            run.tracker.borrow_mut().record_healing();
+            run.faults.record_healing();
         }
         self.record_faults(&run);
         workload::start_stopped_workloads(self).await
@@ -186,7 +186,7 @@ async fn hit_victims(
 ) -> StepResult<InjectionOutcome> {
     // After an earlier fault such as a kill, a failover may be under way. Wait until there is a
     // master again before choosing it as the victim.
-    let may_be_recovering = run.has_faults() && !run.has_lasting_fault();
+    let may_be_recovering = run.has_faults() && !run.lasting.any();
     if matches!(victim, Victim::Redis | Victim::Master) && may_be_recovering {
         let default_limit = None;
         run.await_masters(default_limit).await?;
@@ -203,27 +203,25 @@ async fn hit_victims(
         Box::pin(run.inject_fault(kind, &victims)).await?;
     }
 
-    // `update_fault` only reads the record of the latest fault here.
+    let fault = run.latest_fault();
     Ok(InjectionOutcome {
         stays_down,
-        outlived_grace_period: run.update_fault(|fault| fault.outlived_grace),
-        was_graceful: run.update_fault(|fault| fault.was_graceful),
+        outlived_grace_period: fault.outlived_grace,
+        was_graceful: fault.was_graceful,
     })
 }
 
 /// Records how long recovery may take, which the report shows beside the time that it took.
 /// `source` says where the limit comes from, such as `the scenario`.
 fn set_recovery_limit(
-    world: &mut World,
+    world: &World,
     since: Instant,
     limit: Duration,
     source: &str,
     place: Option<Place>,
 ) {
-    // The report counts time on the scenario's own clock.
-    let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
-    let span = Span { from, until: from + limit };
-    world.fault_timeline.recovery_limit = Some(Limit { span, by: source.to_owned(), place });
+    let limit = RecoveryLimit { time: limit, by: source.to_owned(), place };
+    world.fault_timeline.add_at(since, Fact::Limited(Box::new(limit)));
 }
 
 /// Returns when the last fault took effect or was healed. Fails if there was no fault.

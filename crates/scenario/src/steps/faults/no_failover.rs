@@ -64,7 +64,7 @@ impl<'r> MasterWatch<'r> {
 
         // The master that must stay is the new one if an earlier step has checked a failover.
         // Otherwise it is the one at the time of the last fault, or the current one.
-        let accepted = world.fault_timeline.accepted_new_master.clone();
+        let accepted = world.fault_timeline.accepted_new_master();
         let at_last_fault = observation.faults.last().map(|fault| fault.master.clone());
         let master = accepted.or(at_last_fault).unwrap_or_else(|| run.master().pod);
         Ok(Self { run, master, has_one_shard: initial_view.masters().count() == 1 })
@@ -89,11 +89,11 @@ impl<'r> MasterWatch<'r> {
     fn require_possible_failover(&self, view: &HealthView, watched: Duration) -> StepResult {
         let master = &self.master;
         let answers = view.masters().any(|(member, _)| member.pod == *master);
-        if answers && !self.run.is_cut_off(master) {
+        if answers && !self.run.lasting.is_cut_off(master) {
             return Ok(());
         }
 
-        if view.replicas().all(|(replica, _)| self.run.is_under_lasting_fault(replica)) {
+        if view.replicas().all(|(replica, _)| self.run.lasting.affects(replica)) {
             return Err(Failure::skipped(format!(
                 "no replica was left that could take over from {master}; keep one running"
             )));
@@ -140,7 +140,7 @@ impl<'r> MasterWatch<'r> {
     fn find_doubt(&self, view: &HealthView) -> Option<String> {
         let master = &self.master;
         let exists = view.members.iter().any(|member| member.pod == *master);
-        if !exists && !self.run.pods_under_lasting_faults().contains(master) {
+        if !exists && !self.run.lasting.pods().contains(master) {
             return Some(format!("{master} is gone"));
         }
         if view.pending_election().is_some() {
@@ -158,7 +158,7 @@ impl<'r> MasterWatch<'r> {
     /// Whether the member is a Sentinel that answers, or that no fault keeps from answering.
     fn should_answer(&self, member: &Member) -> bool {
         let is_up = !member.terminating && !member.ip.is_empty();
-        let is_silenced = !member.answers() && self.run.is_under_lasting_fault(member);
+        let is_silenced = !member.answers() && self.run.lasting.affects(member);
         member.is_sentinel && is_up && !is_silenced
     }
 }

@@ -187,7 +187,7 @@ async fn restart_cluster(run: &SurvivalRun) -> StepResult {
     run.begin_fault(&run.view().members, "is stopped with the whole cluster");
     target.restart_everything().await?;
     // Everything has been started again, so the time of the recovery counts from now.
-    run.tracker.borrow_mut().record_healing();
+    run.faults.record_healing();
 
     let wait = Until::within(STOP_TIMEOUT).on(target.changes());
     Ok(wait.met("Redis to stop", || poll_process_end(target, &container, &old_process)).await?)

@@ -201,6 +201,6 @@ async fn the_partition_is_healed(world: &mut World) -> StepResult {
     record_healing_step(world, "the network partition is healed");
     let run = world.get_or_start_run().await?;
     run.heal_links().await?;
-    run.tracker.borrow_mut().record_healing();
+    run.faults.record_healing();
     Ok(())
 }

@@ -10,6 +10,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, ObjectKey,
     json::{holds, text},
 };
+use redis_conformance_observation::log::{Fact, FaultLog, WorkloadEffect};
 use redis_conformance_survival::fault::key_of;
 use redis_conformance_target::{
     RESTARTS, Target, permanent_obstacle, pod_belongs_to, status::ContainerStatus,
@@ -17,6 +18,7 @@ use redis_conformance_target::{
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
+    rc::Rc,
     time::{Duration, Instant},
 };
 
@@ -138,10 +140,6 @@ impl PodWatch {
         self.0.is_empty()
     }
 
-    pub(super) fn watches(&self, workload: &ObjectKey) -> bool {
-        self.0.contains_key(workload)
-    }
-
     /// Updates which processes have ended and how long no pod was ready. Returns all live pods.
     pub(super) async fn poll(&mut self, target: &dyn Target) -> StepResult<Vec<Value>> {
         let pods = target.list("Pod", None).await?;
@@ -167,19 +165,15 @@ impl PodWatch {
         Ok(pods)
     }
 
-    /// Returns the workloads in which a process has ended.
-    pub(super) fn with_ended_process(&self) -> impl Iterator<Item = &ObjectKey> {
-        self.0.iter().filter(|(_, workload)| workload.has_lost_process).map(|(key, _)| key)
-    }
-
-    /// Returns how long each workload had no ready pod, for those that lost a process or had no
-    /// pods when the step began.
-    pub(super) fn outages(&self) -> BTreeMap<ObjectKey, Duration> {
-        self.0
-            .iter()
-            .filter(|(_, workload)| workload.has_lost_process || workload.old_pods.is_empty())
-            .map(|(key, workload)| (key.clone(), workload.unready_for))
-            .collect()
+    /// Logs what the polls so far have shown of the step's effect.
+    pub(super) fn log_effect(&self, log: &FaultLog, step: usize) {
+        let effects = self.0.iter().map(|(key, workload)| {
+            let has_lost_process = workload.has_lost_process;
+            let was_down = has_lost_process || workload.old_pods.is_empty();
+            let outage = was_down.then_some(workload.unready_for);
+            (key.clone(), WorkloadEffect { has_lost_process, outage })
+        });
+        log.add_to_step(step, Instant::now(), Fact::Workloads(Rc::new(effects.collect())));
     }
 
     /// Returns the workloads that the step changed, and whose controller leaves pods of the old

@@ -130,7 +130,7 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
         None => last_fault_or_healing_time(world)?,
     };
     let victim = last_victim(&run)?;
-    if !run.is_under_lasting_fault(&victim) {
+    if !run.lasting.affects(&victim) {
         return Err(Failure::broken("no earlier step froze or isolated Redis"));
     }
 
@@ -237,7 +237,7 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
 
     // The restart says something about the probe only if Redis is frozen or isolated. After a kill,
     // for example, the container is restarted without any probe. The scenario then cannot pass.
-    let is_frozen_or_isolated = run.is_under_lasting_fault(&victim) && !run.has_stopped_pods();
+    let is_frozen_or_isolated = run.lasting.affects(&victim) && !run.lasting.has_stopped_pods();
     let refuses_writes = world.data.refusing_since.is_some();
     let may_fail_probe = is_frozen_or_isolated || refuses_writes;
     world.require_premise(Premise::AtLeastOne("frozen or isolated Redis"), may_fail_probe);
@@ -295,7 +295,7 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
         limit *= u32::try_from(restart_count).unwrap_or(1);
 
         // A Redis that is still frozen comes back only after its liveness probe has failed.
-        if run.has_lasting_fault() {
+        if run.lasting.any() {
             limit += probe_limit(world, "livenessProbe")?.map_or_default(with_margin);
         }
     }

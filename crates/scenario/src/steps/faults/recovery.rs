@@ -2,16 +2,12 @@
 //!
 //! The time counts from the fault or its healing, however long the steps since then have taken.
 //! Only `Redis is ready within` leaves out the time that an earlier check has bounded. So a check
-//! relies on the polls that the [`SurvivalRun`] has made meanwhile. A [`Recovery`] holds the last
-//! poll that saw a problem (`last_failing_poll`), and the first poll since which all is well
-//! (`held_since`). The real moment of recovery lies between the two.
+//! relies on the polls that the [`SurvivalRun`] has logged meanwhile, which a [`Recovery`] sums up.
 //!
 //! In the docs of a step, a sentence with "Fix …:" is the advice that users get if the step fails.
 
 use super::{
-    failover::max_unreplicated_time,
-    fault_caveats,
-    record::{EarlierFault, FaultRecord, RedisImpact, record_bounded_time},
+    failover::max_unreplicated_time, fault_caveats, record::record_bounded_time,
     watch::run_with_updated_records,
 };
 use crate::steps::{
@@ -20,9 +16,12 @@ use crate::steps::{
 };
 use cucumber::then;
 use redis_conformance_manifest::{Object, ObjectKey};
-use redis_conformance_observation::{effect::Recovery, observation::SettledState};
+use redis_conformance_observation::{
+    log::{Condition, Fact, Impact, POLL_GAP, Recovery, StepEffect, Timing},
+    observation::SettledState,
+};
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes};
+use redis_conformance_survival::run::{SurvivalRun, WaitGoal};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -30,15 +29,14 @@ use std::{
 
 /// How long a recovery is awaited after its limit, to distinguish a late recovery from none.
 const OVERTIME: Duration = Duration::from_secs(10);
-/// Two polls that follow each other are at most this far apart, even if a server is silent.
-const POLL_GAP: Duration = Duration::from_secs(2);
 
 /// Notes that a step checks the recovery from the last fault against a limit, and returns the
-/// record of that fault. Returns `None` if no fault awaits such a check.
-fn start_timing(world: &mut World) -> Option<&FaultRecord> {
-    let record = world.fault_timeline.fault_awaiting_recovery()?;
-    record.is_recovery_timed = true;
-    Some(record)
+/// effect of that fault. Returns `None` if no fault awaits such a check.
+fn start_timing(world: &World) -> Option<StepEffect> {
+    world
+        .fault_timeline
+        .fault_awaiting_recovery()
+        .inspect(|_| world.fault_timeline.add(Fact::Timed))
 }
 
 /// Returns the timeout of a wait for the recovery. If polls have already seen the recovery, the
@@ -56,44 +54,33 @@ fn check_recovery_time(
     limit: Duration,
     problem: &str,
 ) -> StepResult<Duration> {
-    let at_most = recovery.held_since.unwrap_or_else(Instant::now).saturating_duration_since(began);
-    let at_least = recovery.last_failing_poll.unwrap_or(began).saturating_duration_since(began);
-    if at_most <= limit {
-        return Ok(at_most);
-    }
-
-    // The recovery was seen after the limit. It was late if a poll after the limit still saw the
-    // problem, or if polls followed each other closely. But with a limit of 5 s, a failing poll at
-    // 1 s and no other poll until 30 s, it may have been in time, and the check is skipped.
-    let was_watched_closely = at_most <= at_least + POLL_GAP;
-    if at_least > limit || was_watched_closely {
-        return Err(Failure::late(format!(
+    match recovery.timing(began, limit, Instant::now()) {
+        Timing::InTime(time) => Ok(time),
+        Timing::Late(time) => Err(Failure::late(format!(
             "{problem} after {:.1} s: it took {:.1} s",
             limit.as_secs_f64(),
-            at_most.as_secs_f64()
-        )));
+            time.as_secs_f64()
+        ))),
+        Timing::Unwatched => Err(Failure::skipped(
+            "the time ran out during an earlier step, which did not watch Redis; put this check \
+             right after the fault",
+        )),
     }
-    Err(Failure::skipped(
-        "the time ran out during an earlier step, which did not watch Redis; put this check right \
-         after the fault",
-    ))
 }
 
 /// Checks the recovery from each earlier fault of the same step against the limit. A step has
-/// earlier faults if, for example, it deletes each pod in turn. `select_recovery` chooses what
-/// counts as recovered, such as being ready.
+/// earlier faults if, for example, it deletes each pod in turn.
 fn check_earlier_recoveries(
     world: &mut World,
-    select_recovery: fn(&RecoveryTimes) -> Recovery,
+    condition: Condition,
     limit: Duration,
     problem: &str,
 ) -> StepResult {
-    let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return Ok(()) };
-    let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
-    record.are_earlier_faults_timed = true;
+    let Some(fault) = world.fault_timeline.fault_awaiting_recovery() else { return Ok(()) };
+    let last_fault_at = fault.recovery_start().unwrap_or_else(Instant::now);
+    world.fault_timeline.add(Fact::EarlierTimed);
 
-    for EarlierFault { began, recovery_times: health } in record.earlier_faults.clone() {
-        let recovery = select_recovery(&health);
+    for (began, recovery) in world.fault_timeline.earlier_recoveries(&fault, condition) {
         let deadline = began + limit;
         let was_seen_recovered = recovery.held_since.is_some();
         let was_seen_late =
@@ -114,16 +101,16 @@ fn check_earlier_recoveries(
 
 /// Whether polls have shown more than a busy machine causes: a process that ended, a new role, or a
 /// problem that outlasted one poll.
-fn is_fault_evident(impact: RedisImpact, recovery: Recovery) -> bool {
-    impact == RedisImpact::Hit || !recovery.failed_at_least.is_zero()
+fn is_fault_evident(impact: Impact, recovery: Recovery) -> bool {
+    impact == Impact::Hit || !recovery.failed_at_least.is_zero()
 }
 
 /// Adds a caveat if the fault has shown no more effect than a busy machine could have caused.
 fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     world.record_faults(run);
-    let recovered = run.tracker.borrow().recovery_times.recovered;
-    let Some(record) = world.fault_timeline.fault_awaiting_recovery() else { return };
-    if !is_fault_evident(record.redis_impact, recovered) {
+    let recovered = world.fault_timeline.recovery(Condition::Recovered);
+    let Some(fault) = world.fault_timeline.fault_awaiting_recovery() else { return };
+    if !is_fault_evident(fault.impact, recovered) {
         fault_caveats::add_caveat(
             world,
             "nothing restarted",
@@ -176,11 +163,10 @@ pub(super) async fn check_ready_within_limit_from(
         return world.await_redis_ready(Some(limit)).await;
     }
 
-    let ready_so_far = run_with_updated_records(world).await?.tracker.borrow().recovery_times.ready;
-    let fault = start_timing(world);
-    let are_earlier_faults_timed = fault.is_some_and(|fault| fault.are_earlier_faults_timed);
-    let fault_at = fault.and_then(FaultRecord::recovery_start);
-    let Some(start) = fault.and_then(FaultRecord::unbounded_since) else {
+    run_with_updated_records(world).await?;
+    let ready_so_far = world.fault_timeline.recovery(Condition::Ready);
+    let fault = start_timing(world).unwrap_or_default();
+    let Some((start, start_name)) = fault.unbounded_since() else {
         // No fault awaits this check. If a procedure or command came before it, that may have been
         // meant as a restart, so the report says that none happened.
         if world.fault_timeline.has_operation_before(world.step_index) {
@@ -191,39 +177,33 @@ pub(super) async fn check_ready_within_limit_from(
     };
 
     let place = None;
-    set_recovery_limit(world, start.at, limit, source, place);
-    let name_start = |failure: Failure| {
-        failure.explained(&format!("the time counts from {}", start.description))
-    };
-    let timeout = time_left(ready_so_far, start.at, limit);
+    set_recovery_limit(world, start, limit, source, place);
+    let name_start =
+        |failure: Failure| failure.explained(&format!("the time counts from {start_name}"));
+    let timeout = time_left(ready_so_far, start, limit);
     world.await_redis_ready(Some(timeout)).await.map_err(name_start)?;
 
     let run = world.get_or_start_run().await?;
     require_unaided_recovery(world, &run)?;
-    let ready = run.tracker.borrow().recovery_times.ready;
+    let ready = world.fault_timeline.recovery(Condition::Ready);
     let problem = "Redis was not ready";
     // `unless_stalled` makes a failure inconclusive if this machine stalled during the run.
-    let recovery_time = check_recovery_time(ready, start.at, limit, problem)
+    let recovery_time = check_recovery_time(ready, start, limit, problem)
         .map_err(|failure| unless_stalled(&run, name_start(failure)))?;
-    if !are_earlier_faults_timed {
-        check_earlier_recoveries(world, |health| health.ready, limit, problem).map_err(
-            |failure| {
-                unless_stalled(
-                    &run,
-                    failure.explained("the time counts from each fault of the step"),
-                )
-            },
-        )?;
+    if !fault.are_earlier_faults_timed {
+        check_earlier_recoveries(world, Condition::Ready, limit, problem).map_err(|failure| {
+            unless_stalled(&run, failure.explained("the time counts from each fault of the step"))
+        })?;
     }
 
     if recovery_time.is_zero() {
-        qualify_covered_outage(world, ready, fault_at.unwrap_or(start.at), limit);
+        qualify_covered_outage(world, ready, fault.recovery_start().unwrap_or(start), limit);
     }
     qualify_unless_fault_is_evident(world, &run);
     world.record_redis_recovery();
-    record_bounded_time(world, start.at + limit);
+    record_bounded_time(world, start + limit);
     let seconds = recovery_time.as_secs_f64();
-    world.stage.note(format!("ready and answering {seconds:.1} s after {}", start.description));
+    world.stage.note(format!("ready and answering {seconds:.1} s after {start_name}"));
     Ok(())
 }
 
@@ -258,9 +238,9 @@ pub(in crate::steps) async fn await_delayed_refusal(
     world: &mut World,
     run: &SurvivalRun,
 ) -> StepResult {
-    let Some(record) = world.fault_timeline.last_redis_record() else { return Ok(()) };
-    let Some(began) = record.fault_began_at else { return Ok(()) };
-    if run.has_lasting_fault() && may_lack_replicas(run) {
+    let fault = world.fault_timeline.last_redis_fault();
+    let Some(began) = fault.and_then(|fault| fault.began) else { return Ok(()) };
+    if run.lasting.any() && may_lack_replicas(run) {
         run.poll_for(max_unreplicated_time(run).saturating_sub(began.elapsed())).await?;
     }
     Ok(())
@@ -270,7 +250,7 @@ pub(in crate::steps) async fn await_delayed_refusal(
 /// `min-replicas-to-write`.
 fn may_lack_replicas(run: &SurvivalRun) -> bool {
     let master = run.master();
-    if run.is_under_lasting_fault(&master) {
+    if run.lasting.affects(&master) {
         return false;
     }
 
@@ -278,13 +258,10 @@ fn may_lack_replicas(run: &SurvivalRun) -> bool {
     let required_replicas: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
 
     // Packet loss between the pods is a fault without a single victim. It may affect any replica.
-    let unaffected_replicas = if run.pods_under_lasting_faults().is_empty() {
+    let unaffected_replicas = if run.lasting.pods().is_empty() {
         0
     } else {
-        run.view()
-            .replicas_of(&master)
-            .filter(|(replica, _)| !run.is_under_lasting_fault(replica))
-            .count()
+        run.view().replicas_of(&master).filter(|(replica, _)| !run.lasting.affects(replica)).count()
     };
     unaffected_replicas < required_replicas
 }
@@ -303,7 +280,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     }
 
     // If the earlier steps had no effect on Redis, the check goes on, but the scenario cannot pass.
-    let recovery_start = start_timing(world).and_then(FaultRecord::recovery_start);
+    let recovery_start = start_timing(world).and_then(|fault| fault.recovery_start());
     world.require_premise(Premise::Fault, recovery_start.is_some());
     let began = recovery_start.unwrap_or_else(Instant::now);
     let place = None;
@@ -328,8 +305,8 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     require_no_server_left_stopped(world, &run)?;
     let recovery_time = check_recovery_time(recovery_of(&run), began, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
-    if !run.has_lasting_fault() {
-        check_earlier_recoveries(world, |health| health.recovered, limit, problem)
+    if !run.lasting.any() {
+        check_earlier_recoveries(world, Condition::Recovered, limit, problem)
             .map_err(|late| unless_stalled(&run, late))?;
         world.await_service_answer(&run, limit.saturating_sub(began.elapsed())).await?;
     }
@@ -344,12 +321,12 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
 /// Returns what polls have seen of the recovery. During a lasting fault, a master that accepts
 /// writes is enough.
 fn recovery_of(run: &SurvivalRun) -> Recovery {
-    let health = run.tracker.borrow().recovery_times;
-    if run.has_lasting_fault() { health.writable } else { health.recovered }
+    let condition = if run.lasting.any() { Condition::Writable } else { Condition::Recovered };
+    run.faults.log().recovery(condition)
 }
 
 async fn await_recovery(run: &SurvivalRun, limit: Duration) -> StepResult<SettledState> {
-    if run.has_lasting_fault() {
+    if run.lasting.any() {
         return Ok(run.await_masters(Some(limit)).await?);
     }
     Ok(run.await_goal(WaitGoal::Recovered, Some(limit)).await?)
@@ -378,17 +355,17 @@ impl Downtime {
     /// Returns the outages since the last fault or healing. It leaves out an outage that still
     /// lasts, and an outage of the master that a step has already checked against a limit.
     pub(in crate::steps) fn from_last_fault(world: &World) -> Self {
-        let records = &world.fault_timeline.records;
-        let Some((step, record)) = records.iter().rfind(|(_, record)| is_fault_or_healing(record))
-        else {
-            return Self::default();
-        };
+        let log = &world.fault_timeline;
+        let last = log.effects().into_iter().rfind(|(_, effect)| is_fault_or_healing(effect));
+        let Some((step, effect)) = last else { return Self::default() };
 
-        let mut downtime =
-            Self { step: *step, workloads: record.pods.outages(), ..Self::default() };
-        downtime
+        let workloads = effect
             .workloads
-            .retain(|key, _| !world.fault_timeline.stopped_applications.contains_key(key));
+            .iter()
+            .filter(|(key, _)| !world.faults.stopped_applications.contains_key(key))
+            .filter_map(|(key, workload)| Some((key.clone(), workload.outage?)))
+            .collect();
+        let mut downtime = Self { step, workloads, ..Self::default() };
         let Some(run) = &world.engine.run else { return downtime };
 
         // Redis and its Sentinels are not applications. Their outage counts as that of the master.
@@ -396,13 +373,11 @@ impl Downtime {
             downtime.workloads.remove(&server.role.id.workload);
         }
 
-        let concerns_redis = record.redis_impact != RedisImpact::None || record.is_healing;
-        let last_redis_fault =
-            records.values().rfind(|record| record.redis_impact != RedisImpact::None);
-        let is_unchecked = last_redis_fault.is_some_and(|record| !record.is_recovery_timed);
-        let is_over = !run.has_lasting_fault();
+        let concerns_redis = effect.concerns_redis() || effect.is_healing;
+        let is_unchecked = log.last_redis_fault().is_some_and(|fault| !fault.is_timed);
+        let is_over = !run.lasting.any();
         if concerns_redis && is_over && is_unchecked {
-            let reachable = run.tracker.borrow().recovery_times.reachable;
+            let reachable = log.recovery(Condition::Reachable);
             downtime.master_at_least = reachable.failed_at_least;
             downtime.master_at_most = reachable.failed_at_most;
         }
@@ -415,8 +390,8 @@ impl Downtime {
     }
 }
 
-fn is_fault_or_healing(record: &FaultRecord) -> bool {
-    record.is_healing || record.fault_began_at.is_some() || record.has_hit_anything()
+fn is_fault_or_healing(effect: &StepEffect) -> bool {
+    effect.is_healing || effect.began.is_some() || effect.has_hit_anything()
 }
 
 #[cfg(test)]
@@ -424,11 +399,11 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case::one_slow_poll(RedisImpact::Disturbed, 0, false)]
-    #[case::a_pause(RedisImpact::Disturbed, 2, true)]
-    #[case::a_restart_between_two_polls(RedisImpact::Hit, 0, true)]
+    #[case::one_slow_poll(Impact::Disturbed, 0, false)]
+    #[case::a_pause(Impact::Disturbed, 2, true)]
+    #[case::a_restart_between_two_polls(Impact::Hit, 0, true)]
     fn a_single_missed_poll_shows_no_fault(
-        #[case] impact: RedisImpact,
+        #[case] impact: Impact,
         #[case] missed_for: u64,
         #[case] expected: bool,
     ) {
@@ -438,26 +413,5 @@ mod tests {
             ..Recovery::default()
         };
         assert_eq!(is_fault_evident(impact, recovery), expected);
-    }
-
-    #[rstest::rstest]
-    #[case::in_time(3, 4, Some(true))]
-    #[case::late(11, 12, Some(false))]
-    #[case::late_and_then_unwatched(6, 30, Some(false))]
-    #[case::unwatched(1, 30, None)]
-    fn a_recovery_is_judged_only_by_what_polls_saw(
-        #[case] missed: u64,
-        #[case] held: u64,
-        #[case] is_in_time: Option<bool>,
-    ) {
-        let began = Instant::now();
-        let at = |seconds| Some(began + Duration::from_secs(seconds));
-        let recovery =
-            Recovery { last_failing_poll: at(missed), held_since: at(held), ..Recovery::default() };
-        let verdict = match check_recovery_time(recovery, began, Duration::from_secs(5), "late") {
-            Ok(_) => Some(true),
-            Err(failure) => failure.is_violation().then_some(false),
-        };
-        assert_eq!(verdict, is_in_time);
     }
 }

@@ -77,7 +77,7 @@ pub(super) async fn record_crash_counts(world: &mut World) {
     // new pods are added.
     let is_before_faults = world.fault_timeline.last_fault_or_healing().is_none();
     if is_before_faults {
-        world.fault_timeline.baseline_crash_counts.clear();
+        world.faults.baseline_crash_counts.clear();
     }
 
     // An error is ignored here: if the cluster does not answer, the step itself reports that.
@@ -87,11 +87,11 @@ pub(super) async fn record_crash_counts(world: &mut World) {
             && service.purpose == ServicePurpose::ClusterSetup
             && let Some(caveat) = restart_caveat(world, service)
         {
-            world.fault_timeline.early_setup_caveats.insert(service.workload.key(), caveat);
+            world.faults.early_setup_caveats.insert(service.workload.key(), caveat);
         }
         for uid in &service.running_pods {
             world
-                .fault_timeline
+                .faults
                 .baseline_crash_counts
                 .entry(uid.clone())
                 .or_insert(service.crash_count(uid));
@@ -112,7 +112,7 @@ pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
 /// Returns the caveat for one service at the end of the scenario.
 fn caveat_at_end(world: &World, service: &ServiceWithoutPolicy) -> Option<Assumption> {
     let key = service.workload.key();
-    let early_caveat = world.fault_timeline.early_setup_caveats.get(&key).cloned();
+    let early_caveat = world.faults.early_setup_caveats.get(&key).cloned();
 
     // The set-up of a Redis Cluster is expected to fail when `up` runs it on a formed cluster, so
     // only its crashes before that count.
@@ -142,12 +142,12 @@ fn restart_caveat(world: &World, service: &ServiceWithoutPolicy) -> Option<Assum
     let last_crash = service.crash_events.last()?;
     let key = service.workload.key();
     let is_named_by_step = world.applications.started.contains(&key)
-        || world.fault_timeline.request_steps.contains_key(&key);
+        || world.fault_timeline.requested_workloads().contains(&key);
     if !is_named_by_step && !may_have_helped(world, service) {
         return None;
     }
 
-    let crashes_before = &world.fault_timeline.baseline_crash_counts;
+    let crashes_before = &world.faults.baseline_crash_counts;
     let has_crashed_after_fault = world.fault_timeline.last_fault_or_healing().is_some()
         && crashes_before
             .iter()

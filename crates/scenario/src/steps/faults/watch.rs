@@ -2,14 +2,14 @@
 //! result.
 //!
 //! Any step can end a pod: a runbook, a command, or a variant of the manifests. So the pods are
-//! polled while the step runs, and the effect goes into the fault record that later checks read.
+//! polled while the step runs, and the effect goes into the log of faults, which later checks read.
 //!
 //! A scenario may have no `SurvivalRun`. An *operation* is a step that is run for its effect, such
 //! as a runbook.
 
 use super::{
     pods::{OldPodCounts, PodWatch},
-    record::{self, RedisImpact},
+    record,
 };
 use crate::steps::{
     StepResult, World,
@@ -21,6 +21,7 @@ use cucumber::gherkin::{self, StepType};
 use redis_conformance_base::wait::{Poll, pause, poll, watched};
 use redis_conformance_evidence::Evidence;
 use redis_conformance_manifest::{ObjectKey, Workload};
+use redis_conformance_observation::log::{Condition, Fact, Impact};
 use redis_conformance_plan::spec::{Property, has_step_function};
 use redis_conformance_survival::{
     fault::grace_period,
@@ -52,13 +53,13 @@ pub(in crate::steps) async fn run_step(
     // A passive step only waits, or only saves a part of the last response under a name.
     let is_passive = Property::OnlyWaits.applies_to(step) || Property::KeepsAnswer.applies_to(step);
     if role == Some(StepType::When) && !is_passive {
-        record::current(world).step_started_at = Some(Instant::now());
+        world.fault_timeline.add(Fact::StepStarted);
     }
 
     Box::pin(super::retried::record_crash_counts(world)).await;
     let result = watch_step(world, step, call).await;
     if result.is_err() {
-        world.fault_timeline.records.entry(step_index).or_default().has_failed = true;
+        world.fault_timeline.add_to_step(step_index, Instant::now(), Fact::StepFailed);
     }
     result
 }
@@ -85,7 +86,7 @@ async fn watch_step(
 
     let mut pod_watch = None;
     if may_end_pods(step) {
-        let stopped_workloads = world.fault_timeline.stopped_applications.keys().cloned().collect();
+        let stopped_workloads = world.faults.stopped_applications.keys().cloned().collect();
         let manifests = world.stage.set()?;
         pod_watch = Some(PodWatch::start(target.as_ref(), &manifests, stopped_workloads).await?);
     }
@@ -103,14 +104,11 @@ async fn watch_step(
 
     record::update(world);
     if let Some(run) = &world.engine.run {
-        run.tracker.borrow_mut().end_step();
+        run.faults.end_step();
     }
 
-    // The first `Then` after a fault counts as the check of that fault.
-    if step.ty == StepType::Then
-        && let Some(record) = world.fault_timeline.last_redis_record()
-    {
-        record.first_check_step.get_or_insert(step_index);
+    if step.ty == StepType::Then {
+        world.fault_timeline.add_to_step(step_index, Instant::now(), Fact::Checked);
     }
 
     if let Some(mut pod_watch) = pod_watch {
@@ -127,7 +125,7 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     record::update(world);
     if !runs_during_rollout(world, step) {
         let had_rollout = await_rollouts(world).await?;
-        let has_new_pods = had_rollout && world.fault_timeline.stuck_rollout.is_none();
+        let has_new_pods = had_rollout && world.faults.stuck_rollout.is_none();
 
         // If a rollout has just replaced the pods, let Redis recover before the next fault hits it.
         if Property::InjectsFault.applies_to(step) && has_new_pods && world.engine.run.is_some() {
@@ -186,25 +184,30 @@ fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
         .is_some_and(|check| check.wait != Wait::No)
 }
 
-/// Stores the watched pods in the record of the step, and notes whether Redis was hit.
+/// Logs the effect of the step on the watched pods, and keeps them for its rollout.
 fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fault: bool) {
-    let redis_workload = world.stage.redis().ok().map(|redis| redis.workload);
-    let has_redis_lost_pods = pods.outages().keys().any(|key| Some(key) == redis_workload.as_ref());
-    let has_no_run = world.engine.run.is_none();
-
-    let record = world.fault_timeline.records.entry(step_index).or_default();
+    let log = &world.fault_timeline;
+    pods.log_effect(log, step_index);
+    let effect = log.effects().remove(&step_index).unwrap_or_default();
 
     // Some faults of Redis bypass the run: a step may scale Redis to zero by itself, or a procedure
     // may delete its pod in a scenario that has no run. Only the pods then show that Redis was hit.
-    let is_unknown_to_run = record.fault_began_at.is_some() && (injects_fault || has_no_run);
-    if has_redis_lost_pods && is_unknown_to_run {
-        record.redis_impact = RedisImpact::Hit;
+    let redis = world.stage.redis().ok().and_then(|redis| effect.workloads.get(&redis.workload));
+    let is_unknown_to_run = injects_fault || world.engine.run.is_none();
+    if let Some(began) = effect.began
+        && is_unknown_to_run
+        && redis.is_some_and(|redis| redis.outage.is_some())
+    {
+        log.add_to_step(step_index, began, Fact::Affected(Impact::Hit));
     }
 
     // A built-in step that injects or heals a fault does all the waiting that its text states, so
     // later steps do not wait for its rollout.
-    record.is_rollout_wait_over = injects_fault || (record.is_healing && !record.is_operation);
-    record.pods = pods;
+    let has_waited = injects_fault || (effect.is_healing && !log.is_operation(step_index));
+    if !has_waited && !pods.is_empty() {
+        world.faults.awaited_rollouts.insert(step_index);
+    }
+    world.faults.pod_watches.insert(step_index, pods);
 }
 
 /// Polls the pods until the future is dropped. Without `pods`, it only waits until then.
@@ -229,7 +232,7 @@ fn log_failed_poll<T>(evidence: &Evidence, poll_result: Result<T, impl Display>)
 /// Marks the current step as an operation, and records what later checks need from before it: the
 /// applications that listen to Redis, and the writes.
 pub(in crate::steps) async fn prepare_operation(world: &mut World) -> StepResult {
-    mark_operation(world);
+    world.fault_timeline.add(Fact::Operation);
     if world.engine.run.is_none() {
         return Ok(());
     }
@@ -247,11 +250,6 @@ pub(in crate::steps) async fn prepare_operation(world: &mut World) -> StepResult
     Ok(run.prepare_fault(similar_event).await?)
 }
 
-/// Marks the current step as an operation in its fault record.
-pub(in crate::steps) fn mark_operation(world: &mut World) {
-    record::current(world).is_operation = true;
-}
-
 /// Polls Redis once, if the scenario has a run.
 pub(in crate::steps) async fn poll_redis(world: &World) {
     if let Some(run) = &world.engine.run {
@@ -262,14 +260,15 @@ pub(in crate::steps) async fn poll_redis(world: &World) {
 /// Records that the current step acts now. Any difference from the last poll counts as its effect.
 pub(in crate::steps) fn begin_watched_action(world: &mut World, description: &str) {
     record::update(world);
-    record::current(world).action_taken_at = Some(Instant::now());
-    let Some(run) = world.engine.run.clone() else { return };
+    let log = &world.fault_timeline;
+    log.add(Fact::Acted);
+    let Some(run) = &world.engine.run else { return };
 
-    // The tracker stays with an earlier action while its effect is under way. But once that fault
-    // has been checked, an operation is a new fault, and must be watched instead.
-    let is_operation = record::current(world).is_operation;
-    if is_operation && is_last_fault_checked(world) {
-        run.tracker.borrow_mut().forget_action();
+    // The run stays with an earlier action while its effect is under way. But once that fault has
+    // been checked, an operation is a new fault, and must be watched instead.
+    let is_operation = log.is_operation(world.step_index);
+    if is_operation && log.last_redis_fault().is_some_and(|fault| fault.first_check.is_some()) {
+        run.faults.forget_action();
     }
 
     // `SHUTDOWN` is an operation, and may be meant to restart Redis. A plain command such as `SET`
@@ -277,12 +276,7 @@ pub(in crate::steps) fn begin_watched_action(world: &mut World, description: &st
     let step = world.stage.case.scenario.steps.get(world.step_index);
     let is_command = step.is_some_and(|step| Property::SendsRedisCommand.applies_to(step));
     let may_intend_restart = is_operation || !is_command;
-    tracker::watch_action(&run, world.step_index, description, may_intend_restart);
-}
-
-/// Whether a `Then` has followed the last fault of Redis.
-fn is_last_fault_checked(world: &mut World) -> bool {
-    world.fault_timeline.last_redis_record().is_some_and(|record| record.first_check_step.is_some())
+    tracker::watch_action(run, world.step_index, description, may_intend_restart);
 }
 
 /// Polls Redis while other work runs. It does not borrow the `World`, so that work may use it.
@@ -301,16 +295,9 @@ impl RedisPoller {
     /// requests count.
     pub(in crate::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::new(world);
-        let is_operation = world
-            .fault_timeline
-            .records
-            .get(&world.step_index)
-            .is_some_and(|record| record.is_operation);
-        let has_recovered = poller
-            .run
-            .as_ref()
-            .is_some_and(|run| run.tracker.borrow().recovery_times.recovered.held_since.is_some());
-        if has_recovered && !is_operation {
+        let log = &world.fault_timeline;
+        let has_recovered = log.recovery(Condition::Recovered).held_since.is_some();
+        if has_recovered && !log.is_operation(world.step_index) {
             poller.run = None;
         }
         poller
@@ -348,27 +335,16 @@ pub(in crate::steps) async fn run_with_updated_records(
 /// Waits until the rollouts that earlier steps have begun are finished or stuck. Returns whether
 /// any was under way.
 pub(in crate::steps) async fn await_rollouts(world: &mut World) -> StepResult<bool> {
-    let unfinished_steps: Vec<usize> = world
-        .fault_timeline
-        .records
-        .range(..world.step_index)
-        .filter(|(_, record)| !record.is_rollout_wait_over)
-        .map(|(step_index, _)| *step_index)
-        .collect();
-
     let mut had_rollout = false;
-    for step_index in unfinished_steps {
-        let record = world.fault_timeline.records.entry(step_index).or_default();
-        record.is_rollout_wait_over = true;
-        if record.pods.is_empty() {
-            continue;
-        }
+    while let Some(&step_index) = world.faults.awaited_rollouts.range(..world.step_index).next() {
+        world.faults.awaited_rollouts.remove(&step_index);
 
-        // The wait needs the whole `World`, so the pods are taken out of their record meanwhile.
-        // They are put back even if the wait fails.
-        let mut pods = std::mem::take(&mut record.pods);
+        // The wait needs the whole `World`, so the pods are taken out of it meanwhile. They are put
+        // back even if the wait fails.
+        let mut pods = world.faults.pod_watches.remove(&step_index).unwrap_or_default();
         let wait_result = Box::pin(await_rollout(world, &mut pods)).await;
-        world.fault_timeline.records.entry(step_index).or_default().pods = pods;
+        pods.log_effect(&world.fault_timeline, step_index);
+        world.faults.pod_watches.insert(step_index, pods);
         had_rollout |= wait_result?;
     }
 
@@ -395,7 +371,7 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<boo
     });
     let outcome = RedisPoller::new(world).during(waiting).await?;
 
-    world.fault_timeline.stuck_rollout = match outcome {
+    world.faults.stuck_rollout = match outcome {
         RolloutOutcome::Finished => None,
         RolloutOutcome::Stuck(reason) => Some(reason),
     };
@@ -459,15 +435,20 @@ fn pod_replacement_timeout(world: &World, key: &ObjectKey) -> StepResult<Duratio
 /// rollout has finished.
 pub(super) async fn poll_for_unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
     let Some(target) = world.stage.existing_target().map(Arc::clone) else { return Ok(None) };
-    for record in world.fault_timeline.records.values_mut().filter(|record| record.is_operation) {
+    let log = &world.fault_timeline;
+    let watches = world.faults.pod_watches.iter_mut();
+    for (step, pods) in watches.filter(|(step, _)| log.is_operation(**step)) {
+        let rollout = pods.poll_unfinished_rollout(target.as_ref()).await?;
+        pods.log_effect(log, *step);
+
         // A rollout that a step has already waited for is over, unless that wait found it stuck.
         let may_be_unfinished =
-            !record.is_rollout_wait_over || world.fault_timeline.stuck_rollout.is_some();
-        if let Some(rollout) = record.pods.poll_unfinished_rollout(target.as_ref()).await?
+            world.faults.awaited_rollouts.contains(step) || world.faults.stuck_rollout.is_some();
+        if let Some(rollout) = rollout
             && may_be_unfinished
         {
             let under_way = format!("the rollout of {} had not finished", rollout.workload);
-            return Ok(Some(world.fault_timeline.stuck_rollout.clone().unwrap_or(under_way)));
+            return Ok(Some(world.faults.stuck_rollout.clone().unwrap_or(under_way)));
         }
     }
     Ok(None)

@@ -15,7 +15,7 @@ use serde_json::json;
 
 /// Scales each stopped workload up again, and waits until it is ready.
 pub(super) async fn start_stopped_workloads(world: &mut World) -> StepResult {
-    let stopped = std::mem::take(&mut world.fault_timeline.stopped_applications);
+    let stopped = std::mem::take(&mut world.faults.stopped_applications);
     for (key, replicas) in &stopped {
         scale(world, key, *replicas).await?;
     }
@@ -48,7 +48,7 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult 
         )));
     }
     let is_scalable = matches!(key.kind.as_str(), "Deployment" | "StatefulSet");
-    if !is_scalable || world.fault_timeline.stopped_applications.contains_key(&key) {
+    if !is_scalable || world.faults.stopped_applications.contains_key(&key) {
         return Err(Failure::broken(format!(
             "{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service \
              can"
@@ -67,7 +67,7 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult 
     // Pods that stay make the step inconclusive. They do not show a defect of the manifests.
     gone.map_err(|failure| failure.undecided_if(Some("the fault did not take effect".into())))?;
 
-    world.fault_timeline.stopped_applications.insert(key, replicas);
+    world.faults.stopped_applications.insert(key, replicas);
     Ok(())
 }
 

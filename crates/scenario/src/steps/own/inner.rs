@@ -143,6 +143,7 @@ async fn run_bound_steps(
     for (step, bound) in steps.iter().zip(bound_steps) {
         world.step_index += 1;
         world.inserted_step_count += 1;
+        world.fault_timeline.enter_step(world.step_index);
         run_step(world, step, bound)
             .await
             .map_err(|failure| failure.prefixed_by(&with_keyword(step)))?;

@@ -349,7 +349,7 @@ fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
 
     let sentinels: Vec<Endpoint> = view_now
         .sentinels()
-        .filter(|(member, _)| !run.is_under_lasting_fault(member))
+        .filter(|(member, _)| !run.lasting.affects(member))
         .filter_map(|(member, _)| run.deployment.endpoint(member).ok())
         .collect();
     let addresses =

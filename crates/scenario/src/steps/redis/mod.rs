@@ -421,8 +421,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
     require_no_snapshot_on_shutdown(world).await?;
 
     // Redis was killed if SIGTERM did not stop it within the grace period. Despite its name,
-    // `update_fault` changes nothing here: the closure only reads the record of the latest fault.
-    let was_killed = world.get_or_start_run().await?.update_fault(|fault| fault.outlived_grace);
+    let was_killed = world.get_or_start_run().await?.latest_fault().outlived_grace;
     if was_killed {
         world.stage.note(
             "SIGTERM never reached it and it was killed, so that it saved nothing at its end",

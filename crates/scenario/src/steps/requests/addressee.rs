@@ -65,7 +65,7 @@ pub(super) async fn await_receivers(
         addressee,
         Addressee::EachRedis | Addressee::EachReplica | Addressee::EachSentinel
     );
-    if run.has_lasting_fault() && skips_faulty_pods {
+    if run.lasting.any() && skips_faulty_pods {
         world.stage.note("a pod that a lasting fault holds was not asked");
     }
 
@@ -79,7 +79,7 @@ pub(super) async fn await_receivers(
 /// Waits until the masters are back after a fault from which Redis recovers by itself, because a
 /// request after a kill is meant for the restarted Redis.
 async fn await_restart(run: &SurvivalRun, timeout: Duration) -> StepResult {
-    let will_recover = run.has_faults() && !run.has_lasting_fault();
+    let will_recover = run.has_faults() && !run.lasting.any();
     if will_recover && !timeout.is_zero() {
         run.await_masters(Some(timeout)).await?;
     }
@@ -174,13 +174,13 @@ fn members_without_lasting_fault(
     program: ServerProgram,
 ) -> AddressedMembers {
     let are_sentinels = program == ServerProgram::Sentinel;
-    let faulty_pods = run.pods_under_lasting_faults();
+    let faulty_pods = run.lasting.pods();
     let faulty_count = count_before_faults(run, |member| {
         member.is_sentinel == are_sentinels && faulty_pods.contains(&member.pod)
     });
 
     let mut running = running_members(view, |member| member.is_sentinel == are_sentinels);
-    running.retain(|member| !run.is_under_lasting_fault(member));
+    running.retain(|member| !run.lasting.affects(member));
     // The fault may have spared a member in a faulty pod, such as the Sentinel beside a frozen
     // Redis. Such a member is asked only if it answers.
     running.retain(|member| member.answers() || !faulty_pods.contains(&member.pod));

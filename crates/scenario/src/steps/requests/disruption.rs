@@ -76,8 +76,7 @@ pub(super) async fn has_ended_redis(world: &mut World, answer: &RequestAnswer) -
 
     // The records must be brought up to date first, so that they show the effect of this request.
     let run = watch::run_with_updated_records(world).await?;
-    let has_disturbed_redis = run.tracker.borrow().is_disturbed();
-    Ok(has_disturbed_redis)
+    Ok(run.faults.is_disturbed())
 }
 
 /// Returns how long the receiver of this request was certainly down. `downtime` covers only the

@@ -444,7 +444,7 @@ async fn service_receiver(
     timeout: Duration,
 ) -> StepResult<Receiver> {
     let (endpoint, place) = service_endpoint(world, name, timeout).await?;
-    let is_during_fault = world.engine.run.as_ref().is_some_and(|run| run.has_lasting_fault());
+    let is_during_fault = world.engine.run.as_ref().is_some_and(|run| run.lasting.any());
     let limits = if is_during_fault { LIMITS_DURING_FAULT } else { Limits::PATIENT };
     Ok(Receiver { title: format!("the Service {name}"), place, endpoint, limits })
 }

@@ -28,6 +28,7 @@ use crate::steps::{
 use futures::future::try_join_all;
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ObjectKey, Place};
+use redis_conformance_observation::log::Fact;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{ContainerRef, ExecOutput, Target};
 use redis_conformance_traffic::{Client, HttpRequest, McpEndpoint, ToolCallResult, was_not_sent};
@@ -231,8 +232,8 @@ impl StepRequest {
         {
             let first_step = 0;
             let had_fault = world.fault_timeline.has_hit_redis_since(first_step);
-            let is_recovering = had_fault && !run.has_lasting_fault();
-            world.fault_timeline.has_read_stale_replica =
+            let is_recovering = had_fault && !run.lasting.any();
+            world.faults.has_read_stale_replica =
                 is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
         }
     }
@@ -312,8 +313,7 @@ impl StepRequest {
 /// Records that the current step sends a request to these workloads.
 pub(super) fn record_requested_workloads(world: &mut World, workloads: &[ObjectKey]) {
     for workload in workloads {
-        let steps = world.fault_timeline.request_steps.entry(workload.clone()).or_default();
-        steps.insert(world.step_index);
+        world.fault_timeline.add(Fact::Requested(workload.clone()));
     }
 }
 

@@ -21,6 +21,7 @@ use redis_conformance_base::{
     root::Under as _,
 };
 use redis_conformance_manifest::{Object, ObjectKey, Place, Roles, register_script_inputs};
+use redis_conformance_observation::log::Fact;
 use redis_conformance_runbook::{
     Block, KubectlCall, NamedPath, READ_ONLY_ERROR, Runbook, RunbookOutput, Scratch,
     ScratchObstacle, ToolScope, WRITE_REMEDY,
@@ -172,7 +173,7 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
     let slow_snapshots = SlowSnapshots::start_if_backup(world, script).await?;
     // An operation is an action whose effect on Redis only polling can show. Mark the step as one
     // first, because `begin_watched_action` reads that mark.
-    watch::mark_operation(world);
+    world.fault_timeline.add(Fact::Operation);
     watch::begin_watched_action(world, name);
 
     // A block may lose data without ending a process, so the whole run is judged as after a fault.
@@ -275,7 +276,8 @@ async fn is_redis_stopped(world: &mut World) -> StepResult<bool> {
     }
     let run = world.get_or_start_run().await?;
     let workload = run.target().get(&run.plan.redis.server.id.workload).await?;
-    Ok(run.has_stopped_pods() || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
+    Ok(run.lasting.has_stopped_pods()
+        || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
 }
 
 /// A file of a Compose project, as it is before a block runs. The run reads these files only once,

@@ -111,10 +111,8 @@ pub(in crate::steps) async fn prepare(world: &mut World, name: &str) -> StepResu
         target.has_late_policies() && set.of_kind("NetworkPolicy").next().is_some();
     if has_late_policies
         && let Some(survival_run) = &world.engine.run
-        && let Some((master, _)) = survival_run
-            .view()
-            .masters()
-            .find(|(master, _)| !survival_run.is_under_lasting_fault(master))
+        && let Some((master, _)) =
+            survival_run.view().masters().find(|(master, _)| !survival_run.lasting.affects(master))
     {
         late_policies::add_init_container(
             &mut job.template,

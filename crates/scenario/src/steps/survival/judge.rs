@@ -217,7 +217,7 @@ async fn finish_observation(
     world: &mut World,
     run: &SurvivalRun,
 ) -> StepResult<(EventObservation, EventVerdict)> {
-    if run.has_lasting_fault() {
+    if run.lasting.any() {
         world.heal().await?;
     }
     let comparison = Box::pin(run.finish()).await?;

@@ -14,7 +14,7 @@ mod values;
 pub(crate) mod whole_run;
 pub mod workers;
 
-use crate::steps::{Failure, StepResult, World, later_loss, traffic};
+use crate::steps::{Failure, StepResult, World, later_loss, traffic, world::history::Outages};
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_evidence::Evidence;
@@ -48,7 +48,7 @@ pub(super) struct SurvivalState {
     /// The roles of the servers over time. Filled in when the scenario ends.
     pub(super) observed: Option<Observation>,
     /// The periods in which clients could not write. Filled in when the scenario ends.
-    pub(super) outages: Vec<Outage>,
+    pub(super) outages: Outages,
     /// The clients of applications, with their outages. Filled in when the scenario ends.
     pub(super) applications: Vec<(Rc<ApplicationClient>, Option<Outage>)>,
     /// The longest outage that a step has allowed the applications.

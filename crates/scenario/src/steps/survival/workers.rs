@@ -220,7 +220,7 @@ async fn await_recovery_and_listeners(
     }
 
     // While a fault such as a freeze lasts, Redis cannot recover fully. A master is enough then.
-    let settled_state = if run.has_lasting_fault() {
+    let settled_state = if run.lasting.any() {
         run.await_masters(None).await?
     } else {
         run.await_goal(WaitGoal::Recovered, None).await?

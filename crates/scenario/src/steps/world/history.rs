@@ -11,10 +11,15 @@
 
 use crate::steps::World;
 use redis_conformance_evidence::Clock;
+use redis_conformance_observation::{
+    log::{Fact, Item, Milestone},
+    outage::{self, FaultOutage},
+};
 use redis_conformance_survival::run::SurvivalRun;
 use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
 use redis_conformance_verdicts::history::{
-    Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters, Writes,
+    Contents, Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood,
+    TwoMasters, Writes,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +44,7 @@ struct HistorySources<'s> {
     limit: Option<&'s Limit>,
     /// The writes of the clients.
     ledger: &'s Ledger,
-    outages: &'s [Outage],
+    outages: &'s Outages,
     /// The result of reading the writes back.
     comparison: Option<&'s Comparison>,
     /// The roles of the servers over time.
@@ -73,23 +78,60 @@ struct BinnedCounts {
     bins: Vec<u32>,
 }
 
+/// The outage of each fault that interrupted the clients.
+#[derive(Default)]
+pub(in crate::steps) struct Outages {
+    /// The time of the history from which their milliseconds count.
+    run_start: Duration,
+    of_faults: Vec<FaultOutage>,
+}
+
+impl Outages {
+    /// Measures the faults that began at these times. Call it after the clients have stopped.
+    fn measure(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Self {
+        let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
+        let of_faults = outage::fault_windows(&faults_ms)
+            .filter_map(|window| run.observation().outage(&window))
+            .filter(|outage| outage.down_ms > 0 || outage.is_ongoing)
+            .collect();
+        let run_start = run.clock_origin.duration_since(world.evidence().clock().began());
+        Self { run_start: run_start.unwrap_or_default(), of_faults }
+    }
+
+    fn longest(&self) -> Option<Outage> {
+        let longest = outage::longest(self.of_faults.iter().copied())?;
+        let from = self.run_start + Duration::from_millis(longest.from_ms);
+        let until = from + Duration::from_millis(longest.down_ms);
+        Some(Outage { span: Span { from, until }, recovered: !longest.is_ongoing })
+    }
+
+    fn longest_loss(&self, comparison: &Comparison, clock: &Clock) -> Option<Span> {
+        let since_run_start = |at: &u64| from_unix_ns(clock, *at).saturating_sub(self.run_start);
+        let lost_writes = comparison.missed_unix_ns.iter().map(since_run_start);
+        let loss = outage::longest_loss(&self.of_faults, lost_writes)?;
+        Some(Span { from: self.run_start + loss.start, until: self.run_start + loss.end })
+    }
+}
+
 impl World {
     /// Returns the timeline of the scenario; `None` if it had no fault.
     #[must_use]
     pub fn history(&self) -> Option<History> {
+        let clock = self.evidence().clock();
+        let limit = self.fault_timeline.recovery_limit().map(|(since, limit)| {
+            let span = Span { from: clock.at(since), until: clock.at(since) + limit.time };
+            Limit { span, by: limit.by, place: limit.place }
+        });
         let records = HistorySources {
-            clock: self.stage.evidence().clock(),
-            events: &self.fault_timeline.events,
-            limit: self.fault_timeline.recovery_limit.as_ref(),
+            clock,
+            events: &logged_events(self),
+            limit: limit.as_ref(),
             ledger: &self.engine.ledger,
             outages: &self.engine.outages,
             comparison: self.engine.last_comparison.as_ref(),
             polled_roles: self.engine.observed.as_ref(),
         };
-        Some(History {
-            contents: self.fault_timeline.application_contents.clone(),
-            ..records.history()?
-        })
+        Some(History { contents: contents(self.fault_timeline.items()), ..records.history()? })
     }
 
     /// Whether every write that was acknowledged before the first fault is lost.
@@ -103,7 +145,7 @@ impl World {
         run: &SurvivalRun,
         faults_unix_ns: &[u64],
     ) -> Option<Outage> {
-        longest_of_outages(&outages_of_faults(self, run, faults_unix_ns)).cloned()
+        Outages::measure(self, run, faults_unix_ns).longest()
     }
 
     /// Adds a note with the longest outage (RTO) and the longest span of lost writes (RPO).
@@ -118,10 +160,10 @@ impl World {
             self.stage.note("total loss: all data from before the fault is gone".to_owned());
         }
 
-        let outages = outages_of_run(self, run);
-        let Some(outage) = longest_of_outages(&outages) else { return };
+        let outages = Outages::measure(self, run, &self.faults_unix_ns());
+        let Some(outage) = outages.longest() else { return };
         let clock = self.stage.evidence().clock();
-        let lost_span = longest_loss(&outages, comparison, &clock).unwrap_or_default();
+        let lost_span = outages.longest_loss(comparison, &clock).unwrap_or_default();
 
         // An outage that has not ended gives only a lower bound, as in `RTO over 5000 ms`.
         let over_prefix = if outage.recovered { "" } else { "over " };
@@ -136,60 +178,45 @@ impl World {
     /// Returns the Unix time at which each fault began.
     pub(in crate::steps) fn faults_unix_ns(&self) -> Vec<u64> {
         let clock = self.stage.evidence().clock();
-        let faults =
-            self.fault_timeline.events.iter().filter(|event| event.kind == EventKind::Fault);
+        let faults = logged_events(self).into_iter().filter(|event| event.kind == EventKind::Fault);
         faults.map(|fault| to_unix_ns(&clock, fault.at)).collect()
     }
 }
 
-/// Returns the outage of each fault that interrupted the clients. Call it after they have stopped.
-pub(in crate::steps) fn outages_of_run(world: &World, run: &SurvivalRun) -> Vec<Outage> {
-    outages_of_faults(world, run, &world.faults_unix_ns())
+/// Returns the faults, healings and recoveries of the log.
+fn logged_events(world: &World) -> Vec<Event> {
+    let to_event = |(at, milestone, what)| {
+        let kind = match milestone {
+            Milestone::Fault => EventKind::Fault,
+            Milestone::Healed => EventKind::Healed,
+            Milestone::Ready => EventKind::Ready,
+        };
+        Event { at: world.evidence().clock().at(at), kind, what }
+    };
+    world.fault_timeline.timeline().into_iter().map(to_event).collect()
 }
 
-/// Returns the outage of each fault that began at one of these times, if it interrupted the
-/// clients. An outage belongs to the last fault before it.
-fn outages_of_faults(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Vec<Outage> {
-    let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
-
-    let mut outages = Vec::new();
-    for (index, &fault_ms) in faults_ms.iter().enumerate() {
-        let next_fault_ms = faults_ms.get(index + 1).copied().unwrap_or(u64::MAX);
-        let measured = run.observation().outage(&(fault_ms..next_fault_ms));
-        let Some(measured) = measured else { continue };
-
-        if measured.down_ms > 0 || measured.is_ongoing {
-            let from = from_run_ms(world, run, measured.from_ms);
-            let until = from + Duration::from_millis(measured.down_ms);
-            outages.push(Outage { span: Span { from, until }, recovered: !measured.is_ongoing });
-        }
+/// Returns the items that each application had before the faults, and at its last check.
+fn contents(checks: Vec<Item>) -> Vec<Contents> {
+    let mut holders: Vec<Contents> = Vec::new();
+    for Item { holder, kind, name, is_kept } in checks {
+        let contents = match holders.iter().position(|contents| contents.holder == holder) {
+            Some(index) => &mut holders[index],
+            None => holders.push_mut(Contents { holder, item: kind, ..Contents::default() }),
+        };
+        contents.after.remove(&name);
+        contents.after.extend(is_kept.then(|| name.clone()));
+        contents.before.insert(name);
     }
-    outages
+    holders
 }
 
-/// Keeps the outages for the history.
-///
-/// The run may have skipped the delay of a readiness probe to save time. The event at which Redis
-/// became ready is then moved to the time at which Kubernetes would have found it ready.
+/// Keeps the outages for the history, and logs until when the run has skipped the delay of a probe.
 pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
-    world.engine.outages = outages_of_run(world, run);
-
-    let Some(probe_due_ms) = run.observation().skipped_until_ms else { return };
-    let probe_due = from_run_ms(world, run, probe_due_ms);
-    let mut events = world.fault_timeline.events.iter_mut();
-    let early_ready = events.rfind(|event| event.kind == EventKind::Ready && event.at < probe_due);
-    if let Some(ready) = early_ready {
-        ready.at = probe_due;
-        ready.what =
-            "a cluster would find Redis ready; the test did not wait for its probes".into();
+    world.engine.outages = Outages::measure(world, run, &world.faults_unix_ns());
+    if let Some(due_ms) = run.observation().skipped_until_ms {
+        world.fault_timeline.add_at(world.fault_timeline.instant(due_ms), Fact::ProbesDue);
     }
-}
-
-/// Converts milliseconds since the start of `run` to a time of the history.
-fn from_run_ms(world: &World, run: &SurvivalRun, at_ms: u64) -> Duration {
-    let test_run_began = world.stage.evidence().clock().began();
-    let offset = run.clock_origin.duration_since(test_run_began).unwrap_or_default();
-    offset + Duration::from_millis(at_ms)
 }
 
 /// Converts a Unix time to a time of the history.
@@ -204,29 +231,6 @@ fn to_unix_ns(clock: &Clock, at: Duration) -> u64 {
 
 fn start_since_epoch(clock: &Clock) -> Duration {
     clock.began().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
-}
-
-/// Returns the longest outage. One without an end is longer than any other.
-fn longest_of_outages(outages: &[Outage]) -> Option<&Outage> {
-    outages.iter().max_by_key(|outage| {
-        let is_ongoing = !outage.recovered;
-        (is_ongoing, outage.span.time())
-    })
-}
-
-/// Returns the longest span from a lost write to the next outage. That is how far back in time a
-/// fault has lost data.
-fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> Option<Span> {
-    let lost_writes = comparison.missed_unix_ns.iter().map(|at| from_unix_ns(clock, *at));
-    lost_writes.filter_map(|at| span_to_next_outage(outages, at)).max_by_key(Span::time)
-}
-
-fn span_to_next_outage(outages: &[Outage], from: Duration) -> Option<Span> {
-    // Outages are measured in whole milliseconds, so a write just before an outage may seem to come
-    // up to a millisecond after its start.
-    let precision = Duration::from_millis(1);
-    let next = outages.iter().find(|outage| from < outage.span.from + precision)?;
-    Some(Span { from, until: next.span.from.max(from) })
 }
 
 /// Whether every write that was acknowledged before the fault is lost.
@@ -247,7 +251,7 @@ impl HistorySources<'_> {
 
         let servers = self.servers();
         let mut events = self.all_events(&servers, first_fault);
-        let outage = longest_of_outages(self.outages).cloned();
+        let outage = self.outages.longest();
         let loss = self.loss(first_fault);
         let two_masters =
             self.polled_roles.and_then(Observation::two_writable).map(|writable_pair| TwoMasters {
@@ -357,7 +361,7 @@ impl HistorySources<'_> {
 
         let first_lost = from_unix_ns(&self.clock, loss.first_unix_ns);
         let until_fault = Span { from: first_lost, until: first_fault.max(first_lost) };
-        let span = longest_loss(self.outages, comparison, &self.clock).unwrap_or(until_fault);
+        let span = self.outages.longest_loss(comparison, &self.clock).unwrap_or(until_fault);
 
         let is_total = is_total_loss(self.ledger, comparison, to_unix_ns(&self.clock, first_fault));
         Some(Loss { span, writes: loss.writes, total: is_total })
@@ -682,7 +686,8 @@ mod tests {
             ..Comparison::default()
         };
         let ledger = ledger(clock, 10);
-        let outages = [Outage { span: Span { from: ms(2000), until: ms(2500) }, recovered: true }];
+        let of_faults = vec![FaultOutage { from_ms: 1000, down_ms: 500, is_ongoing: false }];
+        let outages = Outages { run_start: ms(1000), of_faults };
         let seen = HistorySources {
             clock,
             events: &events,
@@ -731,7 +736,7 @@ mod tests {
                 events: &events,
                 limit: None,
                 ledger: &ledger,
-                outages: &[],
+                outages: &Outages::default(),
                 comparison: None,
                 polled_roles: None,
             };
@@ -752,7 +757,7 @@ mod tests {
             events: &[],
             limit: None,
             ledger: &NOBODY,
-            outages: &[],
+            outages: &Outages::default(),
             comparison: None,
             polled_roles: None,
         };
@@ -810,7 +815,7 @@ mod tests {
             events: &events,
             limit: None,
             ledger: &NOBODY,
-            outages: &[],
+            outages: &Outages::default(),
             comparison: None,
             polled_roles: Some(&observed),
         };

@@ -14,7 +14,7 @@ use crate::{
         data::ScenarioData,
         earlier_logs,
         failure::{Failure, StepResult},
-        faults::FaultTimeline,
+        faults::FaultState,
         own,
         recommendations::Recommendations,
         stage::{ScenarioStage, assumed},
@@ -23,6 +23,7 @@ use crate::{
 };
 use redis_conformance_base::open_files;
 use redis_conformance_evidence::Evidence;
+use redis_conformance_observation::log::FaultLog;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::Progress;
@@ -37,7 +38,8 @@ pub struct World {
     /// The client pod, and the values that steps leave for later steps.
     pub(super) data: ScenarioData,
     /// The faults and other actions of the steps so far.
-    pub fault_timeline: FaultTimeline,
+    pub fault_timeline: FaultLog,
+    pub(super) faults: FaultState,
     /// The survival engine, which writes data, injects faults and finds lost writes.
     pub(super) engine: SurvivalState,
     pub(super) applications: ApplicationState,
@@ -72,7 +74,8 @@ impl World {
         Self {
             stage,
             data: ScenarioData::default(),
-            fault_timeline: FaultTimeline::default(),
+            fault_timeline: FaultLog::default(),
+            faults: FaultState::default(),
             engine: SurvivalState::default(),
             applications: ApplicationState::default(),
             recommendations: Recommendations::default(),
@@ -86,6 +89,7 @@ impl World {
     /// Advances to the step that has this index in the feature file's scenario.
     pub(crate) fn advance_to_step(&mut self, index: usize) {
         self.step_index = index + self.inserted_step_count;
+        self.fault_timeline.enter_step(self.step_index);
         self.stage.assumptions.begin_step();
     }
 

@@ -286,10 +286,12 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
         if may_correct_order { run.start_in_order(timeout).await } else { Ok(run) }
     };
 
-    let run = tokio::select! {
-        run = Box::pin(starting) => Rc::new(run?),
+    let mut run = tokio::select! {
+        run = Box::pin(starting) => Box::new(run?),
         failure = missing_tool => return Err(failure?),
     };
+    run.faults.join(&world.fault_timeline);
+    let run = Rc::<SurvivalRun>::from(run);
 
     // The report must say how the run helped the deployment to start.
     Box::pin(interventions::record(world, &run)).await;
