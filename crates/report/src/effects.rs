@@ -98,9 +98,10 @@ pub(super) fn longest_outages(scenarios: &[&ScenarioResult]) -> Option<String> {
 }
 
 fn longest_outage<'o>(outages: impl Iterator<Item = &'o Outage>) -> Option<String> {
-    let outage = outages.max_by_key(|outage| outage.span.time())?;
-    let at_least = if outage.recovered { "" } else { "at least " };
-    Some(format!("down {at_least}{}", seconds(outage.span.time())))
+    let outages = Vec::from_iter(outages);
+    let longest = outages.iter().map(|outage| outage.span.time()).max()?;
+    let at_least = if outages.iter().all(|outage| outage.recovered) { "" } else { "at least " };
+    Some(format!("down {at_least}{}", seconds(longest)))
 }
 
 /// Whether a guarantee's scenario has lost writes or items, and has passed without a warning.

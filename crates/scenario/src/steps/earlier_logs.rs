@@ -215,9 +215,10 @@ pub(super) fn save_ended(world: &World) {
     let runs = lock(&world.state.get::<EarlierLogs>().runs);
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for FollowedRun { run, log, .. } in &runs.followed {
-        // The reader drops the sender at the end of the stream.
-        let has_ended = log.has_changed().is_err();
+        // The reader drops the sender when the stream ends, or breaks with the container's node.
+        let is_read = log.has_changed().is_err();
         let bytes = &log.borrow().bytes;
+        let has_ended = is_read && bytes.len() < MAX_LOG_BYTES;
         if !has_ended || bytes.is_empty() {
             continue;
         }
