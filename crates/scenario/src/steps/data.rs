@@ -17,7 +17,7 @@ use crate::steps::{
     redis::memory::PressureOutcome,
     stage::admission::admit_clients,
     survival::{diagnose, recovered_run, unless_stalled},
-    traffic::{self, has_writes_around},
+    traffic::{self, checks_writes_to_redis, has_writes_around},
     words,
 };
 use cucumber::{given, then, when};
@@ -350,15 +350,6 @@ impl World {
     }
 }
 
-/// Whether the checks are about writes to Redis. They are unless steps have only written through
-/// applications.
-fn checks_writes_to_redis(run: &SurvivalRun) -> bool {
-    let with_background_writes = false;
-    run.clients.applications().is_empty()
-        || run.clients.redis.is_of_scenario()
-        || run.ledger(with_background_writes).acknowledged() > 0
-}
-
 /// Returns the longest loss of writes that a step of the scenario allows, or `None` if no step sets
 /// such a limit.
 fn longest_allowed_loss(world: &World) -> Option<Duration> {
@@ -662,6 +653,7 @@ async fn add_caveats_for_kept_writes(world: &mut World) -> StepResult {
 
     let first_writing_step = world.data.writing_steps.first().map_or(0, |step| step.index);
     fault_caveats::qualify_unless_redis_was_hit(world, first_writing_step);
+    traffic::qualify_unless_restarted(world);
     Box::pin(later_loss::qualify_kept_writes(world)).await
 }
 

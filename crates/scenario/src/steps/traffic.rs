@@ -2,7 +2,9 @@
 //!
 //! A client of Redis writes at the same time, so that a failure can say which of the two is at fault.
 
-use crate::steps::{Failure, StepResult, World, data, earlier_logs, survival::unless_stalled};
+use crate::steps::{
+    Failure, StepResult, World, caveat, data, earlier_logs, survival::unless_stalled,
+};
 use redis_conformance_manifest::Place;
 use redis_conformance_observation::{
     application::RedisConduct,
@@ -67,6 +69,15 @@ pub async fn read_back_by(client: &ApplicationClient, read: NumberedRequest) -> 
             numbered(&title, number)
         ))),
     }
+}
+
+/// Whether the checks are about writes to Redis. They are unless steps have only written through
+/// applications.
+pub(super) fn checks_writes_to_redis(run: &SurvivalRun) -> bool {
+    let with_background_writes = false;
+    run.clients.applications().is_empty()
+        || run.clients.redis.is_of_scenario()
+        || run.ledger(with_background_writes).acknowledged() > 0
 }
 
 /// Whether the first write was sent before this moment, and some write was answered after it.
@@ -180,6 +191,25 @@ pub(super) fn require_complete_read_back(world: &World, run: &SurvivalRun) -> St
         });
     }
     Ok(())
+}
+
+/// Adds a caveat for each application that may have answered the reads from its memory.
+pub(super) fn qualify_unless_restarted(world: &mut World) {
+    let last_hit =
+        (0..world.step_index).rfind(|step| world.fault_timeline.has_hit_redis_since(*step));
+    for client in world.applications_under_traffic() {
+        let RequestPlan { service, workloads, .. } = &client.plan;
+        let has_restarted = workloads
+            .iter()
+            .all(|workload| world.fault_timeline.has_ended_since(workload, last_hit.unwrap_or(0)));
+        if client.read().is_some() && !has_restarted {
+            let reason = format!(
+                "{service} may have answered the reads from its memory; add before the check: When \
+                 the workload \"…\" is restarted"
+            );
+            caveat::add(world, format!("without a restart of {service}"), reason);
+        }
+    }
 }
 
 /// Describes the loss of the first application that has one.

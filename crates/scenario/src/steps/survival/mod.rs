@@ -14,7 +14,10 @@ mod values;
 pub(crate) mod whole_run;
 pub mod workers;
 
-use crate::steps::{Failure, StepResult, World, later_loss, traffic, world::history::Outages};
+use crate::steps::{
+    Failure, StepResult, World, later_loss, traffic,
+    world::history::{ApplicationSource, Outages},
+};
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_evidence::Evidence;
@@ -24,10 +27,10 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     injectors,
-    run::{FaultInjector, SurvivalRun, clients::ApplicationClient},
+    run::{FaultInjector, SurvivalRun},
 };
 use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
-use redis_conformance_verdicts::{history::Outage, survival::Survival};
+use redis_conformance_verdicts::survival::Survival;
 use std::{rc::Rc, time::Duration};
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
@@ -50,7 +53,7 @@ pub(super) struct SurvivalState {
     /// The periods in which clients could not write. Filled in when the scenario ends.
     pub(super) outages: Outages,
     /// The clients of applications, with their outages. Filled in when the scenario ends.
-    pub(super) applications: Vec<(Rc<ApplicationClient>, Option<Outage>)>,
+    pub(super) applications: Vec<ApplicationSource>,
     /// The longest outage that a step has allowed the applications.
     pub(super) application_outage_limit: Option<Duration>,
     /// The objects that were applied last.

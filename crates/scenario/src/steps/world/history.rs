@@ -15,14 +15,16 @@ use redis_conformance_observation::{
     log::{Fact, Item, Milestone},
     outage::{self, FaultOutage},
 };
-use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_survival::run::{SurvivalRun, clients::ApplicationClient};
 use redis_conformance_traffic::{Comparison, Ledger, Observation, Published, ServerState, Write};
 use redis_conformance_verdicts::history::{
-    Contents, Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood,
-    TwoMasters, Writes,
+    Application, Contents, Event, EventKind, History, Limit, Loss, Outage, Server, Span, State,
+    Stood, TwoMasters, Writes,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    rc::Rc,
     time::{Duration, SystemTime},
 };
 
@@ -78,6 +80,13 @@ struct BinnedCounts {
     bins: Vec<u32>,
 }
 
+/// The client of an application, and what its requests went through.
+pub(in crate::steps) struct ApplicationSource {
+    client: Rc<ApplicationClient>,
+    outage: Option<Outage>,
+    limit: Option<Duration>,
+}
+
 /// The outage of each fault that interrupted the clients.
 #[derive(Default)]
 pub(in crate::steps) struct Outages {
@@ -89,9 +98,18 @@ pub(in crate::steps) struct Outages {
 impl Outages {
     /// Measures the faults that began at these times. Call it after the clients have stopped.
     fn measure(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Self {
+        Self::measure_by(world, run, faults_unix_ns, |window| run.observation().outage(window))
+    }
+
+    fn measure_by(
+        world: &World,
+        run: &SurvivalRun,
+        faults_unix_ns: &[u64],
+        outage_in: impl Fn(&Range<u64>) -> Option<FaultOutage>,
+    ) -> Self {
         let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
         let of_faults = outage::fault_windows(&faults_ms)
-            .filter_map(|window| run.observation().outage(&window))
+            .filter_map(|window| outage_in(&window))
             .filter(|outage| outage.down_ms > 0 || outage.is_ongoing)
             .collect();
         let run_start = run.clock_origin.duration_since(world.evidence().clock().began());
@@ -131,7 +149,8 @@ impl World {
             comparison: self.engine.last_comparison.as_ref(),
             polled_roles: self.engine.observed.as_ref(),
         };
-        Some(History { contents: contents(self.fault_timeline.items()), ..records.history()? })
+        let history = records.history(&self.engine.applications)?;
+        Some(History { contents: contents(self.fault_timeline.items()), ..history })
     }
 
     /// Whether every write that was acknowledged before the first fault is lost.
@@ -213,7 +232,16 @@ fn contents(checks: Vec<Item>) -> Vec<Contents> {
 
 /// Keeps the outages for the history, and logs until when the run has skipped the delay of a probe.
 pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
-    world.engine.outages = Outages::measure(world, run, &world.faults_unix_ns());
+    let faults = world.faults_unix_ns();
+    world.engine.outages = Outages::measure(world, run, &faults);
+    let observation = run.observation();
+    for (client, record) in run.clients.applications().into_iter().zip(&observation.applications) {
+        let outage = Outages::measure_by(world, run, &faults, |window| record.outage(window));
+        let limit = world.engine.application_outage_limit;
+        let source = ApplicationSource { client, outage: outage.longest(), limit };
+        world.engine.applications.push(source);
+    }
+
     if let Some(due_ms) = run.observation().skipped_until_ms {
         world.fault_timeline.add_at(world.fault_timeline.instant(due_ms), Fact::ProbesDue);
     }
@@ -246,7 +274,7 @@ fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -
 
 impl HistorySources<'_> {
     /// Builds the history; `None` if there was no fault.
-    fn history(&self) -> Option<History> {
+    fn history(&self, applications: &[ApplicationSource]) -> Option<History> {
         let first_fault = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
 
         let servers = self.servers();
@@ -267,6 +295,8 @@ impl HistorySources<'_> {
         ];
         let first_effect = effect_starts.into_iter().flatten().min();
         let last_change = last_change(&servers, &events, outage.as_ref(), two_masters.as_ref());
+        let of_applications = applications.iter().filter_map(|source| source.outage.as_ref());
+        let last_change = last_change.max(of_applications.map(|outage| outage.span.until).max());
         let eventful = Span {
             from: first_effect.unwrap_or(first_fault),
             until: last_change.unwrap_or(first_fault),
@@ -296,8 +326,28 @@ impl HistorySources<'_> {
             limit: self.limit.cloned(),
             // `World::history` fills these in.
             contents: Vec::new(),
-            applications: Vec::new(),
+            applications: applications
+                .iter()
+                .map(|source| self.application(source, span, bin_width))
+                .collect(),
         })
+    }
+
+    fn application(
+        &self,
+        source: &ApplicationSource,
+        span: Span,
+        bin_width: Duration,
+    ) -> Application {
+        let ledger = source.client.ledger();
+        let read_back = source.client.last_read_back();
+        let comparison = read_back.as_ref().map(|result| &result.comparison);
+        Application {
+            name: source.client.plan.service.clone(),
+            writes: HistorySources { ledger: &ledger, comparison, ..*self }.writes(span, bin_width),
+            outage: source.outage.clone(),
+            limit: source.limit,
+        }
     }
 
     /// Returns the faults and the reactions of Sentinels and servers, sorted by time.
@@ -628,248 +678,4 @@ fn clip_server(server: Server, span: Span) -> Option<Server> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use redis_conformance_traffic::{Content, Fate, Published, Span as Observed, WriteKind};
-
-    const NOBODY: Ledger = Ledger { writes: Vec::new(), workloads: Vec::new() };
-
-    fn unix_ns(clock: Clock, at_ms: u64) -> u64 {
-        let began = clock.began().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
-        u64::try_from(began.as_nanos()).expect("before 2554") + at_ms * 1_000_000
-    }
-
-    fn ms(time: u64) -> Duration {
-        Duration::from_millis(time)
-    }
-
-    fn killed(at_ms: u64) -> Event {
-        Event { at: ms(at_ms), kind: EventKind::Fault, what: "redis-0 is killed".into() }
-    }
-
-    /// A write each `every` milliseconds; those from 2000 to 2500 are refused, by a Redis that is
-    /// another one afterwards.
-    fn ledger(clock: Clock, every: usize) -> Ledger {
-        let write = |at: u64| {
-            let is_away = (2000..2500).contains(&at);
-            let run_id = if at < 2000 { "a" } else { "b" };
-            Write {
-                seed: 1,
-                number: at,
-                writer: 0,
-                db: 0,
-                key: format!("k:{at}"),
-                kind: WriteKind::Set { content: Content::of(b"v") },
-                fate: if is_away {
-                    Fate::Refused { reason: "connection refused".into() }
-                } else {
-                    Fate::Acknowledged
-                },
-                sent_unix_ns: unix_ns(clock, at),
-                answered_unix_ns: unix_ns(clock, at),
-                run_id: (!is_away).then(|| run_id.into()),
-            }
-        };
-        Ledger { writes: (0..4000).step_by(every).map(write).collect(), workloads: Vec::new() }
-    }
-
-    #[test]
-    fn a_restart_is_told_with_what_clients_met_and_lost() {
-        let (clock, events) = (Clock::start(), [killed(1990)]);
-        let lost = Comparison {
-            loss: Some(redis_conformance_traffic::Loss {
-                writes: 10,
-                first_unix_ns: unix_ns(clock, 1900),
-                last_unix_ns: unix_ns(clock, 1990),
-            }),
-            missed_unix_ns: (1900..2000).step_by(10).map(|at| unix_ns(clock, at)).collect(),
-            ..Comparison::default()
-        };
-        let ledger = ledger(clock, 10);
-        let of_faults = vec![FaultOutage { from_ms: 1000, down_ms: 500, is_ongoing: false }];
-        let outages = Outages { run_start: ms(1000), of_faults };
-        let seen = HistorySources {
-            clock,
-            events: &events,
-            limit: None,
-            ledger: &ledger,
-            outages: &outages,
-            comparison: Some(&lost),
-            polled_roles: None,
-        };
-        let history = seen.history().expect("something was broken");
-        let outage = history.outage.expect("an outage");
-        assert!(
-            outage.recovered && outage.span == Span { from: ms(2000), until: ms(2500) },
-            "{outage:?}"
-        );
-        assert_eq!(
-            history.loss,
-            Some(Loss { span: Span { from: ms(1900), until: ms(2000) }, writes: 10, total: false })
-        );
-        let writes = history.writes.expect("clients wrote");
-        let sum = |bins: &[u32]| bins.iter().sum::<u32>();
-        assert_eq!(
-            (sum(&writes.refused), sum(&writes.lost), sum(&writes.unknown), writes.compared),
-            (50, 10, 0, true)
-        );
-        assert!(
-            writes.acknowledged_before > 0,
-            "what was written long before is counted and not drawn: {writes:?}"
-        );
-        assert_eq!(
-            history.servers.iter().map(|server| server.name.as_str()).collect::<Vec<_>>(),
-            ["the original Redis", "the new Redis"]
-        );
-        let events: Vec<(EventKind, Duration)> =
-            history.events.iter().map(|event| (event.kind, event.at)).collect();
-        assert_eq!(events, [(EventKind::Fault, ms(1990)), (EventKind::Writable, ms(2500))]);
-    }
-
-    #[test]
-    fn it_takes_no_more_room_for_thousands_of_writes() {
-        let (clock, events) = (Clock::start(), [killed(1990)]);
-        let size = |every| {
-            let ledger = ledger(clock, every);
-            let seen = HistorySources {
-                clock,
-                events: &events,
-                limit: None,
-                ledger: &ledger,
-                outages: &Outages::default(),
-                comparison: None,
-                polled_roles: None,
-            };
-            serde_json::to_vec(&seen.history()).expect("JSON").len()
-        };
-        assert!(
-            size(1) < 2 * size(100),
-            "{} bytes for a hundred times the writes of {}",
-            size(1),
-            size(100)
-        );
-    }
-
-    #[test]
-    fn where_nothing_was_broken_there_is_nothing_to_tell() {
-        let seen = HistorySources {
-            clock: Clock::start(),
-            events: &[],
-            limit: None,
-            ledger: &NOBODY,
-            outages: &Outages::default(),
-            comparison: None,
-            polled_roles: None,
-        };
-        assert_eq!(seen.history(), None);
-    }
-
-    #[test]
-    fn servers_and_sentinels_are_told_as_they_were_observed() {
-        let (clock, events) = (Clock::start(), [killed(1000)]);
-        let seen = [
-            ("redis-0", ServerState::Writable, 0, 1000),
-            ("redis-0", ServerState::Silent, 2050, 3000),
-            ("redis-1", ServerState::Replica { of: "redis-0:6379".into(), linked: true }, 0, 1000),
-            (
-                "redis-1",
-                ServerState::Replica { of: "redis-0:6379".into(), linked: false },
-                1050,
-                2400,
-            ),
-            ("redis-1", ServerState::Writable, 2450, 3000),
-            (
-                "Sentinel of redis-1",
-                ServerState::Sentinel { names: "redis-1.a:6379".into() },
-                0,
-                3000,
-            ),
-            ("Sentinel of redis-0", ServerState::Silent, 2050, 3000),
-        ];
-        let published = [
-            ("redis-1", "+sdown", "sentinel 5f redis-0.a 26379 @ cache redis-0.a 6379", 2040),
-            ("redis-1", "+sdown", "master cache redis-0.a 6379", 2050),
-            ("redis-2", "+sdown", "master cache redis-0.a 6379", 2060),
-            ("redis-1", "+odown", "master cache redis-0.a 6379 #quorum 2/2", 2200),
-            ("redis-1", "+switch-master", "cache redis-0.a 6379 redis-1.a 6379", 2450),
-        ];
-        let published = published.map(|(pod, channel, message, at)| Published {
-            sentinel: format!("Sentinel of {pod}"),
-            channel: channel.into(),
-            message: message.into(),
-            at_unix_ns: unix_ns(clock, at),
-        });
-        let span = |(server, standing, from, until): (&str, ServerState, u64, u64)| Observed {
-            server: server.into(),
-            sentinel: server.starts_with("Sentinel"),
-            standing,
-            from_unix_ns: unix_ns(clock, from),
-            until_unix_ns: unix_ns(clock, until),
-        };
-        let observed = Observation {
-            spans: seen.into_iter().map(span).collect(),
-            published: published.into(),
-        };
-        let seen = HistorySources {
-            clock,
-            events: &events,
-            limit: None,
-            ledger: &NOBODY,
-            outages: &Outages::default(),
-            comparison: None,
-            polled_roles: Some(&observed),
-        };
-        let history = seen.history().expect("something was broken");
-        let stood = |server: &Server| {
-            server
-                .stood
-                .iter()
-                .map(|stood| (stood.state, stood.span.from.as_millis()))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(history.servers.len(), 2, "Sentinels are no Redis: {:?}", history.servers);
-        assert_eq!(
-            stood(&history.servers[0])[1],
-            (State::Silent, 1000),
-            "silent from its last answer on"
-        );
-        assert_eq!(
-            stood(&history.servers[1])[1..],
-            [(State::Unlinked, 1050), (State::Writable, 2450)]
-        );
-        let events: Vec<&str> = history.events.iter().map(|event| event.what.as_str()).collect();
-        let expected = [
-            "redis-0 is killed",
-            "the Sentinel of redis-1 counts redis-0 as down",
-            "the Sentinels agree that redis-0 is down: votes 2, quorum 2",
-            "the Sentinel of redis-1 names redis-1 as master",
-            "redis-1 takes writes",
-        ];
-        assert_eq!(events, expected);
-    }
-
-    #[test]
-    fn a_loss_is_total_if_no_write_from_before_the_fault_is_left() {
-        let clock = Clock::start();
-        let ledger = ledger(clock, 10);
-        let lost_from = |first: u64| Comparison {
-            missed_unix_ns: (first..2000).step_by(10).map(|at| unix_ns(clock, at)).collect(),
-            ..Comparison::default()
-        };
-        let totals = [0, 10, 2000]
-            .map(|first| is_total_loss(&ledger, &lost_from(first), unix_ns(clock, 1995)));
-        assert_eq!(totals, [true, false, false]);
-    }
-
-    #[test]
-    fn a_server_that_changes_its_mind_all_the_time_takes_bounded_room() {
-        let stood = |number: u64| Stood {
-            span: Span {
-                from: ms(number * 50),
-                until: ms(number * 50 + if number.is_multiple_of(100) { 49 } else { 10 }),
-            },
-            state: if number.is_multiple_of(2) { State::Writable } else { State::Silent },
-        };
-        assert!(merge_states((0..5000).map(stood).collect()).len() <= MAX_STATES + 1);
-    }
-}
+mod tests;
