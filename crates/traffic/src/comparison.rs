@@ -50,7 +50,7 @@ pub struct Loss {
 
 impl Loss {
     /// Returns the loss of the writes that were acknowledged at these times.
-    pub(super) fn from_times(times: impl Iterator<Item = u64>) -> Self {
+    fn from_times(times: impl Iterator<Item = u64>) -> Self {
         let times: Vec<u64> = times.collect();
         Self {
             writes: times.len(),

@@ -1,10 +1,10 @@
-//! Finds the outages in a *ledger*, the list of all writes that the test clients sent, from the
+//! Finds the outage in a *ledger*, the list of all writes that the test clients sent, from the
 //! writes that failed. All times come from the clock of the agent.
 //!
 //! The times in reports do not come from here but from `observation::outage`. That module also counts
 //! slow writes, and adds the waits for Kubernetes probes that a run skipped to save time.
 
-use super::{Comparison, Loss, Write, agent::wire::Fate};
+use super::{Write, agent::wire::Fate};
 use serde::Serialize;
 use std::{fmt, time::Duration};
 
@@ -27,10 +27,6 @@ pub struct Outage {
     pub unknown: usize,
     /// The error message of the first failed write.
     pub reason: String,
-    /// The acknowledged writes that turned out to be lost when the ledger was compared with the
-    /// data in Redis. `None` if no comparison was made. If one found nothing lost, this is a loss
-    /// of zero writes.
-    pub loss: Option<Loss>,
 }
 
 impl Outage {
@@ -57,70 +53,7 @@ impl Outage {
                 .count(),
             unknown: failed.iter().filter(|write| write.is_unknown()).count(),
             reason: first_failed.failure_reason().unwrap_or_default().to_owned(),
-            loss: None,
         })
-    }
-
-    /// Splits the writes into successive outages. With a `comparison` of the ledger and the data in
-    /// Redis, each outage also gets the lost writes that belong to it.
-    ///
-    /// `faults_unix_ns` has the times at which the test injected its faults, in ascending order. A
-    /// fault begins a new outage only if Redis was serving again before it.
-    #[must_use]
-    pub fn each(
-        writes: &[Write],
-        faults_unix_ns: &[u64],
-        comparison: Option<&Comparison>,
-    ) -> Vec<Self> {
-        let mut outages = Vec::new();
-        let mut remaining: Vec<&Write> = writes.iter().collect();
-        for &fault_unix_ns in faults_unix_ns {
-            let (before_fault, since_fault): (Vec<&Write>, Vec<&Write>) =
-                remaining.iter().copied().partition(|write| write.answered_unix_ns < fault_unix_ns);
-            if let Some(outage) = Self::of(before_fault) {
-                // If Redis was still down at this fault, as when a second pod is killed during a
-                // failover, the outage goes on. Its writes stay in `remaining` for the next turn.
-                if !outage.has_ended_by(fault_unix_ns) {
-                    continue;
-                }
-                outages.push(outage);
-            }
-            remaining = since_fault;
-        }
-        outages.extend(Self::of(remaining));
-
-        if let Some(comparison) = comparison {
-            Self::assign_losses(&mut outages, comparison);
-        }
-        outages
-    }
-
-    fn has_ended_by(&self, unix_ns: u64) -> bool {
-        self.settled_unix_ns.is_some_and(|ended_unix_ns| ended_unix_ns <= unix_ns)
-    }
-
-    /// Returns the longest outage. An outage without an end counts as the longest.
-    #[must_use]
-    pub fn longest(outages: &[Self]) -> Option<&Self> {
-        outages.iter().max_by_key(|outage| outage.recovery_time().unwrap_or(Duration::MAX))
-    }
-
-    /// Sets the loss of each outage. A lost write belongs to an outage if it was acknowledged
-    /// between the end of the previous outage and the end of this one. The last outage also takes
-    /// all later writes.
-    fn assign_losses(outages: &mut [Self], comparison: &Comparison) {
-        let outage_count = outages.len();
-        let mut from_unix_ns = 0;
-        for (index, outage) in outages.iter_mut().enumerate() {
-            let is_last = index + 1 == outage_count;
-            let until_unix_ns =
-                if is_last { u64::MAX } else { outage.settled_unix_ns.unwrap_or(u64::MAX) };
-            let lost_write_times = comparison.missed_unix_ns.iter().copied();
-            outage.loss = Some(Loss::from_times(
-                lost_write_times.filter(|time| (from_unix_ns..until_unix_ns).contains(time)),
-            ));
-            from_unix_ns = until_unix_ns;
-        }
     }
 
     /// Returns the time from the first failure until writes were acknowledged again without further
@@ -131,18 +64,6 @@ impl Outage {
         self.settled_unix_ns.map(|ended_unix_ns| {
             Duration::from_nanos(ended_unix_ns.saturating_sub(self.began_unix_ns))
         })
-    }
-
-    /// Returns the time from the first lost write until the outage began, or zero if nothing was
-    /// lost. Messages call it the RPO (recovery point objective).
-    #[must_use]
-    pub fn recovery_point(&self) -> Duration {
-        match &self.loss {
-            Some(loss) if loss.writes > 0 => {
-                Duration::from_nanos(self.began_unix_ns.saturating_sub(loss.first_unix_ns))
-            }
-            _ => Duration::ZERO,
-        }
     }
 }
 
@@ -162,16 +83,7 @@ impl fmt::Display for Outage {
             Some(time) => write!(f, "RTO {} ms", time.as_millis())?,
             None => f.write_str("writes never came through again")?,
         }
-        write!(f, " ({} refused, {} unknown; first: {})", self.refused, self.unknown, self.reason)?;
-        match &self.loss {
-            Some(loss) => write!(
-                f,
-                "; RPO {} ms, {} acknowledged writes lost",
-                self.recovery_point().as_millis(),
-                loss.writes
-            ),
-            None => Ok(()),
-        }
+        write!(f, " ({} refused, {} unknown; first: {})", self.refused, self.unknown, self.reason)
     }
 }
 
@@ -244,33 +156,6 @@ mod tests {
             (outage.refused, outage.unknown, outage.recovered, outage.reason.as_str()),
             (1, 1, true, "no answer")
         );
-    }
-
-    #[rstest]
-    #[case::after_redis_served_again(50, 30)]
-    #[case::while_it_was_not_there(15, 80)]
-    fn a_fault_begins_another_one_where_redis_had_served_again(
-        #[case] second_fault: u64,
-        #[case] longest: u64,
-    ) {
-        let writes = ledger(&[
-            (0, 1, Fate::Acknowledged, None),
-            (10, 20, refused("gone"), None),
-            (30, 40, Fate::Acknowledged, None),
-            (60, 70, refused("gone"), None),
-            (75, 90, Fate::Acknowledged, None),
-        ]);
-        let faults = [5, second_fault].map(|at| at * 1_000_000);
-        let comparison =
-            Comparison { missed_unix_ns: vec![1_000_000, 40_000_000], ..Comparison::default() };
-        let outages = Outage::each(&writes.writes, &faults, Some(&comparison));
-        assert_eq!(
-            Outage::longest(&outages).and_then(Outage::recovery_time),
-            Some(Duration::from_millis(longest))
-        );
-        let lost: usize =
-            outages.iter().filter_map(|outage| outage.loss.as_ref()).map(|loss| loss.writes).sum();
-        assert_eq!((lost, outages[0].recovery_point()), (2, Duration::from_millis(9)));
     }
 
     #[test]

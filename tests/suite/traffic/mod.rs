@@ -8,7 +8,7 @@ mod tls;
 use machine::{Redis, agent};
 use nix::sys::signal::Signal;
 use redis_conformance_traffic::{
-    Answer, Endpoint, Fate, HttpRequest, Ledger, Limits, Load, Outage, Place, TrafficError, Value,
+    Answer, Endpoint, Fate, HttpRequest, Ledger, Limits, Load, Place, TrafficError, Value,
     Workload, WorkloadKind, WriteKind,
 };
 use rstest::rstest;
@@ -172,9 +172,9 @@ async fn a_snapshot_loses_what_came_after_it_and_the_recovery_point_says_how_muc
     let comparison = client.compare(&ledger, &redis.endpoint()).await.expect("compares");
     assert_eq!((comparison.kept, comparison.lost), (100, acknowledged_later), "{comparison}");
     assert!(comparison.differences[0].detail.contains("the earlier"), "{comparison}");
-    let outages = Outage::each(&ledger.writes, &[], Some(&comparison));
-    let outage = outages.first().expect("an outage");
-    assert!(!outage.recovered && outage.recovery_point() > Duration::ZERO, "{outage}");
+    let outage = ledger.outage().expect("an outage");
+    let loss = comparison.loss.expect("a loss");
+    assert!(!outage.recovered && loss.first_unix_ns < outage.began_unix_ns, "{outage}");
 }
 
 #[tokio::test]
