@@ -2,6 +2,9 @@
 //!
 //! A *clean* result is as good as it can be, so it is no regression whatever the base does. The
 //! base is then assumed to be as good, which is the strictest comparison.
+//!
+//! A *risk* is a predicted warning. It decides no exit code, and most results repeat it. One run of
+//! the base shows whether it is new.
 
 use super::{jobs::GateJob, rules::ScenarioKey, set::ComparedSet, state::DeploymentState};
 use redis_conformance_manifest::{Object, ObjectKey, Roles};
@@ -9,6 +12,7 @@ use redis_conformance_scenario::protocol::{RunResults, ScenarioLine};
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult, Verdict,
     change::{SkippedTests, WhySkipped},
+    finding::{Basis, Finding, Severity},
     survival::{Fate, Survival},
 };
 use std::collections::BTreeSet;
@@ -32,10 +36,10 @@ impl CleanScenarios {
             return None;
         }
 
-        let others = verdict.scenarios.iter().filter(|result| !is_clean(result));
-        let other_lines: BTreeSet<ScenarioLine> = others.map(line_of).collect();
+        let other_lines = lines_to_run(&verdict.scenarios);
         let mut results = change.clone();
         results.scenarios.retain(|result| !other_lines.contains(&line_of(result)));
+        results.scenarios = results.scenarios.iter().map(without_risks).collect();
         if results.scenarios.is_empty() {
             return None;
         }
@@ -74,6 +78,36 @@ impl CleanScenarios {
         }
         skipped
     }
+}
+
+/// Returns the scenarios with a result that is not clean, and the quickest ones that show each risk.
+fn lines_to_run(results: &[ScenarioResult]) -> BTreeSet<ScenarioLine> {
+    let (mut clean, others): (Vec<&ScenarioResult>, Vec<&ScenarioResult>) =
+        results.iter().partition(|result| is_clean(&without_risks(result)));
+    let mut lines: BTreeSet<ScenarioLine> = others.iter().copied().map(line_of).collect();
+    let mut shown: Vec<Finding> = others.iter().copied().flat_map(ScenarioResult::findings).collect();
+
+    clean.sort_by_key(|result| result.took);
+    for result in clean {
+        let event_risks = result.survival.iter().flat_map(|event| &event.details.findings);
+        let risks = Vec::from_iter(result.findings.iter().chain(event_risks).cloned());
+        if !risks.iter().all(|risk| shown.iter().any(|other| other.has_cause_of(risk))) {
+            lines.insert(line_of(result));
+            shown.extend(risks);
+        }
+    }
+    lines
+}
+
+fn without_risks(result: &ScenarioResult) -> ScenarioResult {
+    let is_more_than_a_risk =
+        |finding: &Finding| finding.basis != Basis::Predicted || finding.severity != Severity::Warning;
+    let mut result = result.clone();
+    result.findings.retain(is_more_than_a_risk);
+    if let Some(event) = &mut result.survival {
+        event.details.findings.retain(is_more_than_a_risk);
+    }
+    result
 }
 
 fn line_of(result: &ScenarioResult) -> ScenarioLine {
@@ -151,12 +185,7 @@ mod tests {
     use redis_conformance_base::capability::Capability;
     use redis_conformance_manifest::Place;
     use redis_conformance_plan::config_file::Config;
-    use redis_conformance_verdicts::{
-        Exit,
-        doubt::Doubt,
-        finding::{Finding, Severity},
-        survival::Event,
-    };
+    use redis_conformance_verdicts::{Exit, doubt::Doubt, survival::Event};
     use std::path::Path;
 
     /// `None` stands for a scenario of a guarantee.
@@ -172,6 +201,7 @@ mod tests {
     #[derive(Clone, Copy, Debug)]
     enum Ending {
         Clean,
+        Risk,
         Waits,
         Lucky,
         Warning(&'static str, Fate),
@@ -184,7 +214,8 @@ mod tests {
         let id = || select(&["pods-overlap", "data-on-no-volume", "out-of-memory"][..]);
         let fate = || select(&[Fate::Keeps, Fate::Loses, Fate::NeverStarts][..]);
         prop_oneof![
-            12 => Just(Ending::Clean),
+            8 => Just(Ending::Clean),
+            4 => Just(Ending::Risk),
             4 => select(&[Ending::Waits, Ending::Lucky, Ending::Unsupported, Ending::Broken][..]),
             3 => (id(), fate()).prop_map(|(id, fate)| Ending::Warning(id, fate)),
             1 => (id(), fate()).prop_map(|(id, fate)| Ending::Error(id, fate)),
@@ -194,7 +225,7 @@ mod tests {
     fn result(line: u64, event: Option<Event>, ending: Ending) -> ScenarioResult {
         let (step, message) = (String::new(), String::new());
         let (outcome, fate) = match ending {
-            Ending::Clean | Ending::Lucky => (Outcome::Passed, Fate::Keeps),
+            Ending::Clean | Ending::Risk | Ending::Lucky => (Outcome::Passed, Fate::Keeps),
             Ending::Waits => (Outcome::Passed, Fate::Waits),
             Ending::Warning(_, fate) => (Outcome::Passed, fate),
             Ending::Error(_, fate) => (Outcome::Failed { step, message }, fate),
@@ -218,6 +249,10 @@ mod tests {
         };
         let mut survival = Survival::sample(event, fate, None);
         match ending {
+            Ending::Risk => {
+                survival = survival.with("memory-unbounded", Severity::Warning, "It may grow.");
+                survival.details.findings[0].basis = Basis::Predicted;
+            }
             Ending::Lucky => survival.details.doubt = Some(Doubt::Race),
             Ending::Warning(id, _) => survival = survival.with(id, Severity::Warning, "A risk."),
             Ending::Error(id, _) => survival = survival.with(id, Severity::Error, "A fault."),
@@ -264,6 +299,15 @@ mod tests {
                 prop_assert_eq!(exits(partial, change.clone()), exits(base, change));
             }
         }
+    }
+
+    #[test]
+    fn one_run_of_the_base_shows_whether_a_risk_is_new() {
+        let change = run([Ending::Risk; 6]);
+        let base = partial_base(&run([Ending::Clean; 6]), &change).unwrap();
+        assert!(base.into_verdict().findings().is_empty());
+        let clean = CleanScenarios::find(&ComparedSet::default(), &change).unwrap();
+        assert_eq!(clean.lines.len(), 5);
     }
 
     #[test]
