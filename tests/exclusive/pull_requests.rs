@@ -204,13 +204,13 @@ async fn the_gate_blocks_each_mutant(#[case] system: &'static str, #[case] prefi
 
 #[rstest]
 #[case::mcp("mcp", [
-    "sed -i 's/cpu: 100m/cpu: 150m/' base/redis-service.yaml",
-    "sed -i 's/cpu: 50m/cpu: 60m/' base/calculator/deployment.yaml",
+    "sed -i 's/memory: 512Mi/memory: 600Mi/' base/redis-service.yaml",
+    "sed -i 's/memory: 128Mi/memory: 160Mi/' base/calculator/deployment.yaml",
     "echo 'Ask the platform team before a restore.' >>README.md",
 ])]
 #[case::agentsmith("agentsmith", [
     "sed -i 's/^  labels:/&\\n    team: platform/' base/redis/service.yaml",
-    "sed -i 's/\"50m\"/\"60m\"/' base/dispatcher/deployment.yaml",
+    "sed -i 's/\"64Mi\"/\"80Mi\"/' base/dispatcher/deployment.yaml",
     "sed -i 's/- \"allkeys-lru\"/&\\n            - --slowlog-max-len\\n            - \"256\"/' base/redis/deployment.yaml",
 ])]
 #[case::aikernel("aikernel", [

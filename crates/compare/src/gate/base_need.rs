@@ -85,7 +85,8 @@ fn lines_to_run(results: &[ScenarioResult]) -> BTreeSet<ScenarioLine> {
     let (mut clean, others): (Vec<&ScenarioResult>, Vec<&ScenarioResult>) =
         results.iter().partition(|result| is_clean(&without_risks(result)));
     let mut lines: BTreeSet<ScenarioLine> = others.iter().copied().map(line_of).collect();
-    let mut shown: Vec<Finding> = others.iter().copied().flat_map(ScenarioResult::findings).collect();
+    let mut shown: Vec<Finding> =
+        others.iter().copied().flat_map(ScenarioResult::findings).collect();
 
     clean.sort_by_key(|result| result.took);
     for result in clean {
@@ -100,8 +101,9 @@ fn lines_to_run(results: &[ScenarioResult]) -> BTreeSet<ScenarioLine> {
 }
 
 fn without_risks(result: &ScenarioResult) -> ScenarioResult {
-    let is_more_than_a_risk =
-        |finding: &Finding| finding.basis != Basis::Predicted || finding.severity != Severity::Warning;
+    let is_more_than_a_risk = |finding: &Finding| {
+        finding.basis != Basis::Predicted || finding.severity != Severity::Warning
+    };
     let mut result = result.clone();
     result.findings.retain(is_more_than_a_risk);
     if let Some(event) = &mut result.survival {
