@@ -16,6 +16,7 @@ mod provides;
 mod pruned;
 mod reports;
 mod rollback;
+mod skipped;
 mod summary;
 mod trust;
 mod uncommitted;

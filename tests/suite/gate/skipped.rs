@@ -1,0 +1,82 @@
+//! What `gate` need not run, and how it reads manifests that build only as a repaired copy.
+
+use super::{CLAIM, Files, between, command, forgetful, gate, history};
+use redis_conformance_testing::Finish as _;
+use rstest::rstest;
+use serde_json::{Value, json};
+use std::fs;
+
+const BUILDS: &str = "resources: [r.yaml, login.yaml]\n";
+const DEFINES_TWICE: &str = "resources: [r.yaml, login.yaml]
+secretGenerator: [{name: login, literals: [password=placeholder]}]
+generatorOptions: {disableNameSuffixHash: true}
+";
+const LOGIN: &str = "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: placeholder}}\n";
+
+/// The report of a gate that has no cached verdicts.
+fn report(before: &str, after: &str, arguments: &[&str]) -> Value {
+    let shop = history(&[("a/r.yaml", before)], &[("a/r.yaml", after)]);
+    let cache = tempfile::tempdir().expect("a folder");
+    let arguments = [&["--base", "main", "--format", "json"], arguments].concat();
+    command(shop.path(), &arguments).env("XDG_CACHE_HOME", cache.path()).finish().json()
+}
+
+#[test]
+fn the_base_runs_only_where_the_change_is_not_clean() {
+    let harmless = CLAIM.replace("'yes'", "'yes', --hz, '20'");
+    let report = report(CLAIM, &harmless, &["--event", "pod-deleted", "--event", "node-drained"]);
+    let skipped = json!([
+        {"system": "a", "reason": "change-is-clean", "guarantees": [], "events": ["pod-deleted"]}
+    ]);
+    assert_eq!(report["skipped_runs"], skipped, "{report:#}");
+    let before = [0, 1].map(|index| &report["changes"][index]["before"]);
+    assert_eq!(before, [&Value::Null, &json!("waits")], "{report:#}");
+    assert_eq!(report["exit"]["code"], 0, "{report:#}");
+}
+
+#[test]
+fn a_pod_annotation_gets_only_the_upgrade() {
+    let annotated = CLAIM.replace("{labels:", "{annotations: {team: shop}, labels:");
+    let report = report(CLAIM, &annotated, &[]);
+    assert_eq!(report["skipped_runs"][0]["reason"], "sides-are-equal", "{report:#}");
+    assert_eq!(report["changes"].as_array().map(Vec::len), Some(1), "{report:#}");
+    assert_eq!(report["exit"]["code"], 0, "{report:#}");
+}
+
+#[test]
+#[ignore = "slow: a failover that does not happen"]
+fn with_fail_fast_an_event_that_confirms_a_new_error_ends_the_gate() {
+    let file =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/survival/control-sentinel/redis.yaml");
+    let sound = fs::read_to_string(file).expect("a fixture");
+    let unreachable = sound.replace("$lead 6379 2", "$lead 6379 4");
+    let shop = history(&[("a/r.yaml", &sound)], &[("a/r.yaml", &unreachable)]);
+    let answer = gate(shop.path(), &["--base", "main", "--fail-fast"]);
+    answer.is(1, &["sentinel-quorum-unreachable", "the gate ended early"]);
+    assert!(!answer.output.contains("repeating"), "{}", answer.output);
+}
+
+#[rstest]
+#[case::a_harmful_edit(DEFINES_TWICE, DEFINES_TWICE, true, 1, "a repaired copy was tested")]
+#[case::the_repair(DEFINES_TWICE, BUILDS, false, 0, "nothing")]
+#[case::a_repair_with_harm(DEFINES_TWICE, BUILDS, true, 1, "LOSES writes")]
+#[case::a_new_build_error(BUILDS, DEFINES_TWICE, false, 1, "login")]
+fn both_sides_are_read_from_a_repaired_copy(
+    #[case] before: &str,
+    #[case] after: &str,
+    #[case] is_harmful: bool,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let redis = if is_harmful { forgetful() } else { CLAIM.to_owned() };
+    let base: Files<'_> =
+        &[("k/kustomization.yaml", before), ("k/r.yaml", CLAIM), ("k/login.yaml", LOGIN)];
+    between(base, &[("k/kustomization.yaml", after), ("k/r.yaml", &redis)], &[]).is(exit, &[words]);
+}
+
+#[test]
+fn a_new_folder_that_builds_only_as_a_repaired_copy_fails() {
+    let files =
+        [("k/kustomization.yaml", DEFINES_TWICE), ("k/r.yaml", CLAIM), ("k/login.yaml", LOGIN)];
+    between(&[], &files, &[]).is(1, &["login"]);
+}
