@@ -158,6 +158,7 @@ impl Gate {
             base: &self.base,
             staged: self.staged,
             fail_fast: self.fail_fast,
+            strict: self.strict,
             room: self.room(),
             runs_share_room: self.what.place.target == "local",
             trust_change: self.trust_change,

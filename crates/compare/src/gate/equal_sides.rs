@@ -29,10 +29,13 @@ pub(super) fn edited_fields(
     request: &GateRequest<'_>,
 ) -> Option<Vec<IgnoredField>> {
     let [Some(old), Some(new)] = &set.states else { return None };
-    // A narrowed gate runs what the user has selected.
+    // A narrowed gate runs what the user has selected, and under `--strict` equal results count too.
     let is_narrowed = !request.events.is_empty() || !request.selection.guarantees.is_empty();
+    if is_narrowed || request.strict {
+        return None;
+    }
     let has_other_inputs = depends_on_more_than_objects(old) || depends_on_more_than_objects(new);
-    if is_narrowed || has_other_inputs || !set.predictions.is_empty() || !edits_only_objects(set) {
+    if has_other_inputs || !set.predictions.is_empty() || !edits_only_objects(set) {
         return None;
     }
 

@@ -33,6 +33,8 @@ pub struct GateRequest<'a> {
     pub staged: bool,
     /// Ends at the first regression that is not accepted.
     pub fail_fast: bool,
+    /// Fails on every bad result, even one that the base has too.
+    pub strict: bool,
     /// Limits the jobs of all runs together.
     pub room: RoomLimits,
     /// Whether the runs can tell each other their jobs. If not, each run counts for one.
@@ -122,6 +124,7 @@ impl<'a> GateRequest<'a> {
             base: "main",
             staged: false,
             fail_fast: false,
+            strict: false,
             room: RoomLimits::fixed(1),
             runs_share_room: false,
             trust_change: false,

@@ -12,6 +12,7 @@ use super::{
     jobs::{GateJob, JobKind},
     request::GateRequest,
     results::SetResults,
+    rules::ScenarioKey,
     set::ComparedSet,
     state::DeploymentState,
     uses::JudgedUses,
@@ -32,7 +33,7 @@ use redis_conformance_verdicts::{
     change::{SkippedTests, WhySkipped},
     survival::Event,
 };
-use std::{fs, hash::Hash, path::Path};
+use std::{cell::OnceCell, fs, hash::Hash, path::Path};
 use tempfile::TempPath;
 use tokio_util::sync::CancellationToken;
 
@@ -173,15 +174,17 @@ impl JobRun<'_> {
 
     /// Runs the change and the upgrade, and as much of the base as their results need.
     async fn run_sides(&self) -> Result<SetResults, CommandError> {
-        let [base, change] = self.runs.versions;
+        let change = &self.runs.versions[Side::Change];
         // The whole base starts as soon as it is known to be needed.
         let needs_whole_base = CancellationToken::new();
         let change_has_ended = CancellationToken::new();
         if !self.may_leave_out_base() {
             needs_whole_base.cancel();
         }
+        let first_to_fail = OnceCell::new();
         let on_scenario = |side: Side, result: ScenarioResult| {
-            if has_failed(&result) {
+            if has_failed(&result) && !needs_whole_base.is_cancelled() {
+                first_to_fail.get_or_init(|| ScenarioKey::of_result(&result));
                 needs_whole_base.cancel();
             }
             (self.on_scenario)(side, result);
@@ -204,7 +207,7 @@ impl JobRun<'_> {
             tokio::select! {
                 biased;
                 () = needs_whole_base.cancelled() => {
-                    Some(self.run_version(base, RunScope::Whole).await)
+                    Some(Box::pin(self.run_whole_base(first_to_fail.get())).await)
                 }
                 () = change_has_ended.cancelled() => None,
             }
@@ -238,6 +241,25 @@ impl JobRun<'_> {
         let Some(state) = &self.set.states[Side::Base] else { return false };
         let (_options, key) = self.options_and_key(base, state, RunScope::Whole);
         self.cached(&key).is_none()
+    }
+
+    /// With `--fail-fast`, the scenario that has `failed` in the change runs ahead of the others,
+    /// because it may end the gate.
+    async fn run_whole_base(
+        &self,
+        failed: Option<&ScenarioKey>,
+    ) -> Result<VersionVerdict, CommandError> {
+        let base = &self.runs.versions[Side::Base];
+        let has_others = self.job.scenarios.as_ref().is_some_and(|all| all.len() > 1);
+        if self.runs.request.fail_fast && has_others && failed.is_some() {
+            let mut cases = self.set.cases();
+            cases.retain(|case| failed == Some(&ScenarioKey::of_case(case)));
+            let scenarios = cases.iter().map(|case| case.scenario.fingerprint()).collect();
+            let job = GateJob { scenarios: Some(scenarios), ..self.job.clone() };
+            let ahead = JobRun { job: &job, ..*self };
+            Box::pin(ahead.run_version(base, RunScope::Whole)).await?;
+        }
+        self.run_version(base, RunScope::Whole).await
     }
 
     /// Runs the base for the results of the `change` that are not clean.
