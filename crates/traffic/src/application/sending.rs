@@ -126,7 +126,7 @@ impl Requesting {
     /// series does not begin within `limit`.
     pub fn settled(&self, steady: Duration, limit: Duration) -> impl Future<Output = bool> + use<> {
         let per_second = self.per_second.max(1);
-        let in_steady_time = u64::try_from((steady * per_second).as_secs()).unwrap_or(u64::MAX);
+        let in_steady_time = (steady * per_second).as_secs();
         let wanted = in_steady_time.max(MIN_STEADY_REQUESTS);
         let series = steady.max(Duration::from_secs(MIN_STEADY_REQUESTS) / per_second);
 
