@@ -193,8 +193,10 @@ impl ScenarioStage {
     /// that it reads, this records an assumption.
     pub(super) fn require_real_server_config(&mut self) -> StepResult {
         let written_roles = Roles::of(self.written_manifests()?.as_ref());
-        for server in self.roles()?.servers() {
-            if let Some(reason) = invented_config(&written_roles, server) {
+        let completed = self.roles()?;
+        for server in completed.servers() {
+            let original = written_roles.servers().find(|other| is_same_container(other, server));
+            if let Some(reason) = original.and_then(|it| invented_config(it, &completed)) {
                 return Err(Failure::absent(reason));
             }
 
