@@ -59,9 +59,9 @@ impl FaultLog {
     }
 
     /// Adds the entries that a run made before it joined this log.
-    pub fn append(&self, other: Self) {
-        for entry in other.entries.take() {
-            self.add_at(entry.at, entry.fact);
+    pub fn append(&self, other: &Self) {
+        for entry in other.entries.borrow().iter() {
+            self.add_at(entry.at, entry.fact.clone());
         }
     }
 

@@ -90,9 +90,10 @@ impl Faults {
         &self.log
     }
 
-    /// Moves the entries so far to the log of the scenario, and adds to that log from now on.
+    /// Copies the entries so far to the log of the scenario, and adds to that log from now on.
     pub fn join(&mut self, log: &FaultLog) {
-        log.append(std::mem::replace(&mut self.log, log.clone()));
+        log.append(&self.log);
+        self.log = log.clone();
     }
 
     /// Starts to time the recovery from the healing of a fault, and stops watching any action.
