@@ -12,7 +12,7 @@ use super::{
     replies,
 };
 use futures::future::try_join_all;
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::{Container, Pod, PodCondition};
 use redis_conformance_manifest::{ObjectKey, Roles, roles};
 use redis_conformance_observation::{
     topology::HealthExpectations,
@@ -99,6 +99,15 @@ impl LivePod {
         conditions.iter().find(|condition| condition.type_ == name)
     }
 
+    /// Returns the container or init container of this name.
+    pub(crate) fn container(&self, name: &str) -> Option<&Container> {
+        let spec = self.typed.spec.as_ref()?;
+        spec.containers
+            .iter()
+            .chain(spec.init_containers.iter().flatten())
+            .find(|it| it.name == name)
+    }
+
     fn has_ended(&self) -> bool {
         let phase = self.typed.status.as_ref().and_then(|status| status.phase.as_deref());
         matches!(phase, Some("Failed" | "Succeeded"))
@@ -131,7 +140,7 @@ pub struct LiveDeployment {
     /// another login, so they are not asked for their state.
     pub(super) outdated_pod_uids: BTreeSet<String>,
     /// The processes that faults have ended. The status of a pod may still show one as ready.
-    pub(super) ended_by_faults: RefCell<Vec<Member>>,
+    ended_by_faults: RefCell<Vec<Member>>,
     /// The shape that the deployment has when it is healthy.
     pub(crate) expected: HealthExpectations,
     /// The result of the last poll.
@@ -317,6 +326,31 @@ impl LiveDeployment {
             .known_endpoint(&member.uid)
             .ok_or_else(|| SurvivalError::Undecided(member.to_string()))?;
         Ok(login.at(&member.ip, login.port))
+    }
+
+    /// Sends one command to a member.
+    pub async fn command(&self, member: &Member, words: &[&str]) -> Result<Reply> {
+        Ok(self.client.command(&self.endpoint(member)?, words).await?)
+    }
+
+    /// Runs a command that changes the member's data files. `change` names it in the error: `deleted`.
+    pub(crate) async fn change_files(
+        &self,
+        member: &Member,
+        command: &[&str],
+        change: &str,
+    ) -> Result {
+        let output = self.target.exec(&self.container(member), command, b"").await?;
+        if output.code == 0 {
+            return Ok(());
+        }
+        let error = String::from_utf8_lossy(&output.stderr);
+        Err(SurvivalError::Untested(format!("the data files cannot be {change}: {}", error.trim())))
+    }
+
+    /// Remembers processes that a fault has ended, because their pods may still show them as ready.
+    pub(crate) fn note_ended(&self, members: &[Member]) {
+        self.ended_by_faults.borrow_mut().extend_from_slice(members);
     }
 
     async fn poll_member(&self, server: &DeployedServer, pod: Rc<LivePod>) -> Result<Member> {

@@ -1,6 +1,9 @@
 //! Holds the observation of a run while polls, faults and clients add to it.
 
-use redis_conformance_observation::observation::{CrashRecord, EventObservation, SettledState};
+use redis_conformance_observation::{
+    capacity::Capacity,
+    observation::{CrashRecord, EventObservation, SettledState},
+};
 use std::{
     cell::{RefCell, RefMut},
     rc::Rc,
@@ -27,6 +30,11 @@ impl Recorder {
     /// Records that the event cannot happen to this deployment.
     pub(crate) fn skip_event(&self, reason: impl Into<String>) {
         self.edit().skipped = Some(reason.into());
+    }
+
+    /// Reads or changes the measurements of an event that takes Redis to a limit.
+    pub(crate) fn update_capacity<T>(&self, update: impl FnOnce(&mut Capacity) -> T) -> T {
+        update(self.edit().capacity.get_or_insert_default())
     }
 
     /// Records why a container cannot start.

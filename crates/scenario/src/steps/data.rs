@@ -30,6 +30,7 @@ use redis_conformance_observation::{observation::SettledState, view::ProblemKind
 use redis_conformance_plan::spec::{Property, declare};
 use redis_conformance_survival::run::{
     ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal, clients::CLIENT_RECONNECT_TIMEOUT,
+    data::write_to_masters,
 };
 use redis_conformance_traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply};
 use serde_json::Value;
@@ -407,7 +408,7 @@ async fn write_and_record(world: &mut World, data: ClientData, count: u64) -> St
     // A scenario that is tagged with an event also writes other data types and keys that expire, as
     // applications do.
     let like_applications = world.stage.case.tagged_event().is_some();
-    run.write(data, count, like_applications).await?;
+    write_to_masters(&run, data, count, like_applications).await?;
 
     // If an earlier step deleted the data on purpose, as with `FLUSHALL`, Redis now has data again.
     // The writes from before that step are still gone, and their loss stays allowed.

@@ -11,7 +11,7 @@ use redis_conformance_manifest::{
     roles::{HostCall, Script, ScriptCommand, Server, has_words},
 };
 use redis_conformance_shell::{KeyDeletion, Operator, leading_name, written_commands};
-use redis_conformance_survival::run::peers;
+use redis_conformance_survival::run::{expiry, peers};
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
 const FLUSH_COMMANDS: [&str; 2] = ["flushall", "flushdb"];
@@ -27,7 +27,7 @@ pub(super) async fn qualify_kept_writes(world: &mut World) -> StepResult {
     qualify_deletions(world).await?;
 
     let run = world.get_or_start_run().await?;
-    if let Some((key, time_left)) = Box::pin(run.first_to_expire()).await? {
+    if let Some((key, time_left)) = Box::pin(expiry::first_to_expire(&run)).await? {
         let reason = format!(
             "{key} was written without a time to live, and expires in {} s",
             time_left.as_secs()

@@ -4,15 +4,15 @@
 
 use crate::{
     Result,
-    run::{RedisFaultKind, SurvivalRun},
+    run::{RedisFaultKind, SurvivalRun, cluster, inject},
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    Box::pin(run.remove_compose_setups()).await?;
+    Box::pin(cluster::remove_compose_setups(run)).await?;
 
     let view_before = run.view();
-    run.inject_fault(RedisFaultKind::Delete, &view_before.members).await?;
+    inject::fault(run, RedisFaultKind::Delete, &view_before.members).await?;
 
     // `docker compose up` also reruns the services that set up a Redis Cluster.
-    Box::pin(run.form_cluster_after_compose_down(&view_before)).await
+    Box::pin(cluster::form_after_compose_down(run, &view_before)).await
 }

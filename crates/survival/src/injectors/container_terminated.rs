@@ -4,7 +4,7 @@
 
 use crate::{
     Result, fault,
-    run::{RedisFaultKind, SurvivalRun},
+    run::{RedisFaultKind, SurvivalRun, faults, inject},
 };
 use redis_conformance_manifest::compose::has_data_in_container;
 
@@ -14,9 +14,9 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // deleting the pod gracefully.
     let workload = run.plan.set.get(&run.plan.redis.server.id.workload);
     if workload.is_some_and(has_data_in_container) {
-        run.begin_fault(&run.victims(), "is terminated");
-        return run.delete(&run.victims(), fault::Deletion::InOrder).await;
+        faults::begin_fault(run, &faults::victims(run), "is terminated");
+        return faults::delete(run, &faults::victims(run), fault::Deletion::InOrder).await;
     }
 
-    run.inject_fault(RedisFaultKind::Terminate, &run.victims()).await
+    inject::fault(run, RedisFaultKind::Terminate, &faults::victims(run)).await
 }

@@ -9,7 +9,7 @@
 
 use crate::{
     Result, SurvivalError,
-    run::{FillOutcome, SaveKind, SurvivalRun},
+    run::{FillOutcome, SaveKind, SurvivalRun, budget, faults, fill, info, probes},
 };
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_observation::{
@@ -39,19 +39,19 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     let container = run.deployment.container(&master);
     let volume = run.target().volume(&container, &persistence.directory).await?;
-    let limits = run.record_memory_limits().await?;
-    run.begin_fault(std::slice::from_ref(&master), "has a full volume");
+    let limits = info::record_memory_limits(run).await?;
+    faults::begin_fault(run, std::slice::from_ref(&master), "has a full volume");
 
     let disk = MasterDisk { run, master, persistence, volume };
     // The first measurement is left out unless both sizes are known.
-    if let Some(data_bytes) = run.data_size(&limits)
-        && let Some(claim_bytes) = run.claim_size(&disk.master)
+    if let Some(data_bytes) = budget::data_size(&run.plan, &limits)
+        && let Some(claim_bytes) = info::claim_size(&run.plan, &run.deployment, &disk.master)
     {
         disk.measure_peak_usage(data_bytes, claim_bytes).await?;
     }
 
     let when_full = disk.test_full_volume().await?;
-    run.update_capacity(|capacity| capacity.when_full = Some(when_full));
+    run.recorder.update_capacity(|capacity| capacity.when_full = Some(when_full));
 
     disk.give_space_back().await
 }
@@ -79,7 +79,7 @@ impl MasterDisk<'_> {
     /// data budget allows only a sample, the volume shrinks by the same factor: a tenth of the data
     /// is written to a tenth of the claim.
     async fn measure_peak_usage(&self, data_bytes: u64, claim_bytes: u64) -> Result {
-        let sample_bytes = self.run.reserve_data_budget(data_bytes, COST_PER_BYTE).await?;
+        let sample_bytes = budget::reserve(self.run, data_bytes, COST_PER_BYTE).await?;
         let scaled_claim_bytes = scale(claim_bytes, sample_bytes, data_bytes);
         self.volume.resize(scaled_claim_bytes)?;
 
@@ -98,7 +98,7 @@ impl MasterDisk<'_> {
             failure = wait::watched(drop, usage_polling) => return failure,
         };
 
-        self.run.update_capacity(|capacity| {
+        self.run.recorder.update_capacity(|capacity| {
             capacity.claim_bytes = Some(claim_bytes);
             capacity.peak_disk_bytes = fits.then(|| capacity.at_full_size(peak_bytes.get()));
         });
@@ -108,7 +108,7 @@ impl MasterDisk<'_> {
     /// Fills Redis with `bytes` of data and makes it save. Returns whether the volume has room for
     /// the data, and for each file that replaces an older one.
     async fn try_fill_and_save(&self, bytes: u64) -> Result<bool> {
-        match self.run.fill(&self.master, bytes).await? {
+        match fill::up_to(self.run, &self.master, bytes).await? {
             FillOutcome::Done | FillOutcome::Evicting => {}
             // `MISCONF` is the error of a Redis that cannot write its files. Another error, such as
             // `OOM`, says nothing about the volume.
@@ -117,7 +117,9 @@ impl MasterDisk<'_> {
             }
             // Redis has exited or replied `MISCONF`, so the data does not fit.
             outcome => {
-                self.run.update_capacity(|capacity| capacity.reply = outcome.refusal_reply());
+                self.run
+                    .recorder
+                    .update_capacity(|capacity| capacity.reply = outcome.refusal_reply());
                 return Ok(false);
             }
         }
@@ -136,7 +138,7 @@ impl MasterDisk<'_> {
     /// Makes Redis save, and returns whether that succeeded.
     async fn try_save(&self, kind: SaveKind) -> Result<bool> {
         let overwrites_keys = false;
-        let saved = self.run.save(&self.master, kind, overwrites_keys).await?;
+        let saved = fill::save(self.run, &self.master, kind, overwrites_keys).await?;
         Ok(saved.is_some_and(|saved| saved.succeeded))
     }
 
@@ -153,11 +155,10 @@ impl MasterDisk<'_> {
         }
 
         let awaited = "Redis to notice that its volume is full";
-        let reaction = run
-            .poll_process_until(&self.master, awaited, async |current, _| {
-                self.poll_reaction(current)
-            })
-            .await?;
+        let reaction = info::poll_process_until(run, &self.master, awaited, async |current, _| {
+            self.poll_reaction(current)
+        })
+        .await?;
         let (when_full, reply) = match reaction {
             Some(FullDiskReaction::Refuses(reply)) => (WhenFull::Refuses, Some(reply)),
             Some(FullDiskReaction::Continues) => (WhenFull::Continues, None),
@@ -168,8 +169,9 @@ impl MasterDisk<'_> {
         // The result of a probe counts only if the volume is still full afterwards. It always is,
         // because the space is given back later.
         let is_still_full = true;
-        let probes = run.try_probes(&self.master, async || Ok(is_still_full)).await?;
-        let fails_liveness = run.update_capacity(|capacity| {
+        let probes =
+            probes::try_all(&run.deployment, &self.master, async || Ok(is_still_full)).await?;
+        let fails_liveness = run.recorder.update_capacity(|capacity| {
             capacity.reply = reply;
             capacity.probes = probes;
             capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false))
@@ -177,7 +179,8 @@ impl MasterDisk<'_> {
         if fails_liveness {
             // The poll never has a result, so this returns when the process ends.
             let awaited = "the liveness probe to restart Redis";
-            run.poll_process_until(&self.master, awaited, async |_, _| Ok(None::<()>)).await?;
+            info::poll_process_until(run, &self.master, awaited, async |_, _| Ok(None::<()>))
+                .await?;
         }
         Ok(when_full)
     }

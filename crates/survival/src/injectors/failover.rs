@@ -1,15 +1,14 @@
 //! Injects the event `failover`: the master crashes twice, and then a master freezes. A replica
 //! should take over each time.
 
-use super::NO_STEADY_PERIOD_MS;
 use crate::{
     Result,
-    run::{RedisFaultKind, SurvivalRun},
+    run::{NO_STEADY_TIME, RedisFaultKind, SurvivalRun, faults, inject, stop},
 };
 use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    if crash_twice(run).await? && run.await_healthy_again(NO_STEADY_PERIOD_MS).await? {
+    if crash_twice(run).await? && run.await_healthy_again(NO_STEADY_TIME).await? {
         freeze_master(run).await?;
     }
     Ok(())
@@ -18,8 +17,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 /// Crashes the master, and then its successor. The second crash reveals damage from the first one,
 /// such as dead Sentinels that still count. Returns whether both crashes led to a failover.
 pub(super) async fn crash_twice(run: &SurvivalRun) -> Result<bool> {
-    let has_recovered =
-        crash_master(run).await? && run.await_healthy_again(NO_STEADY_PERIOD_MS).await?;
+    let has_recovered = crash_master(run).await? && run.await_healthy_again(NO_STEADY_TIME).await?;
     if has_recovered && replace_replica(run).await? {
         return crash_master(run).await;
     }
@@ -31,22 +29,22 @@ pub(super) async fn crash_twice(run: &SurvivalRun) -> Result<bool> {
 /// Freezes the master, and lets it resume after the election.
 pub(super) async fn freeze_master(run: &SurvivalRun) -> Result {
     let master = run.master();
-    run.inject_fault(RedisFaultKind::Freeze, std::slice::from_ref(&master)).await?;
-    if run.await_election(&master).await? {
-        run.await_clients().await?;
+    inject::fault(run, RedisFaultKind::Freeze, std::slice::from_ref(&master)).await?;
+    if faults::await_election(run, &master).await? {
+        faults::await_clients(run).await?;
     }
-    run.heal().await
+    inject::heal(run).await
 }
 
 /// Stops the master's pod and lets it be replaced only after the election. Returns whether a
 /// replica took over.
 async fn crash_master(run: &SurvivalRun) -> Result<bool> {
     let master = run.master();
-    run.crash(&master).await?;
+    stop::crash(run, &master).await?;
 
-    let is_promoted = run.await_election(&master).await?;
+    let is_promoted = faults::await_election(run, &master).await?;
     if is_promoted {
-        run.await_clients().await?;
+        faults::await_clients(run).await?;
     } else if !has_recorded_election(run) {
         run.recorder.skip_event(format!(
             "{} restarted before its timeout, and this target cannot keep it away",
@@ -54,7 +52,7 @@ async fn crash_master(run: &SurvivalRun) -> Result<bool> {
         ));
     }
 
-    run.heal().await?;
+    inject::heal(run).await?;
     Ok(is_promoted)
 }
 
@@ -80,14 +78,14 @@ async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
 
     let needs_replacement = has_new_process_been_master(run, &view_before_event)
         && view.topology() == RedisTopology::Sentinel
-        && !run.restarts_in_place(replica)?;
+        && !stop::restarts_in_place(&run.plan, &run.deployment, replica)?;
     if !needs_replacement {
         return Ok(true);
     }
 
-    let victims = run.members_in_pods_of(std::slice::from_ref(replica));
-    run.inject_fault(RedisFaultKind::Delete, &victims).await?;
-    run.await_healthy_again(NO_STEADY_PERIOD_MS).await
+    let victims = stop::members_in_pods_of(&run.deployment, std::slice::from_ref(replica));
+    inject::fault(run, RedisFaultKind::Delete, &victims).await?;
+    run.await_healthy_again(NO_STEADY_TIME).await
 }
 
 /// Whether a process that started after `earlier_view` was a master in any recorded view.

@@ -1,8 +1,11 @@
 //! Injects the event `master-isolated`: the master is cut off from its replicas and Sentinels while
 //! clients still reach it.
 
-use crate::{Result, SurvivalError, run::SurvivalRun};
-use redis_conformance_base::{capability::Capability, wait::Poll};
+use crate::{
+    Result, SurvivalError,
+    run::{SurvivalRun, faults, inject},
+};
+use redis_conformance_base::capability::Capability;
 use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
 use redis_conformance_target::Loss;
 
@@ -14,44 +17,36 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     run.target().capability(Capability::Partition).await?;
     let master = run.master();
     let view_before = run.view();
-    let Some((_peers, links)) = run.links_to_peers(&master) else {
+    let Some((_peers, links)) = inject::links_to_peers(&run.deployment, &master) else {
         run.recorder.skip_event(format!("all servers run in the pod {}", master.pod));
         return Ok(());
     };
 
-    run.begin_fault(std::slice::from_ref(&master), "is isolated");
+    faults::begin_fault(run, std::slice::from_ref(&master), "is isolated");
     // No test connection is needed to prove the cut, because `await_isolation` proves it.
     let test_connection = None;
-    run.cut(std::slice::from_ref(&master), links, Loss::Every, test_connection).await?;
+    inject::cut(run, std::slice::from_ref(&master), links, Loss::Every, test_connection).await?;
     await_isolation(run, &master, &view_before).await?;
 
     // With plain replication, only an operator could replace the master. The operator still
     // reaches the master and has no reason to replace it, so no election is awaited.
     let detects_failed_master = run.timeouts.failure_detection_ms > 0;
     if detects_failed_master && view_before.topology() != RedisTopology::Replicated {
-        run.await_election(&master).await?;
+        faults::await_election(run, &master).await?;
     }
-    run.heal().await
+    inject::heal(run).await
 }
 
 /// Waits until a peer reports that it has lost the master. `view_before` was taken before the cut.
 async fn await_isolation(run: &SurvivalRun, master: &Member, view_before: &HealthView) -> Result {
-    let deadline_ms = run.deployment.now_ms()
-        + run.timeouts.takeover_ms(view_before)
-        + run.timeouts.repl_timeout_ms;
-    run.watch(async |view| {
-        if is_isolation_noticed(view, master, view_before) {
-            Ok(Poll::Ready(()))
-        } else if view.at_ms < deadline_ms {
-            Ok(run.keep_waiting(format!("the peers of {} to lose it", master.pod), deadline_ms))
-        } else {
-            Err(SurvivalError::Undecided(format!(
-                "nothing shows that {} is cut off: {view}",
-                master.pod
-            )))
-        }
-    })
-    .await
+    let timeout_ms = run.timeouts.takeover_ms(view_before) + run.timeouts.repl_timeout_ms;
+    let awaited = format!("the peers of {} to lose it", master.pod);
+    let is_noticed = async |view: &HealthView| Ok(is_isolation_noticed(view, master, view_before));
+    if run.await_within(timeout_ms, &awaited, is_noticed).await? {
+        return Ok(());
+    }
+    let view = run.view();
+    Err(SurvivalError::Undecided(format!("nothing shows that {} is cut off: {view}", master.pod)))
 }
 
 /// Whether a replica, a Sentinel or a cluster node has noticed that the master is cut off.

@@ -8,7 +8,7 @@
 
 use crate::{
     Result, SurvivalError,
-    run::{FillOutcome, SaveKind, SurvivalRun},
+    run::{FillOutcome, SaveKind, SurvivalRun, budget, faults, fill, info},
 };
 use redis_conformance_observation::{
     capacity::{WhenFull, format_size},
@@ -22,7 +22,7 @@ const OVERFILL_MARGIN_BYTES: u64 = 16 << 20;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
-    let limits = run.record_memory_limits().await?;
+    let limits = info::record_memory_limits(run).await?;
     let lowest_limit =
         [limits.maxmemory_bytes, limits.memory_limit_bytes].into_iter().flatten().min();
     let Some(full_bytes) = lowest_limit else {
@@ -37,12 +37,12 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         run.target().enforce_memory_limits().await?;
     }
     // If the data budget allows only a sample, Redis must be full at the size of the sample.
-    let limit_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
+    let limit_bytes = budget::reserve(run, full_bytes, COST_PER_BYTE).await?;
     if limit_bytes < full_bytes {
-        run.set_config(&master, "maxmemory", limit_bytes).await?;
+        info::set_config(&run.deployment, &master, "maxmemory", limit_bytes).await?;
     }
 
-    run.begin_fault(std::slice::from_ref(&master), "is full");
+    faults::begin_fault(run, std::slice::from_ref(&master), "is full");
     let when_full = fill_to_limit(run, &master, limit_bytes).await?;
     let has_redis_exited = when_full == WhenFull::Ends;
     if has_redis_exited {
@@ -52,7 +52,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // The save below needs a Redis that accepts writes. With a `volatile-*` policy, Redis refuses
     // writes too, once it has evicted every key that expires.
     if when_full == WhenFull::Refuses || may_have_volatile_policy(run) {
-        run.make_room(&master).await?;
+        fill::make_room(run, &master).await?;
     }
     save_under_load(run, &master).await
 }
@@ -60,7 +60,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 /// Writes until Redis reaches a limit. Records and returns how Redis reacts.
 async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> Result<WhenFull> {
     let max_bytes = limit_bytes + limit_bytes / 4 + OVERFILL_MARGIN_BYTES;
-    let outcome = run.fill(master, max_bytes).await?;
+    let outcome = fill::up_to(run, master, max_bytes).await?;
 
     let when_full = match &outcome {
         FillOutcome::Evicting => WhenFull::Evicts,
@@ -77,7 +77,7 @@ async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> 
         }
     };
 
-    run.update_capacity(|capacity| {
+    run.recorder.update_capacity(|capacity| {
         capacity.when_full = Some(when_full);
         capacity.reply = outcome.refusal_reply();
     });
@@ -106,8 +106,8 @@ async fn save_under_load(run: &SurvivalRun, master: &Member) -> Result {
     };
 
     let overwrites_keys = true;
-    let saved = run.save(master, kind, overwrites_keys).await?;
+    let saved = fill::save(run, master, kind, overwrites_keys).await?;
     let has_failed = saved.is_some_and(|saved| !saved.succeeded);
-    run.update_capacity(|capacity| capacity.save_failed = has_failed);
+    run.recorder.update_capacity(|capacity| capacity.save_failed = has_failed);
     Ok(())
 }

@@ -22,11 +22,8 @@ mod rollout;
 mod upgrade;
 
 use super::run::FaultInjector;
+use crate::run::restore;
 use redis_conformance_observation::events::Event;
-
-/// Makes a wait for recovery end as soon as the deployment is healthy. The roles of its servers do
-/// not have to stay the same for some time first.
-const NO_STEADY_PERIOD_MS: u64 = 0;
 
 /// Returns the function that injects all faults of the event.
 pub fn injector_for(event: Event) -> FaultInjector {
@@ -47,7 +44,7 @@ pub fn injector_for(event: Event) -> FaultInjector {
         Event::MemoryFull => |run| Box::pin(memory_full::inject(run)),
         Event::DiskFull => |run| Box::pin(disk_full::inject(run)),
         Event::RestartAtCapacity => |run| Box::pin(restart_at_capacity::inject(run)),
-        Event::BackupRestored => |run| Box::pin(run.restore_backup()),
+        Event::BackupRestored => |run| Box::pin(restore::restart_from_backup(run)),
     }
 }
 

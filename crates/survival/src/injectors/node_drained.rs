@@ -3,17 +3,17 @@
 use crate::{
     Result, SurvivalError,
     fault::FaultError,
-    run::{RedisFaultKind, SurvivalRun},
+    run::{RedisFaultKind, SurvivalRun, faults, inject},
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let is_daemon_set = run.plan.redis.server.id.workload.kind == "DaemonSet";
 
-    match run.inject_fault(RedisFaultKind::DrainNode, &run.victims()).await {
+    match inject::fault(run, RedisFaultKind::DrainNode, &faults::victims(run)).await {
         Ok(()) if is_daemon_set => {
             run.recorder.skip_event("a drain leaves the pods of a DaemonSet running");
         }
-        Ok(()) => run.await_rescheduling().await?,
+        Ok(()) => faults::await_rescheduling(run).await?,
         Err(SurvivalError::Fault(error)) => match *error {
             // A pod cannot be evicted, for example because a disruption budget protects it.
             FaultError::Kept(reason) => {
@@ -24,5 +24,5 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         Err(error) => return Err(error),
     }
     // Healing uncordons the node.
-    run.heal().await
+    inject::heal(run).await
 }

@@ -3,12 +3,12 @@
 
 use crate::{
     Result, fault,
-    run::{RedisFaultKind, SurvivalRun},
+    run::{RedisFaultKind, SurvivalRun, faults, inject},
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    let victims = run.victims();
-    run.inject_fault(RedisFaultKind::LoseNode, &victims).await?;
+    let victims = faults::victims(run);
+    inject::fault(run, RedisFaultKind::LoseNode, &victims).await?;
 
     let node = &victims[0].node;
     let namespace = &run.plan.redis.server.id.workload.namespace;
@@ -21,7 +21,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     ))
     .await?;
 
-    run.await_rescheduling().await?;
+    faults::await_rescheduling(run).await?;
     // Healing starts the node again.
-    run.heal().await
+    inject::heal(run).await
 }

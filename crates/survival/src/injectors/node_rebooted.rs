@@ -3,7 +3,7 @@
 
 use crate::{
     Result, fault,
-    run::{SurvivalRun, Victim},
+    run::{SurvivalRun, Victim, faults, inject},
 };
 use redis_conformance_observation::{log::FaultDetail, view::Member};
 use serde_json::json;
@@ -19,24 +19,24 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let view_before = run.view();
     fault::require_node_faults(run.target()).await?;
 
-    let victim = run.choose_victims(Victim::Redis).await?.remove(0);
+    let victim = inject::choose_victims(run, Victim::Redis).await?.remove(0);
     let node = victim.node.clone();
     for member in view_before.members.iter().filter(|member| member.node == node) {
         extend_tolerations(run, member).await?;
     }
-    run.stop_node(&victim, "is rebooted").await?;
+    inject::stop_node(run, &victim, "is rebooted").await?;
 
     let has_successor = master.node == node
         && view_before.replicas_of(&master).any(|(replica, _)| replica.node != node);
     let is_detected_during_reboot = run.timeouts.failure_detection_ms <= REBOOT_MS;
     if has_successor && run.can_fail_over() && is_detected_during_reboot {
-        run.await_election(&master).await?;
+        faults::await_election(run, &master).await?;
         // `waits` marks an outage that lasts until someone undoes the fault. A rebooted node
         // returns by itself, so this outage has an end that can be measured.
-        run.add_fault_detail(FaultDetail::Waits(false));
+        faults::add_detail(run, FaultDetail::Waits(false));
     }
     // Healing starts the node again.
-    run.heal().await
+    inject::heal(run).await
 }
 
 /// Raises each `tolerationSeconds` of the member's pod to Kubernetes' default, so that the pod is

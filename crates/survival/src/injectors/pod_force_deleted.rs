@@ -4,9 +4,9 @@
 
 use crate::{
     Result,
-    run::{RedisFaultKind, SurvivalRun},
+    run::{RedisFaultKind, SurvivalRun, faults, inject},
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    run.inject_fault(RedisFaultKind::ForceDelete, &run.victims()).await
+    inject::fault(run, RedisFaultKind::ForceDelete, &faults::victims(run)).await
 }

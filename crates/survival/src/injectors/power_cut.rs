@@ -4,9 +4,12 @@
 //! target watches the `fsync` calls on each data volume. It drops the unsynced data once the
 //! processes have exited. A [`Disk`] is the state of one watched volume.
 
-use crate::{Result, SurvivalError, run::SurvivalRun};
+use crate::{
+    Result, SurvivalError,
+    run::{SurvivalRun, faults, shards},
+};
 use futures::future::{select_all, try_join_all};
-use redis_conformance_base::{capability::Capability, wait, wait::Poll};
+use redis_conformance_base::{capability::Capability, wait};
 use redis_conformance_observation::{observation::ShardRecord, view::Member};
 use redis_conformance_target::Disk;
 use redis_conformance_traffic::Progress;
@@ -35,14 +38,14 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     target.capability(Capability::PowerLoss).await?;
 
     let mut disks = watch_disks(run, &members).await?;
-    let_clients_write(run).await?;
+    run.await_within(WRITING_MS, "clients to write", async |_| Ok(false)).await?;
     block_syncs(&disks.all);
     let is_write_missing = await_worst_moment(run, &disks.all, disks.of_masters).await?;
     ensure_no_restart(run, &members)?;
 
     let nodes: BTreeSet<&String> =
         members.iter().map(|member| &member.node).filter(|node| !node.is_empty()).collect();
-    run.begin_fault(&members, "loses its power");
+    faults::begin_fault(run, &members, "loses its power");
     try_join_all(nodes.iter().map(|node| target.stop_node(node))).await?;
     let dropped_bytes = record_dropped_data(run, &mut disks.all).await?;
     try_join_all(nodes.iter().map(|node| target.start_node(node))).await?;
@@ -62,7 +65,11 @@ async fn watch_disks(run: &SurvivalRun, members: &[Member]) -> Result<WatchedDis
     let mut disks = WatchedDisks::default();
     for member in members {
         let Some(redis) = member.redis() else { continue };
-        let Some(directory) = run.directory_on_volume(member).await? else { continue };
+        let Some(directory) =
+            shards::directory_on_volume(&run.plan, &run.deployment, member).await?
+        else {
+            continue;
+        };
 
         let disk = run.target().watch_disk(&run.deployment.container(member), &directory).await?;
         let is_master = redis.follows.is_none();
@@ -72,17 +79,6 @@ async fn watch_disks(run: &SurvivalRun, members: &[Member]) -> Result<WatchedDis
         disks.all.push(disk);
     }
     Ok(disks)
-}
-
-async fn let_clients_write(run: &SurvivalRun) -> Result {
-    let deadline_ms = run.deployment.now_ms() + WRITING_MS;
-    run.watch(async |view| {
-        if view.at_ms < deadline_ms {
-            return Ok(run.keep_waiting("clients to write", deadline_ms));
-        }
-        Ok(Poll::Ready(()))
-    })
-    .await
 }
 
 /// Blocks all further syncs. Stopping a node takes time, and a sync during that time would save
@@ -188,7 +184,7 @@ async fn record_dropped_data(run: &SurvivalRun, disks: &mut [Receiver<Disk>]) ->
         slowest_sync = slowest_sync.max(state.slowest_sync);
     }
 
-    run.update_capacity(|capacity| {
+    run.recorder.update_capacity(|capacity| {
         capacity.dropped_bytes = Some(dropped_bytes);
         capacity.slowest_sync_ms = slowest_sync.as_millis().try_into().ok();
     });

@@ -11,7 +11,7 @@ use crate::{
     deadline::WaitProgress,
     fault,
     fault::Deletion,
-    run::{FillOutcome, SaveKind, SurvivalRun},
+    run::{FillOutcome, SaveKind, SurvivalRun, budget, faults, fill, info, probes},
 };
 use redis_conformance_base::wait::Poll;
 use redis_conformance_observation::{
@@ -38,21 +38,21 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         return Ok(());
     }
 
-    let limits = run.record_memory_limits().await?;
-    let Some(full_bytes) = run.data_size(&limits) else {
+    let limits = info::record_memory_limits(run).await?;
+    let Some(full_bytes) = budget::data_size(&run.plan, &limits) else {
         run.recorder.skip_event(
             "it has neither maxmemory nor a memory limit: name the size of your data with \
              --data-size",
         );
         return Ok(());
     };
-    let sample_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
+    let sample_bytes = budget::reserve(run, full_bytes, COST_PER_BYTE).await?;
 
     let is_running =
         fill_in_two_stages(run, &master, sample_bytes, full_bytes, persistence.snapshots).await?;
     if !is_running {
         // Redis exited while it was filled, so the filling itself is recorded as the fault.
-        run.begin_fault(std::slice::from_ref(&master), "is filled");
+        faults::begin_fault(run, std::slice::from_ref(&master), "is filled");
         return Ok(());
     }
 
@@ -81,7 +81,7 @@ async fn fill_in_two_stages(
 
 /// Fills the master up to `bytes`. Returns whether Redis still runs.
 async fn fill(run: &SurvivalRun, master: &Member, bytes: u64) -> Result<bool> {
-    match run.fill(master, bytes).await? {
+    match fill::up_to(run, master, bytes).await? {
         FillOutcome::Refused(reply) => {
             Err(SurvivalError::Undecided(format!("Redis refused data: {reply}")))
         }
@@ -93,13 +93,13 @@ async fn fill(run: &SurvivalRun, master: &Member, bytes: u64) -> Result<bool> {
 /// Takes a snapshot. Records its CPU time, scaled to `full_bytes`, and the pod's grace period.
 async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> Result {
     let overwrites_keys = false;
-    let saved = run.save(master, SaveKind::Snapshot, overwrites_keys).await?;
+    let saved = fill::save(run, master, SaveKind::Snapshot, overwrites_keys).await?;
     let cpu_ms = saved.filter(|saved| saved.succeeded).map(|saved| saved.cpu_ms);
 
     let grace_period = fault::grace_period(&run.deployment.pod(master).json);
     let grace_ms = (grace_period.as_secs() * 1000).max(MIN_GRACE_MS);
 
-    run.update_capacity(|capacity| {
+    run.recorder.update_capacity(|capacity| {
         capacity.save_cpu_ms = cpu_ms.map(|ms| scale(ms, full_bytes, capacity.data_bytes));
         capacity.grace_ms = Some(grace_ms);
     });
@@ -110,19 +110,19 @@ async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> R
 /// pod until its Redis has loaded the data or is restarted.
 async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result {
     // These are the masters of the workload under test, or one replica if it has no master.
-    let victims = run.victims();
+    let victims = faults::victims(run);
     let view_before = run.view();
     let master_as_victim = victims.iter().find(|victim| victim.uid == master.uid);
     let victim = master_as_victim.or(victims.first()).unwrap_or(master);
 
-    run.begin_fault(std::slice::from_ref(victim), "is deleted with a full data set");
-    run.delete(std::slice::from_ref(victim), Deletion::InOrder).await?;
+    faults::begin_fault(run, std::slice::from_ref(victim), "is deleted with a full data set");
+    faults::delete(run, std::slice::from_ref(victim), Deletion::InOrder).await?;
 
     let mut loading = LoadingWatch {
         run,
         deleted: victim,
         before: &view_before,
-        total_keys: run.filled_keys(),
+        total_keys: run.filling.keys(),
         loaded_keys: 0,
         progress: run.new_wait_progress(),
     };
@@ -163,7 +163,8 @@ impl LoadingWatch<'_> {
         };
         // The new Redis ended before it had loaded, for example because its liveness probe gave up.
         if replacement.restarts > 0 && replacement.last_exit.is_some() {
-            run.update_capacity(|capacity| capacity.exit.clone_from(&replacement.last_exit));
+            run.recorder
+                .update_capacity(|capacity| capacity.exit.clone_from(&replacement.last_exit));
             return Ok(Poll::Ready(()));
         }
 
@@ -194,7 +195,7 @@ impl LoadingWatch<'_> {
 
     /// Extrapolates the CPU time of loading from the keys that are loaded so far.
     async fn record_load_time(&mut self, member: &Member) -> Result {
-        let Some(info) = self.run.info(member).await? else { return Ok(()) };
+        let Some(info) = info::read(&self.run.deployment, member).await? else { return Ok(()) };
 
         // A measurement needs more keys than the last one, and more than 5% of all keys. With
         // fewer, the start of the process would dominate the time.
@@ -210,7 +211,7 @@ impl LoadingWatch<'_> {
         // Scale up twice: from the loaded keys to all keys of the sample, and from the sample to
         // the full data set.
         let sample_cpu_ms = scale(cpu_ms_so_far, self.total_keys.max(keys), keys);
-        self.run.update_capacity(|capacity| {
+        self.run.recorder.update_capacity(|capacity| {
             capacity.load_cpu_ms = Some(capacity.at_full_size(sample_cpu_ms));
         });
         Ok(())
@@ -221,15 +222,17 @@ impl LoadingWatch<'_> {
 /// counts only if Redis is still loading afterwards.
 async fn record_probes(run: &SurvivalRun, member: &Member) -> Result {
     // This first call only reads the measurements.
-    let needs_probes = run.update_capacity(|capacity| capacity.probes.is_empty());
+    let needs_probes = run.recorder.update_capacity(|capacity| capacity.probes.is_empty());
     if needs_probes {
-        let probes = run.try_probes(member, async || is_still_loading(run, member).await).await?;
-        run.update_capacity(|capacity| capacity.probes = probes);
+        let probes =
+            probes::try_all(&run.deployment, member, async || is_still_loading(run, member).await)
+                .await?;
+        run.recorder.update_capacity(|capacity| capacity.probes = probes);
     }
     Ok(())
 }
 
 async fn is_still_loading(run: &SurvivalRun, member: &Member) -> Result<bool> {
-    let info = run.info(member).await?;
+    let info = info::read(&run.deployment, member).await?;
     Ok(info.is_some_and(|info| info.number("loading") == 1))
 }

@@ -1,8 +1,11 @@
 //! Injects the event `rollout`, as `kubectl rollout restart` does. It restarts the workload of
 //! Redis first, and then the workloads that run only Sentinels.
 
-use super::NO_STEADY_PERIOD_MS;
-use crate::{Result, fault, fault::Deletion, run::SurvivalRun};
+use crate::{
+    Result, fault,
+    fault::Deletion,
+    run::{NO_STEADY_TIME, SurvivalRun, faults, rollout},
+};
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::{log::FaultDetail, view::Member};
 use std::collections::BTreeSet;
@@ -18,12 +21,11 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     let is_redis = |member: &Member| redis.runs(member);
     let old_members: Vec<Member> = run.view().members.into_iter().filter(is_redis).collect();
-    run.begin_fault(&old_members, "is replaced by a rollout");
+    faults::begin_fault(run, &old_members, "is replaced by a rollout");
     let has_finished = restart(run, &BTreeSet::from([workload]), &old_members, &is_redis).await?;
 
     let sentinels = sentinel_workloads(run);
-    if has_finished && !sentinels.is_empty() && run.await_healthy_again(NO_STEADY_PERIOD_MS).await?
-    {
+    if has_finished && !sentinels.is_empty() && run.await_healthy_again(NO_STEADY_TIME).await? {
         restart_sentinels(run, &sentinels).await?;
     }
     Ok(())
@@ -67,7 +69,7 @@ async fn restart_sentinels(run: &SurvivalRun, workloads: &BTreeSet<&ObjectKey>) 
 
     let mut pods = run.latest_fault().pods;
     pods.extend(old_members.iter().map(|member| member.pod.clone()));
-    run.add_fault_detail(FaultDetail::Pods(pods));
+    faults::add_detail(run, FaultDetail::Pods(pods));
 
     restart(run, workloads, &old_members, &is_sentinel).await?;
     Ok(())
@@ -97,7 +99,7 @@ async fn restart(
         return delete_one_by_one(run, old_members).await;
     }
 
-    let Some(stuck_rollout) = run.await_rollout(old_members, is_in_workloads).await? else {
+    let Some(stuck_rollout) = rollout::await_end(run, old_members, is_in_workloads).await? else {
         return Ok(true);
     };
     if stuck_rollout.all_old_pods_serve && stuck_rollout.lacks_node {
@@ -113,8 +115,8 @@ async fn restart(
 /// `false` as soon as the deployment does not recover.
 async fn delete_one_by_one(run: &SurvivalRun, members: &[Member]) -> Result<bool> {
     for member in members.iter().rev() {
-        run.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
-        if !run.await_healthy_again(NO_STEADY_PERIOD_MS).await? {
+        faults::delete(run, std::slice::from_ref(member), Deletion::InOrder).await?;
+        if !run.await_healthy_again(NO_STEADY_TIME).await? {
             return Ok(false);
         }
     }

@@ -1,10 +1,10 @@
 //! Applies new manifests over a running deployment, and makes its pods pick up the change.
 //!
 //! This is the first half of an upgrade or a rollback. A [`SurvivalPlan`] is a set of manifests
-//! together with the Redis in them that is tested. Throughout the file, `self.plan` holds the
+//! together with the Redis in them that is tested. Throughout the file, `run.plan` holds the
 //! manifests that are running, and `new_plan` holds the ones that replace them.
 
-use super::{SurvivalPlan, SurvivalRun, peers};
+use super::{SurvivalPlan, SurvivalRun, connections, objects, peers};
 use crate::{Result, SurvivalError, fault};
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{
@@ -16,9 +16,6 @@ use redis_conformance_observation::observation::RefusedUpdate;
 use redis_conformance_target::{RefusedObject, Target, apply_accepted, strategy_patch};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How long to wait for Jobs. A Job that still runs by then has had its time to change the data.
-const JOB_TIMEOUT_MS: u64 = 60_000;
 
 /// The result of applying new manifests.
 #[derive(Default)]
@@ -81,211 +78,194 @@ fn upgrade_handling(object: &Object) -> UpgradeHandling {
     }
 }
 
-impl SurvivalRun {
-    /// Applies the new objects, deletes the workloads that the new manifests no longer have, and
-    /// restarts the workloads that would miss the change. The target's report on the applied
-    /// objects is stored in `new_plan`.
-    pub(super) async fn apply(&self, new_plan: &mut SurvivalPlan) -> Result<ManifestUpdate> {
-        let target = self.target();
-        let server_workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
-            .iter()
-            .map(|(server, _is_sentinel)| server.id.workload.clone())
-            .collect();
-        let templates_before = live_templates(target, &server_workloads).await?;
+/// Applies the new objects, deletes the workloads that the new manifests no longer have, and
+/// restarts the workloads that would miss the change. The target's report on the applied
+/// objects is stored in `new_plan`.
+pub(super) async fn manifests(
+    run: &SurvivalRun,
+    new_plan: &mut SurvivalPlan,
+) -> Result<ManifestUpdate> {
+    let target = run.target();
+    let server_workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
+        .iter()
+        .map(|(server, _is_sentinel)| server.id.workload.clone())
+        .collect();
+    let templates_before = live_templates(target, &server_workloads).await?;
 
-        // Before the apply, clear away what would make the API server refuse the new objects.
-        let mut objects = new_plan.objects.clone();
-        objects.retain(|object| !has_had_its_only_run(object, &self.plan));
-        delete_earlier_jobs(target, &objects).await?;
-        delete_removed_limits(target, &self.plan, new_plan).await?;
-        patch_update_strategies(target, &objects).await?;
+    // Before the apply, clear away what would make the API server refuse the new objects.
+    let mut objects = new_plan.objects.clone();
+    objects.retain(|object| !has_had_its_only_run(object, &run.plan));
+    delete_earlier_jobs(target, &objects).await?;
+    delete_removed_limits(target, &run.plan, new_plan).await?;
+    patch_update_strategies(target, &objects).await?;
 
-        let (applied, refusals) = apply_accepted(target, objects).await?;
-        new_plan.applied = applied;
-        let mut update = ManifestUpdate::default();
-        for refusal in refusals {
-            update.refused.extend(explain_refusal(refusal, &self.plan, new_plan));
-        }
+    let (applied, refusals) = apply_accepted(target, objects).await?;
+    new_plan.applied = applied;
+    let mut update = ManifestUpdate::default();
+    for refusal in refusals {
+        update.refused.extend(explain_refusal(refusal, &run.plan, new_plan));
+    }
 
-        // If the change of Redis itself is refused, the upgrade ends here.
-        if update.has_refused(&new_plan.redis.server.id.workload) {
+    // If the change of Redis itself is refused, the upgrade ends here.
+    if update.has_refused(&new_plan.redis.server.id.workload) {
+        return Ok(update);
+    }
+
+    // If an operator runs Redis, only its custom resource has changed so far. The operator
+    // updates the workloads some time later.
+    if let Some(resource) = new_plan.operator_resource() {
+        if update.has_refused(&resource) {
             return Ok(update);
         }
-
-        // If an operator runs Redis, only its custom resource has changed so far. The operator
-        // updates the workloads some time later.
-        if let Some(resource) = new_plan.operator_resource() {
-            if update.has_refused(&resource) {
-                return Ok(update);
-            }
-            self.await_templates(new_plan, &templates_before).await?;
-        }
-
-        delete_removed_workloads(target, &self.plan, new_plan).await?;
-        let templates_after = live_templates(target, &server_workloads).await?;
-        self.restart_unchanged(new_plan, &templates_before, templates_after, &mut update).await?;
-        Ok(update)
+        await_templates(run, new_plan, &templates_before).await?;
     }
 
-    /// Restarts the workloads that would miss the change because their pod template is the same as
-    /// before. Adds to `update` which workloads get new pods, and why.
-    async fn restart_unchanged(
-        &self,
-        new_plan: &SurvivalPlan,
-        templates_before: &Templates,
-        templates_after: Templates,
-        update: &mut ManifestUpdate,
-    ) -> Result {
-        let redis_workload = &new_plan.redis.server.id.workload;
-        let changed_config_names = changed_configuration(&self.plan.set, &new_plan.set);
+    delete_removed_workloads(target, &run.plan, new_plan).await?;
+    let templates_after = live_templates(target, &server_workloads).await?;
+    restart_unchanged(run, new_plan, &templates_before, templates_after, &mut update).await?;
+    Ok(update)
+}
 
-        // Kubernetes replaces the pods if their template has changed. Of the other workloads, the
-        // test restarts the Redis under test, and each one that uses a changed ConfigMap or Secret.
-        let mut to_restart = Vec::new();
-        for (workload, template) in templates_after {
-            let has_new_template = templates_before.get(&workload) != Some(&template);
-            if has_new_template {
-                update.replaced.insert(workload.to_string());
-            } else if workload == *redis_workload || refers_to_any(&template, &changed_config_names)
-            {
-                update.replaced.insert(workload.to_string());
-                to_restart.push(workload);
-            }
-        }
+/// Restarts the workloads that would miss the change because their pod template is the same as
+/// before. Adds to `update` which workloads get new pods, and why.
+async fn restart_unchanged(
+    run: &SurvivalRun,
+    new_plan: &SurvivalPlan,
+    templates_before: &Templates,
+    templates_after: Templates,
+    update: &mut ManifestUpdate,
+) -> Result {
+    let redis_workload = &new_plan.redis.server.id.workload;
+    let changed_config_names = changed_configuration(&run.plan.set, &new_plan.set);
 
-        // An operator's workloads are not restarted here. Their pods are deleted one by one
-        // instead.
-        if new_plan.operator_resource().is_some() {
-            update.restarted_only_by_test = to_restart.iter().map(ToString::to_string).collect();
-            return Ok(());
+    // Kubernetes replaces the pods if their template has changed. Of the other workloads, the
+    // test restarts the Redis under test, and each one that uses a changed ConfigMap or Secret.
+    let mut to_restart = Vec::new();
+    for (workload, template) in templates_after {
+        let has_new_template = templates_before.get(&workload) != Some(&template);
+        if has_new_template {
+            update.replaced.insert(workload.to_string());
+        } else if workload == *redis_workload || refers_to_any(&template, &changed_config_names) {
+            update.replaced.insert(workload.to_string());
+            to_restart.push(workload);
         }
-
-        // Reloader and Wave are controllers that restart a workload when its configuration changes.
-        // If its annotations ask for that, a real upgrade restarts it too.
-        for workload in &to_restart {
-            let object = new_plan.set.get(workload);
-            if !object.is_some_and(|object| is_reloaded(object, &changed_config_names)) {
-                update.restarted_only_by_test.push(workload.to_string());
-            }
-        }
-
-        // Find out what a real upgrade would break by leaving pods running. With a new password,
-        // for example, an old Redis refuses the new clients. If only some servers keep running,
-        // they have another password than the rest.
-        let mut servers = self.deployment.servers.iter();
-        let all_keep_running =
-            servers.all(|server| update.leaves_running(&server.role.id.workload));
-        if all_keep_running && to_restart.contains(redis_workload) {
-            // Before the restart, try the new clients against the Redis with the old settings.
-            let goes_to_old_redis =
-                |connection: &AppConnection| connection.outdated == Some(Outdated::Redis);
-            Box::pin(self.try_selected_connections(&new_plan.usage.connections, goes_to_old_redis))
-                .await?;
-        } else {
-            update.with_old_password =
-                self.workloads_with_old_password(new_plan, &update.restarted_only_by_test);
-        }
-
-        for workload in &to_restart {
-            self.restart_for_update(workload, new_plan).await?;
-        }
-        Ok(())
     }
 
-    /// Returns the Redis and Sentinel workloads among `left_running`, which would keep the old
-    /// password. Returns none unless the password changes and the master belongs to the Redis under
-    /// test.
-    fn workloads_with_old_password(
-        &self,
-        new_plan: &SurvivalPlan,
-        left_running: &[String],
-    ) -> Vec<String> {
-        let old_password = self.plan.redis.password.as_ref().map(|password| &password.value);
-        let new_password = new_plan.redis.password.as_ref().map(|password| &password.value);
-        let redis_workload = new_plan.redis.server.id.workload.to_string();
-        if old_password == new_password || self.master().workload != redis_workload {
-            return Vec::new();
+    // An operator's workloads are not restarted here. Their pods are deleted one by one
+    // instead.
+    if new_plan.operator_resource().is_some() {
+        update.restarted_only_by_test = to_restart.iter().map(ToString::to_string).collect();
+        return Ok(());
+    }
+
+    // Reloader and Wave are controllers that restart a workload when its configuration changes.
+    // If its annotations ask for that, a real upgrade restarts it too.
+    for workload in &to_restart {
+        let object = new_plan.set.get(workload);
+        if !object.is_some_and(|object| is_reloaded(object, &changed_config_names)) {
+            update.restarted_only_by_test.push(workload.to_string());
         }
-
-        let members = self.view().members;
-        let mut workloads = left_running.to_vec();
-        workloads.retain(|workload| members.iter().any(|member| member.workload == *workload));
-        workloads
     }
 
-    /// Waits until an operator has updated each pod template that differs in the new manifests.
-    async fn await_templates(
-        &self,
-        new_plan: &SurvivalPlan,
-        templates_before: &Templates,
-    ) -> Result {
-        let changed_workloads: BTreeSet<ObjectKey> = templates_before
-            .keys()
-            .filter(|key| pod_spec(&self.plan, key) != pod_spec(new_plan, key))
-            .cloned()
-            .collect();
-
-        let deadline_ms = self.deployment.now_ms() + 2 * self.timeouts.margin_ms;
-        self.watch(async |view| {
-            let current = live_templates(self.target(), &changed_workloads).await?;
-            let outdated =
-                current.iter().find(|(key, template)| templates_before.get(key) == Some(template));
-            let Some((key, _)) = outdated else { return Ok(Poll::Ready(())) };
-
-            if view.at_ms < deadline_ms {
-                return Ok(self.keep_waiting(format!("the operator to update {key}"), deadline_ms));
-            }
-            Err(SurvivalError::Untested(format!("the operator did not update {key}")))
-        })
-        .await
+    // Find out what a real upgrade would break by leaving pods running. With a new password,
+    // for example, an old Redis refuses the new clients. If only some servers keep running,
+    // they have another password than the rest.
+    let mut servers = run.deployment.servers.iter();
+    let all_keep_running = servers.all(|server| update.leaves_running(&server.role.id.workload));
+    if all_keep_running && to_restart.contains(redis_workload) {
+        // Before the restart, try the new clients against the Redis with the old settings.
+        let goes_to_old_redis =
+            |connection: &AppConnection| connection.outdated == Some(Outdated::Redis);
+        Box::pin(connections::try_selected(run, &new_plan.usage.connections, goes_to_old_redis))
+            .await?;
+    } else {
+        update.with_old_password =
+            workloads_with_old_password(run, new_plan, &update.restarted_only_by_test);
     }
 
-    /// Waits for the Jobs that the update started, because they may change the data. It is called
-    /// after the update, so `self.plan` holds the new manifests here.
-    pub(super) async fn await_new_jobs(&self, previous_plan: &SurvivalPlan) -> Result {
-        self.await_jobs(|job| {
-            let is_new = previous_plan.set.get(&job.key()).is_none();
-            is_new || upgrade_handling(job) == UpgradeHandling::RunsAgain
-        })
-        .await
+    for workload in &to_restart {
+        restart_for_update(run, workload, new_plan).await?;
+    }
+    Ok(())
+}
+
+/// Returns the Redis and Sentinel workloads among `left_running`, which would keep the old
+/// password. Returns none unless the password changes and the master belongs to the Redis under
+/// test.
+fn workloads_with_old_password(
+    run: &SurvivalRun,
+    new_plan: &SurvivalPlan,
+    left_running: &[String],
+) -> Vec<String> {
+    let old_password = run.plan.redis.password.as_ref().map(|password| &password.value);
+    let new_password = new_plan.redis.password.as_ref().map(|password| &password.value);
+    let redis_workload = new_plan.redis.server.id.workload.to_string();
+    if old_password == new_password || run.master().workload != redis_workload {
+        return Vec::new();
     }
 
-    /// Waits until the selected Jobs have ended, but at most [`JOB_TIMEOUT_MS`].
-    pub(super) async fn await_jobs(&self, is_selected: impl Fn(&Object) -> bool) -> Result {
-        let mut jobs = Vec::new();
-        for job in self.plan.set.of_kind("Job") {
-            if is_selected(job) && self.plan.can_run(job) {
-                jobs.push(job.key());
-            }
+    let members = run.view().members;
+    let mut workloads = left_running.to_vec();
+    workloads.retain(|workload| members.iter().any(|member| member.workload == *workload));
+    workloads
+}
+
+/// Waits until an operator has updated each pod template that differs in the new manifests.
+async fn await_templates(
+    run: &SurvivalRun,
+    new_plan: &SurvivalPlan,
+    templates_before: &Templates,
+) -> Result {
+    let changed_workloads: BTreeSet<ObjectKey> = templates_before
+        .keys()
+        .filter(|key| pod_spec(&run.plan, key) != pod_spec(new_plan, key))
+        .cloned()
+        .collect();
+
+    let deadline_ms = run.deployment.now_ms() + 2 * run.timeouts.margin_ms;
+    run.watch(async |view| {
+        let current = live_templates(run.target(), &changed_workloads).await?;
+        let outdated =
+            current.iter().find(|(key, template)| templates_before.get(key) == Some(template));
+        let Some((key, _)) = outdated else { return Ok(Poll::Ready(())) };
+
+        if view.at_ms < deadline_ms {
+            return Ok(run.keep_waiting(format!("the operator to update {key}"), deadline_ms));
         }
+        Err(SurvivalError::Untested(format!("the operator did not update {key}")))
+    })
+    .await
+}
 
-        let deadline_ms = self.deployment.now_ms() + JOB_TIMEOUT_MS;
-        self.watch(async |view| {
-            if is_any_job_running(self.target(), &jobs).await? && view.at_ms < deadline_ms {
-                return Ok(self.keep_waiting("Jobs to end", deadline_ms));
-            }
-            Ok(Poll::Ready(()))
-        })
-        .await
-    }
+/// Waits for the Jobs that the update started, because they may change the data. It is called
+/// after the update, so `run.plan` holds the new manifests here.
+pub(super) async fn await_new_jobs(run: &SurvivalRun, previous_plan: &SurvivalPlan) -> Result {
+    objects::await_jobs(run, |job| {
+        let is_new = previous_plan.set.get(&job.key()).is_none();
+        is_new || upgrade_handling(job) == UpgradeHandling::RunsAgain
+    })
+    .await
+}
 
-    /// Restarts a workload with a rollout. A bare Pod has none, so it is deleted gracefully and
-    /// created again.
-    async fn restart_for_update(&self, workload: &ObjectKey, new_plan: &SurvivalPlan) -> Result {
-        let target = self.target();
-        if workload.kind == "Pod"
-            && let Some(pod) = new_plan.set.get(workload)
-        {
-            if let Some(live) = target.get(workload).await? {
-                self.poll_during(fault::delete_pod(target, &live, fault::Deletion::InOrder))
-                    .await?;
-            }
-            target.apply(std::slice::from_ref(pod)).await?;
-        } else {
-            fault::restart_workload(target, workload).await?;
+/// Restarts a workload with a rollout. A bare Pod has none, so it is deleted gracefully and
+/// created again.
+async fn restart_for_update(
+    run: &SurvivalRun,
+    workload: &ObjectKey,
+    new_plan: &SurvivalPlan,
+) -> Result {
+    let target = run.target();
+    if workload.kind == "Pod"
+        && let Some(pod) = new_plan.set.get(workload)
+    {
+        if let Some(live) = target.get(workload).await? {
+            run.poll_during(fault::delete_pod(target, &live, fault::Deletion::InOrder)).await?;
         }
-        Ok(())
+        target.apply(std::slice::from_ref(pod)).await?;
+    } else {
+        fault::restart_workload(target, workload).await?;
     }
+    Ok(())
 }
 
 /// Whether the object is a Job that runs only once, and that the old manifests had too.
@@ -298,7 +278,7 @@ fn has_had_its_only_run(object: &Object, old_plan: &SurvivalPlan) -> bool {
 async fn delete_earlier_jobs(target: &dyn Target, objects: &[Object]) -> Result {
     for object in objects {
         if upgrade_handling(object) != UpgradeHandling::Updated {
-            delete_if_exists(target, &object.key()).await?;
+            objects::delete_if_exists(target, &object.key()).await?;
         }
     }
     Ok(())
@@ -314,7 +294,7 @@ async fn delete_removed_limits(
     for object in &old_plan.objects {
         let is_limit = matches!(object.kind(), "ResourceQuota" | "LimitRange");
         if is_limit && new_plan.set.get(&object.key()).is_none() {
-            delete_if_exists(target, &object.key()).await?;
+            objects::delete_if_exists(target, &object.key()).await?;
         }
     }
     Ok(())
@@ -353,28 +333,10 @@ async fn delete_removed_workloads(
         let is_plain_workload =
             Workload::of(object).is_some() && object.owning_custom_resource().is_none();
         if is_plain_workload && new_plan.set.get(&object.key()).is_none() {
-            delete_if_exists(target, &object.key()).await?;
+            objects::delete_if_exists(target, &object.key()).await?;
         }
     }
     Ok(())
-}
-
-async fn delete_if_exists(target: &dyn Target, key: &ObjectKey) -> Result {
-    if target.get(key).await?.is_some() {
-        target.delete(key, None).await?;
-    }
-    Ok(())
-}
-
-/// Whether one of the Jobs exists and has no condition yet, such as `Complete` or `Failed`.
-async fn is_any_job_running(target: &dyn Target, jobs: &[ObjectKey]) -> Result<bool> {
-    let mut is_running = false;
-    for job in jobs {
-        if let Some(live) = target.get(job).await? {
-            is_running |= json::list(&live, "/status/conditions").is_empty();
-        }
-    }
-    Ok(is_running)
 }
 
 /// Returns the pod templates of the workloads that exist. The template of a bare Pod is `null`.

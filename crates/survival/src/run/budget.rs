@@ -5,7 +5,7 @@
 //! the whole budget, the event writes a smaller sample instead, and its measurements are scaled to
 //! the full size.
 
-use super::SurvivalRun;
+use super::{SurvivalPlan, SurvivalRun};
 use crate::{Result, SurvivalError};
 use redis_conformance_observation::capacity::{Capacity, format_size, scale};
 use std::sync::OnceLock;
@@ -73,49 +73,42 @@ pub fn full_data_size(
     [wanted, below_maxmemory].into_iter().flatten().min()
 }
 
-impl SurvivalRun {
-    /// Returns the [`full_data_size`] under these limits and `--data-size`.
-    pub(crate) fn data_size(&self, limits: &Capacity) -> Option<u64> {
-        let configured = self.plan.config.data_size.map(|size| size.as_u64());
-        full_data_size(configured, limits.memory_limit_bytes, limits.maxmemory_bytes)
-    }
+/// Returns the [`full_data_size`] under these limits and `--data-size`.
+pub(crate) fn data_size(plan: &SurvivalPlan, limits: &Capacity) -> Option<u64> {
+    let configured = plan.config.data_size.map(|size| size.as_u64());
+    full_data_size(configured, limits.memory_limit_bytes, limits.maxmemory_bytes)
+}
 
-    /// Waits for a share of the budget, and returns how much to write: `full_bytes`, or a sample.
-    /// One byte of data uses `cost_per_byte` of the budget on the master and on each replica.
-    pub(crate) async fn reserve_data_budget(
-        &self,
-        full_bytes: u64,
-        cost_per_byte: u64,
-    ) -> Result<u64> {
-        // Use only a third of the free memory and disk space. The `gate` command tests two versions
-        // of the manifests at once, and the machine has other work too.
-        let free_bytes = self.target().room().await?;
-        let available = free_bytes / 3;
-        let wanted =
-            self.plan.config.data_budget.map_or(DEFAULT_BUDGET_BYTES, |size| size.as_u64());
-        let budget = BUDGET.get_or_init(|| DataBudget::new(wanted.min(available)));
+/// Waits for a share of the budget, and returns how much to write: `full_bytes`, or a sample.
+/// One byte of data uses `cost_per_byte` of the budget on the master and on each replica.
+pub(crate) async fn reserve(run: &SurvivalRun, full_bytes: u64, cost_per_byte: u64) -> Result<u64> {
+    // Use only a third of the free memory and disk space. The `gate` command tests two versions
+    // of the manifests at once, and the machine has other work too.
+    let free_bytes = run.target().room().await?;
+    let available = free_bytes / 3;
+    let wanted = run.plan.config.data_budget.map_or(DEFAULT_BUDGET_BYTES, |size| size.as_u64());
+    let budget = BUDGET.get_or_init(|| DataBudget::new(wanted.min(available)));
 
-        let copies = 1 + self.view().replicas_of(&self.master()).count() as u64;
-        let total_cost_per_byte = cost_per_byte * copies;
-        let Some(bytes) = affordable_bytes(full_bytes, total_cost_per_byte, budget.bytes) else {
-            return Err(SurvivalError::Untested(format!(
-                "the data budget of {} is too small for a sample: free memory and disk, or raise \
-                 --data-budget",
-                format_size(budget.bytes)
-            )));
-        };
+    let copies = 1 + run.view().replicas_of(&run.master()).count() as u64;
+    let total_cost_per_byte = cost_per_byte * copies;
+    let Some(bytes) = affordable_bytes(full_bytes, total_cost_per_byte, budget.bytes) else {
+        return Err(SurvivalError::Untested(format!(
+            "the data budget of {} is too small for a sample: free memory and disk, or raise \
+             --data-budget",
+            format_size(budget.bytes)
+        )));
+    };
 
-        // Release any earlier share before waiting for the new one.
-        self.budget_share.take();
-        let share = self.poll_during(budget.acquire(bytes * total_cost_per_byte)).await?;
-        self.budget_share.replace(Some(share));
+    // Release any earlier share before waiting for the new one.
+    run.filling.hold(None);
+    let share = run.poll_during(budget.acquire(bytes * total_cost_per_byte)).await?;
+    run.filling.hold(Some(share));
 
-        let is_sample = bytes < full_bytes;
-        self.update_capacity(|capacity| {
-            capacity.predicted_for_bytes = is_sample.then_some(full_bytes);
-        });
-        Ok(bytes)
-    }
+    let is_sample = bytes < full_bytes;
+    run.recorder.update_capacity(|capacity| {
+        capacity.predicted_for_bytes = is_sample.then_some(full_bytes);
+    });
+    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Reads how often Redis has run and refused each command, from `INFO commandstats`.
 
-use super::SurvivalRun;
+use super::{SurvivalRun, listening};
 use crate::Result;
 use std::collections::BTreeMap;
 
@@ -61,27 +61,27 @@ fn field_value(fields: &str, prefix: &str) -> u64 {
     fields.split(',').find_map(|field| field.strip_prefix(prefix)?.parse::<u64>().ok()).unwrap_or(0)
 }
 
-impl SurvivalRun {
-    /// Reads the current counts. Returns `None` if a fault keeps a Redis down, or if a Redis does
-    /// not answer `INFO`.
-    pub async fn command_stats(&self) -> Result<Option<CommandStats>> {
-        let view = self.poll().await?;
-        let are_sentinels = false;
-        if self.lasting.any() || view.redis().count() < self.deployment.expected_pods(are_sentinels)
-        {
-            return Ok(None);
-        }
-        let Ok(info) = self.send_to_every_redis(&["INFO", "commandstats"]).await? else {
-            return Ok(None);
-        };
-
-        let mut stats = CommandStats {
-            run_ids: view.redis().map(|(member, _)| member.run_id.clone()).collect(),
-            ..CommandStats::default()
-        };
-        stats.add(&info);
-        Ok(Some(stats))
+/// Reads the current counts. Returns `None` if a fault keeps a Redis down, or if a Redis does
+/// not answer `INFO`.
+pub async fn read(run: &SurvivalRun) -> Result<Option<CommandStats>> {
+    let view = run.poll().await?;
+    let are_sentinels = false;
+    if run.lasting.any() || view.redis().count() < run.deployment.expected_pods(are_sentinels) {
+        return Ok(None);
     }
+    let Ok(info) =
+        listening::send_to_every_redis(&run.deployment, &run.lasting, &["INFO", "commandstats"])
+            .await?
+    else {
+        return Ok(None);
+    };
+
+    let mut stats = CommandStats {
+        run_ids: view.redis().map(|(member, _)| member.run_id.clone()).collect(),
+        ..CommandStats::default()
+    };
+    stats.add(&info);
+    Ok(Some(stats))
 }
 
 #[cfg(test)]

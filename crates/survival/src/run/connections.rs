@@ -7,8 +7,8 @@
 //! parameters with which the test client repeats it. Each attempt is added to the observation.
 //! Attempts are made before and after the event.
 
-use super::SurvivalRun;
-use crate::Result;
+use super::{SurvivalPlan, SurvivalRun, objects};
+use crate::{Result, deadline::Timeouts, deployment::LiveDeployment};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use redis_conformance_base::{capability::Capability, wait, wait::Poll};
 use redis_conformance_manifest::{
@@ -16,7 +16,7 @@ use redis_conformance_manifest::{
     applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
 };
 use redis_conformance_observation::{
-    observation::{ConnectionAttempt, ConnectionOutcome},
+    observation::{ConnectionAttempt, ConnectionOutcome, EventObservation},
     view::HealthView,
 };
 use redis_conformance_target::{ContainerRef, TargetError};
@@ -118,379 +118,368 @@ impl DialOutcome {
     }
 }
 
-impl SurvivalRun {
-    /// Tries each connection that has not failed yet, and records the attempts. Leaves out those
-    /// that exist only during an upgrade, between a client with new settings and a Redis with old
-    /// ones.
-    pub async fn try_connections(&self) -> Result {
-        let is_selected = |connection: &AppConnection| connection.outdated != Some(Outdated::Redis);
-        self.try_selected_connections(&self.plan.usage.connections, is_selected).await
+/// Tries each connection that has not failed yet, and records the attempts. Leaves out those
+/// that exist only during an upgrade, between a client with new settings and a Redis with old
+/// ones.
+pub async fn try_all(run: &SurvivalRun) -> Result {
+    let is_selected = |connection: &AppConnection| connection.outdated != Some(Outdated::Redis);
+    try_selected(run, &run.plan.usage.connections, is_selected).await
+}
+
+/// Records an attempt for each selected connection that has not failed yet.
+pub(super) async fn try_selected(
+    run: &SurvivalRun,
+    connections: &[AppConnection],
+    is_selected: fn(&AppConnection) -> bool,
+) -> Result {
+    let selected = select_connections(run, connections, is_selected).await?;
+
+    // A Job may create the ACL user of a connection, so wait for all Jobs first.
+    if selected.iter().any(|selected| logs_in_as_named_user(&selected.plan)) {
+        objects::await_jobs(run, |_any_job| true).await?;
+    }
+    let clients = start_labelled_clients(&run.deployment, &selected).await?;
+
+    let began_ms = run.deployment.now_ms();
+    let after_event = run.has_faults();
+    let attempts = stream::iter(&selected).map(async |selected| {
+        let outcome = connection_outcome(run, selected, &clients, began_ms).await?;
+        Result::Ok(redacted_attempt(&run.plan, selected, outcome, after_event))
+    });
+    let attempts: Vec<ConnectionAttempt> = attempts.buffered(MAX_CONCURRENT).try_collect().await?;
+    run.recorder.edit().connections.extend(attempts);
+
+    for client in clients.values() {
+        run.target().delete(&client.pod, Some(Duration::ZERO)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the selected connections, each with a plan to try it. Leaves out those that have
+/// failed before, and those that lead to another deployment.
+async fn select_connections<'c>(
+    run: &SurvivalRun,
+    connections: &'c [AppConnection],
+    is_selected: fn(&AppConnection) -> bool,
+) -> Result<Vec<SelectedConnection<'c>>> {
+    let failed_indexes: Vec<usize> = run
+        .observation()
+        .connections
+        .iter()
+        .filter(|attempt| attempt.result.fails())
+        .map(|attempt| attempt.connection)
+        .collect();
+
+    let mut selected = Vec::new();
+    for (index, connection) in connections.iter().enumerate() {
+        if !is_selected(connection) || failed_indexes.contains(&index) {
+            continue;
+        }
+        let plan = match &connection.dial {
+            Some(dial) if asks_for_another_master(&run.plan, &run.deployment, dial) => continue,
+            Some(dial) => plan_dial(run, dial).await?,
+            None => DialPlan::NoDial,
+        };
+        selected.push(SelectedConnection { index, connection, plan });
+    }
+    Ok(selected)
+}
+
+/// Whether the connection goes through Sentinels to a master that is not under test. For
+/// example, the same Sentinels monitor `cache` and `queue`, this run tests `cache`, and the
+/// client asks for `queue`.
+///
+/// A name that no Sentinel monitors does not count. That is a mistake, which the attempt should
+/// show.
+fn asks_for_another_master(plan: &SurvivalPlan, deployment: &LiveDeployment, dial: &Dial) -> bool {
+    let Via::Sentinels { master: Some(name), .. } = &dial.via else { return false };
+    let is_under_test = deployment.monitored_names.contains(name);
+    let mut monitors = plan.roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors);
+    !is_under_test && monitors.any(|monitor| monitor.name == *name)
+}
+
+/// Builds the endpoints that the application would use, or finds why they cannot be tried.
+async fn plan_dial<'c>(run: &SurvivalRun, dial: &'c Dial) -> Result<DialPlan<'c>> {
+    let view = run.view();
+    if let Some(reason) = obstacle_to_dial(run, dial, &view).await? {
+        return Ok(DialPlan::Impossible(reason));
     }
 
-    /// Records an attempt for each selected connection that has not failed yet.
-    pub(super) async fn try_selected_connections(
-        &self,
-        connections: &[AppConnection],
-        is_selected: fn(&AppConnection) -> bool,
-    ) -> Result {
-        let selected = self.select_connections(connections, is_selected).await?;
-
-        // A Job may create the ACL user of a connection, so wait for all Jobs first.
-        if selected.iter().any(|selected| logs_in_as_named_user(&selected.plan)) {
-            self.await_jobs(|_any_job| true).await?;
-        }
-        let clients = self.start_labelled_clients(&selected).await?;
-
-        let began_ms = self.deployment.now_ms();
-        let after_event = self.has_faults();
-        let attempts = stream::iter(&selected).map(async |selected| {
-            let outcome = self.connection_outcome(selected, &clients, began_ms).await?;
-            Result::Ok(self.redacted_attempt(selected, outcome, after_event))
-        });
-        let attempts: Vec<ConnectionAttempt> =
-            attempts.buffered(MAX_CONCURRENT).try_collect().await?;
-        self.recorder.edit().connections.extend(attempts);
-
-        for client in clients.values() {
-            self.target().delete(&client.pod, Some(Duration::ZERO)).await?;
-        }
-        Ok(())
+    // Start from the endpoint that the test itself uses, which has its TLS settings. Then put
+    // in the application's login, database and hosts.
+    let test_endpoint = run.deployment.endpoint(&run.master())?;
+    let mut redis_endpoint = with_login(test_endpoint, &dial.login).database(dial.database);
+    if !dial.tls {
+        redis_endpoint.tls = None;
+    } else if redis_endpoint.tls.is_none() {
+        return Ok(DialPlan::Impossible(
+            "it uses TLS, and the test client reaches this Redis without it; give Redis a \
+             `tls-port` and `port 0`",
+        ));
     }
 
-    /// Returns the selected connections, each with a plan to try it. Leaves out those that have
-    /// failed before, and those that lead to another deployment.
-    async fn select_connections<'c>(
-        &self,
-        connections: &'c [AppConnection],
-        is_selected: fn(&AppConnection) -> bool,
-    ) -> Result<Vec<SelectedConnection<'c>>> {
-        let failed_indexes: Vec<usize> = self
-            .observation()
-            .connections
-            .iter()
-            .filter(|attempt| attempt.result.fails())
-            .map(|attempt| attempt.connection)
-            .collect();
+    if let Via::Sentinels { master, login: sentinel_login } = &dial.via {
+        let Some((sentinel, monitor)) = view.monitors().next() else {
+            return Ok(DialPlan::Impossible("no Sentinel answers; see their logs in the evidence"));
+        };
+        let sentinel = with_login(run.deployment.endpoint(sentinel)?, sentinel_login);
+        let master_name = master.as_ref().unwrap_or(&monitor.name);
+        let endpoint = redis_endpoint.via_sentinels(master_name, &sentinel, dial.hosts.clone());
+        return Ok(DialPlan::Try { dial, endpoints: vec![endpoint] });
+    }
 
-        let mut selected = Vec::new();
-        for (index, connection) in connections.iter().enumerate() {
-            if !is_selected(connection) || failed_indexes.contains(&index) {
-                continue;
-            }
-            let plan = match &connection.dial {
-                Some(dial) if self.asks_for_another_master(dial) => continue,
-                Some(dial) => self.plan_dial(dial).await?,
-                None => DialPlan::NoDial,
+    if dial.via == Via::Proxy {
+        // Some proxies close the connection at `INFO`. Renaming the command to an empty name
+        // keeps the test client from sending it.
+        redis_endpoint.renamed.insert("INFO".into(), "".into());
+    }
+    let endpoints = dial.hosts.iter().map(|(host, port)| redis_endpoint.at(host, *port)).collect();
+    Ok(DialPlan::Try { dial, endpoints })
+}
+
+/// Returns why the deployment or the target allows no meaningful attempt, if that is so.
+async fn obstacle_to_dial(
+    run: &SurvivalRun,
+    dial: &Dial,
+    view: &HealthView,
+) -> Result<Option<&'static str>> {
+    let has_blocked_sidecar = view.members.iter().any(|member| member.blocked_sidecar.is_some());
+    if has_recorded_problems(&run.observation()) {
+        return Ok(Some("the deployment is not healthy; fix that first"));
+    }
+    if has_blocked_sidecar {
+        return Ok(Some("a sidecar of Redis does not run; fix it, or supply its image"));
+    }
+
+    let server = run.plan.set.get(&dial.server);
+    let can_server_run = server.is_some_and(|server| run.plan.can_run(server));
+    if !can_server_run {
+        return Ok(Some("an image of the workload behind its Service is not available; supply it"));
+    }
+
+    let depends_on_policies = dial.pod.is_some();
+    if !depends_on_policies {
+        return Ok(None);
+    }
+    match run.target().capability(Capability::NetworkPolicies).await {
+        Ok(()) => Ok(None),
+        Err(TargetError::Unsupported(_)) => {
+            Ok(Some("this target does not enforce network policies; use one that does"))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Whether the deployment was unhealthy before the event, or has not recovered from it.
+fn has_recorded_problems(observation: &EventObservation) -> bool {
+    !observation.before.problems.is_empty()
+        || observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
+}
+
+/// Starts one client pod for each policy class among the connections that will be tried.
+async fn start_labelled_clients(
+    deployment: &LiveDeployment,
+    selected: &[SelectedConnection<'_>],
+) -> Result<BTreeMap<PolicyClass, LabelledClient>> {
+    // Any connection of a class can supply the labels for its pod.
+    let mut representatives: BTreeMap<PolicyClass, &AppConnection> = BTreeMap::new();
+    for SelectedConnection { connection, plan, .. } in selected {
+        if let DialPlan::Try { dial, .. } = plan
+            && let Some(class) = &dial.pod
+        {
+            representatives.insert(class.clone(), *connection);
+        }
+    }
+
+    let numbered = stream::iter(representatives.into_iter().enumerate());
+    let starting = numbered.map(async |(number, (class, connection))| {
+        let client = start_labelled_client(deployment, connection, number).await?;
+        Result::Ok((class, client))
+    });
+    starting.buffered(MAX_CONCURRENT).try_collect().await
+}
+
+/// Starts a client pod with the labels of the connection's workload. `number` makes its name
+/// unique.
+async fn start_labelled_client(
+    deployment: &LiveDeployment,
+    connection: &AppConnection,
+    number: usize,
+) -> Result<LabelledClient> {
+    let mut container = ContainerRef::of_client(&connection.workload.namespace);
+    container.pod = format!("{}-{}-{number}", container.pod, deployment.now_ms());
+    deployment.target.client_with_labels(&container, &connection.labels.clone().into()).await?;
+    let client = Client::within(Arc::clone(&deployment.target), &container).await?;
+
+    let pod = ObjectKey { kind: "Pod".into(), namespace: container.namespace, name: container.pod };
+    Ok(LabelledClient { pod, client })
+}
+
+/// Tries the connection if that is possible, and otherwise says why it was not tried.
+async fn connection_outcome(
+    run: &SurvivalRun,
+    selected: &SelectedConnection<'_>,
+    clients: &BTreeMap<PolicyClass, LabelledClient>,
+    began_ms: u64,
+) -> Result<DialOutcome> {
+    let connection = selected.connection;
+    match &selected.plan {
+        DialPlan::Try { dial, endpoints } => {
+            let client: &Client = match &dial.pod {
+                Some(class) => &clients[class].client,
+                None => run.deployment.client.as_ref(),
             };
-            selected.push(SelectedConnection { index, connection, plan });
+            try_connection(run, client, connection, dial, endpoints, began_ms).await
         }
-        Ok(selected)
+        // The connection leads to a Redis outside the manifests.
+        _ if connection.is_external => Ok(DialOutcome::new(ConnectionOutcome::External)),
+        DialPlan::Impossible(reason) => Ok(DialOutcome::not_tried(reason)),
+        // The manifests alone show that the connection cannot work.
+        DialPlan::NoDial if connection.fault.is_some() => {
+            Ok(DialOutcome::new(ConnectionOutcome::Faulty))
+        }
+        DialPlan::NoDial => Ok(DialOutcome::new(ConnectionOutcome::NotTried)),
     }
+}
 
-    /// Whether the connection goes through Sentinels to a master that is not under test. For
-    /// example, the same Sentinels monitor `cache` and `queue`, this run tests `cache`, and the
-    /// client asks for `queue`.
-    ///
-    /// A name that no Sentinel monitors does not count. That is a mistake, which the attempt should
-    /// show.
-    fn asks_for_another_master(&self, dial: &Dial) -> bool {
-        let Via::Sentinels { master: Some(name), .. } = &dial.via else { return false };
-        let is_under_test = self.deployment.monitored_names.contains(name);
-        let mut monitors = self.plan.roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors);
-        !is_under_test && monitors.any(|monitor| monitor.name == *name)
+/// Builds the entry for the observation, without the secrets that its texts may contain.
+fn redacted_attempt(
+    plan: &SurvivalPlan,
+    selected: &SelectedConnection<'_>,
+    outcome: DialOutcome,
+    after_event: bool,
+) -> ConnectionAttempt {
+    let connection = selected.connection;
+    let redactor = &plan.redactor;
+    // `unknown` says why the manifests do not show whether the connection works.
+    let reason = outcome.reason.or_else(|| connection.unknown.clone());
+    ConnectionAttempt {
+        connection: selected.index,
+        clients: connection.clients.clone(),
+        setting: connection.setting.clone(),
+        address: redactor.text(&connection.address),
+        is_of_setup: connection.is_cluster_setup,
+        is_required: connection.must_be_tried(),
+        after_event,
+        result: outcome.result,
+        reason: reason.map(|reason| redactor.text(&reason)),
     }
+}
 
-    /// Builds the endpoints that the application would use, or finds why they cannot be tried.
-    async fn plan_dial<'c>(&self, dial: &'c Dial) -> Result<DialPlan<'c>> {
-        let view = self.view();
-        if let Some(reason) = self.obstacle_to_dial(dial, &view).await? {
-            return Ok(DialPlan::Impossible(reason));
-        }
+/// Tries the connection, and retries while the result may be due to the delay of a Service, a
+/// network policy or a hook.
+async fn try_connection(
+    run: &SurvivalRun,
+    client: &Client,
+    connection: &AppConnection,
+    dial: &Dial,
+    endpoints: &[Endpoint],
+    began_ms: u64,
+) -> Result<DialOutcome> {
+    // `fault` is a failure that the manifests alone predict. One that would show only after a
+    // restart or a failover does not count here.
+    let predicted_fault = connection
+        .fault
+        .as_ref()
+        .map(|fault| fault.kind)
+        .filter(|kind| !kind.needs_restart_or_failover());
 
-        // Start from the endpoint that the test itself uses, which has its TLS settings. Then put
-        // in the application's login, database and hosts.
-        let test_endpoint = self.deployment.endpoint(&self.master())?;
-        let mut redis_endpoint = with_login(test_endpoint, &dial.login).database(dial.database);
-        if !dial.tls {
-            redis_endpoint.tls = None;
-        } else if redis_endpoint.tls.is_none() {
-            return Ok(DialPlan::Impossible(
-                "it uses TLS, and the test client reaches this Redis without it; give Redis a \
-                 `tls-port` and `port 0`",
-            ));
+    let outcome = wait::poll(RETRY_INTERVAL, async || {
+        let outcome = try_endpoints(run, client, dial, endpoints).await?;
+        let until_ms =
+            began_ms + retry_window_ms(&run.timeouts, outcome.result, predicted_fault, dial);
+        if run.deployment.now_ms() >= until_ms {
+            return Result::Ok(Poll::Ready(outcome));
         }
+        Ok(run.keep_waiting(format!("{} to connect", connection.describe_clients()), until_ms))
+    })
+    .await?;
 
-        if let Via::Sentinels { master, login: sentinel_login } = &dial.via {
-            let Some((sentinel, monitor)) = view.monitors().next() else {
-                return Ok(DialPlan::Impossible(
-                    "no Sentinel answers; see their logs in the evidence",
-                ));
-            };
-            let sentinel = with_login(self.deployment.endpoint(sentinel)?, sentinel_login);
-            let master_name = master.as_ref().unwrap_or(&monitor.name);
-            let endpoint = redis_endpoint.via_sentinels(master_name, &sentinel, dial.hosts.clone());
-            return Ok(DialPlan::Try { dial, endpoints: vec![endpoint] });
-        }
-
-        if dial.via == Via::Proxy {
-            // Some proxies close the connection at `INFO`. Renaming the command to an empty name
-            // keeps the test client from sending it.
-            redis_endpoint.renamed.insert("INFO".into(), "".into());
-        }
-        let endpoints =
-            dial.hosts.iter().map(|(host, port)| redis_endpoint.at(host, *port)).collect();
-        Ok(DialPlan::Try { dial, endpoints })
+    match inconclusive_reason(&run.plan, outcome.result, predicted_fault, dial) {
+        Some(reason) => Ok(DialOutcome::not_tried(reason)),
+        None => Ok(outcome),
     }
+}
 
-    /// Returns why the deployment or the target allows no meaningful attempt, if that is so.
-    async fn obstacle_to_dial(
-        &self,
-        dial: &Dial,
-        view: &HealthView,
-    ) -> Result<Option<&'static str>> {
-        let has_blocked_sidecar =
-            view.members.iter().any(|member| member.blocked_sidecar.is_some());
-        if self.has_recorded_problems() {
-            return Ok(Some("the deployment is not healthy; fix that first"));
+/// Returns for how long after the start of the attempts a connection with this result is
+/// retried.
+fn retry_window_ms(
+    timeouts: &Timeouts,
+    result: ConnectionOutcome,
+    predicted_fault: Option<ConnectionFaultKind>,
+    dial: &Dial,
+) -> u64 {
+    match result {
+        // The network plugin may not enforce the policy for the new pod yet.
+        ConnectionOutcome::Works if predicted_fault == Some(ConnectionFaultKind::Blocked) => {
+            SETTLING_MS
         }
-        if has_blocked_sidecar {
-            return Ok(Some("a sidecar of Redis does not run; fix it, or supply its image"));
-        }
-
-        let server = self.plan.set.get(&dial.server);
-        let can_server_run = server.is_some_and(|server| self.plan.can_run(server));
-        if !can_server_run {
-            return Ok(Some(
-                "an image of the workload behind its Service is not available; supply it",
-            ));
-        }
-
-        let depends_on_policies = dial.pod.is_some();
-        if !depends_on_policies {
-            return Ok(None);
-        }
-        match self.target().capability(Capability::NetworkPolicies).await {
-            Ok(()) => Ok(None),
-            Err(TargetError::Unsupported(_)) => {
-                Ok(Some("this target does not enforce network policies; use one that does"))
-            }
-            Err(error) => Err(error.into()),
-        }
+        // Waiting changes neither of these.
+        ConnectionOutcome::Works | ConnectionOutcome::NeedlessPassword => 0,
+        // The manifests predict a failure, and it has happened.
+        _ if predicted_fault.is_some() => 0,
+        // A hook may still be creating the user.
+        ConnectionOutcome::LoginRefused => SETTLING_MS,
+        // A Service may still lead to a replica for a moment.
+        ConnectionOutcome::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
+        // Any other failure gets as long as a pod needs to become ready.
+        _ => timeouts.margin_ms + timeouts.probes_ms,
     }
+}
 
-    /// Whether the deployment was unhealthy before the event, or has not recovered from it.
-    fn has_recorded_problems(&self) -> bool {
-        let observation = self.observation();
-        !observation.before.problems.is_empty()
-            || observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
-    }
-
-    /// Starts one client pod for each policy class among the connections that will be tried.
-    async fn start_labelled_clients(
-        &self,
-        selected: &[SelectedConnection<'_>],
-    ) -> Result<BTreeMap<PolicyClass, LabelledClient>> {
-        // Any connection of a class can supply the labels for its pod.
-        let mut representatives: BTreeMap<PolicyClass, &AppConnection> = BTreeMap::new();
-        for SelectedConnection { connection, plan, .. } in selected {
-            if let DialPlan::Try { dial, .. } = plan
-                && let Some(class) = &dial.pod
-            {
-                representatives.insert(class.clone(), *connection);
-            }
+/// Returns a reason if the failure may be due to the test, and not to the manifests.
+fn inconclusive_reason(
+    plan: &SurvivalPlan,
+    result: ConnectionOutcome,
+    predicted_fault: Option<ConnectionFaultKind>,
+    dial: &Dial,
+) -> Option<&'static str> {
+    let has_unrunnable_job = plan.set.of_kind("Job").any(|job| !plan.can_run(job));
+    match result {
+        ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
+            if dial.login == ClientLogin::TestCredentials =>
+        {
+            Some("the login of the test does not work there; supply its own by --with FILE")
         }
-
-        let numbered = stream::iter(representatives.into_iter().enumerate());
-        let starting = numbered.map(async |(number, (class, connection))| {
-            let client = self.start_labelled_client(connection, number).await?;
-            Result::Ok((class, client))
-        });
-        starting.buffered(MAX_CONCURRENT).try_collect().await
-    }
-
-    /// Starts a client pod with the labels of the connection's workload. `number` makes its name
-    /// unique.
-    async fn start_labelled_client(
-        &self,
-        connection: &AppConnection,
-        number: usize,
-    ) -> Result<LabelledClient> {
-        let mut container = ContainerRef::of_client(&connection.workload.namespace);
-        container.pod = format!("{}-{}-{number}", container.pod, self.deployment.now_ms());
-        self.target().client_with_labels(&container, &connection.labels.clone().into()).await?;
-        let client = Client::within(Arc::clone(&self.deployment.target), &container).await?;
-
-        let pod =
-            ObjectKey { kind: "Pod".into(), namespace: container.namespace, name: container.pod };
-        Ok(LabelledClient { pod, client })
-    }
-
-    /// Tries the connection if that is possible, and otherwise says why it was not tried.
-    async fn connection_outcome(
-        &self,
-        selected: &SelectedConnection<'_>,
-        clients: &BTreeMap<PolicyClass, LabelledClient>,
-        began_ms: u64,
-    ) -> Result<DialOutcome> {
-        let connection = selected.connection;
-        match &selected.plan {
-            DialPlan::Try { dial, endpoints } => {
-                let client: &Client = match &dial.pod {
-                    Some(class) => &clients[class].client,
-                    None => self.deployment.client.as_ref(),
-                };
-                self.try_connection(client, connection, dial, endpoints, began_ms).await
-            }
-            // The connection leads to a Redis outside the manifests.
-            _ if connection.is_external => Ok(DialOutcome::new(ConnectionOutcome::External)),
-            DialPlan::Impossible(reason) => Ok(DialOutcome::not_tried(reason)),
-            // The manifests alone show that the connection cannot work.
-            DialPlan::NoDial if connection.fault.is_some() => {
-                Ok(DialOutcome::new(ConnectionOutcome::Faulty))
-            }
-            DialPlan::NoDial => Ok(DialOutcome::new(ConnectionOutcome::NotTried)),
+        ConnectionOutcome::LoginRefused if has_unrunnable_job && predicted_fault.is_none() => {
+            Some("a Job that may create its user cannot run here; supply its image")
         }
-    }
-
-    /// Builds the entry for the observation, without the secrets that its texts may contain.
-    fn redacted_attempt(
-        &self,
-        selected: &SelectedConnection<'_>,
-        outcome: DialOutcome,
-        after_event: bool,
-    ) -> ConnectionAttempt {
-        let connection = selected.connection;
-        let redactor = &self.plan.redactor;
-        // `unknown` says why the manifests do not show whether the connection works.
-        let reason = outcome.reason.or_else(|| connection.unknown.clone());
-        ConnectionAttempt {
-            connection: selected.index,
-            clients: connection.clients.clone(),
-            setting: connection.setting.clone(),
-            address: redactor.text(&connection.address),
-            is_of_setup: connection.is_cluster_setup,
-            is_required: connection.must_be_tried(),
-            after_event,
-            result: outcome.result,
-            reason: reason.map(|reason| redactor.text(&reason)),
+        ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted_fault.is_none() => {
+            Some("its policies do not let it reach the DNS server of this target; use kind")
         }
+        _ => None,
     }
+}
 
-    /// Tries the connection, and retries while the result may be due to the delay of a Service, a
-    /// network policy or a hook.
-    async fn try_connection(
-        &self,
-        client: &Client,
-        connection: &AppConnection,
-        dial: &Dial,
-        endpoints: &[Endpoint],
-        began_ms: u64,
-    ) -> Result<DialOutcome> {
-        // `fault` is a failure that the manifests alone predict. One that would show only after a
-        // restart or a failover does not count here.
-        let predicted_fault = connection
-            .fault
-            .as_ref()
-            .map(|fault| fault.kind)
-            .filter(|kind| !kind.needs_restart_or_failover());
+/// Tries each endpoint until one works, which is enough for a client with several hosts. If
+/// none works, returns the failure of the first.
+async fn try_endpoints(
+    run: &SurvivalRun,
+    client: &Client,
+    dial: &Dial,
+    endpoints: &[Endpoint],
+) -> Result<DialOutcome> {
+    let prefix = run.deployment.server(&run.master())?.access.key_prefix();
+    // `NOBODYS` is the name of a key that never exists.
+    let missing_key = format!("{prefix}{NOBODYS}");
 
-        let outcome = wait::poll(RETRY_INTERVAL, async || {
-            let outcome = self.try_endpoints(client, dial, endpoints).await?;
-            let until_ms = began_ms + self.retry_window_ms(outcome.result, predicted_fault, dial);
-            if self.deployment.now_ms() >= until_ms {
-                return Result::Ok(Poll::Ready(outcome));
-            }
-            Ok(self.keep_waiting(format!("{} to connect", connection.describe_clients()), until_ms))
-        })
-        .await?;
+    // A Service picks a pod for each new connection. If it may also pick a replica, one
+    // successful write proves little.
+    let writes_to_one_service = dial.writes && dial.via == Via::Service && endpoints.len() == 1;
+    let may_reach_replica = writes_to_one_service && run.view().replicas().next().is_some();
+    let samples = if may_reach_replica { SERVICE_SAMPLES } else { 1 };
 
-        match self.inconclusive_reason(outcome.result, predicted_fault, dial) {
-            Some(reason) => Ok(DialOutcome::not_tried(reason)),
-            None => Ok(outcome),
+    let mut first_failure = None;
+    for endpoint in endpoints {
+        let outcome = sample_endpoint(client, endpoint, &missing_key, samples).await?;
+        // The test always writes. `READONLY` is no failure for an application that only reads.
+        let is_reader_at_replica = outcome.result == ConnectionOutcome::ReadOnly && !dial.writes;
+        if outcome.result == ConnectionOutcome::Works || is_reader_at_replica {
+            return Ok(DialOutcome::new(ConnectionOutcome::Works));
         }
+        first_failure.get_or_insert(outcome);
     }
-
-    /// Returns for how long after the start of the attempts a connection with this result is
-    /// retried.
-    fn retry_window_ms(
-        &self,
-        result: ConnectionOutcome,
-        predicted_fault: Option<ConnectionFaultKind>,
-        dial: &Dial,
-    ) -> u64 {
-        match result {
-            // The network plugin may not enforce the policy for the new pod yet.
-            ConnectionOutcome::Works if predicted_fault == Some(ConnectionFaultKind::Blocked) => {
-                SETTLING_MS
-            }
-            // Waiting changes neither of these.
-            ConnectionOutcome::Works | ConnectionOutcome::NeedlessPassword => 0,
-            // The manifests predict a failure, and it has happened.
-            _ if predicted_fault.is_some() => 0,
-            // A hook may still be creating the user.
-            ConnectionOutcome::LoginRefused => SETTLING_MS,
-            // A Service may still lead to a replica for a moment.
-            ConnectionOutcome::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
-            // Any other failure gets as long as a pod needs to become ready.
-            _ => self.timeouts.margin_ms + self.timeouts.probes_ms,
-        }
-    }
-
-    /// Returns a reason if the failure may be due to the test, and not to the manifests.
-    fn inconclusive_reason(
-        &self,
-        result: ConnectionOutcome,
-        predicted_fault: Option<ConnectionFaultKind>,
-        dial: &Dial,
-    ) -> Option<&'static str> {
-        let has_unrunnable_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
-        match result {
-            ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
-                if dial.login == ClientLogin::TestCredentials =>
-            {
-                Some("the login of the test does not work there; supply its own by --with FILE")
-            }
-            ConnectionOutcome::LoginRefused if has_unrunnable_job && predicted_fault.is_none() => {
-                Some("a Job that may create its user cannot run here; supply its image")
-            }
-            ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted_fault.is_none() => {
-                Some("its policies do not let it reach the DNS server of this target; use kind")
-            }
-            _ => None,
-        }
-    }
-
-    /// Tries each endpoint until one works, which is enough for a client with several hosts. If
-    /// none works, returns the failure of the first.
-    async fn try_endpoints(
-        &self,
-        client: &Client,
-        dial: &Dial,
-        endpoints: &[Endpoint],
-    ) -> Result<DialOutcome> {
-        let prefix = self.deployment.server(&self.master())?.access.key_prefix();
-        // `NOBODYS` is the name of a key that never exists.
-        let missing_key = format!("{prefix}{NOBODYS}");
-
-        // A Service picks a pod for each new connection. If it may also pick a replica, one
-        // successful write proves little.
-        let writes_to_one_service = dial.writes && dial.via == Via::Service && endpoints.len() == 1;
-        let may_reach_replica = writes_to_one_service && self.view().replicas().next().is_some();
-        let samples = if may_reach_replica { SERVICE_SAMPLES } else { 1 };
-
-        let mut first_failure = None;
-        for endpoint in endpoints {
-            let outcome = sample_endpoint(client, endpoint, &missing_key, samples).await?;
-            // The test always writes. `READONLY` is no failure for an application that only reads.
-            let is_reader_at_replica =
-                outcome.result == ConnectionOutcome::ReadOnly && !dial.writes;
-            if outcome.result == ConnectionOutcome::Works || is_reader_at_replica {
-                return Ok(DialOutcome::new(ConnectionOutcome::Works));
-            }
-            first_failure.get_or_insert(outcome);
-        }
-        Ok(first_failure.unwrap_or(DialOutcome::new(ConnectionOutcome::NotTried)))
-    }
+    Ok(first_failure.unwrap_or(DialOutcome::new(ConnectionOutcome::NotTried)))
 }
 
 /// Sends a harmless write over `samples` new connections. Returns the first failure, if any.

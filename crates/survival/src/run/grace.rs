@@ -4,23 +4,24 @@
 //! The exit codes of a pod disappear with the pod, so this is decided from the times of the polls
 //! that saw it. Each field that ends in `_ms` holds the time of such a poll.
 
-use super::SurvivalRun;
+use super::{SurvivalRun, faults};
 use crate::fault::grace_period;
 use redis_conformance_observation::{log::FaultDetail, view::HealthView};
 use redis_conformance_target::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
-use std::{collections::BTreeMap, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
 /// The kubelet gives every container at least this long to exit, and may report the exit this much
 /// later.
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
 /// The pods of the last poll, by UID.
-pub(super) type PodSightings = BTreeMap<String, PodSighting>;
+#[derive(Default)]
+pub(super) struct PodSightings(RefCell<BTreeMap<String, PodSighting>>);
 
 /// The times at which polls saw one pod, and in which state.
 #[derive(Default)]
-pub(super) struct PodSighting {
+struct PodSighting {
     pod: String,
     grace: Duration,
     /// The last poll at which the pod was not terminating.
@@ -107,39 +108,34 @@ fn containers_that_delay_termination(pod: &Value) -> Vec<String> {
         .collect()
 }
 
-impl SurvivalRun {
-    /// Adds to the latest fault the pods that have gone since the last poll and took their whole
-    /// grace period.
-    pub(super) fn record_overdue(&self, view: &HealthView) {
-        let mut sightings = self.pod_sightings.borrow_mut();
-        for member in &view.members {
-            let pod = self.deployment.pod(member);
-            let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| PodSighting {
-                pod: member.pod.clone(),
-                grace: grace_period(&pod.json),
-                last_serving_ms: view.at_ms,
-                ..PodSighting::default()
-            });
-            sighting.update(&pod.json, member.terminating, view.at_ms);
-        }
+/// Adds to the latest fault the pods that have gone since the last poll and took their whole
+/// grace period.
+pub(super) fn record_overdue(run: &SurvivalRun, view: &HealthView) {
+    let mut sightings = run.pod_sightings.0.borrow_mut();
+    for member in &view.members {
+        let pod = run.deployment.pod(member);
+        let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| PodSighting {
+            pod: member.pod.clone(),
+            grace: grace_period(&pod.json),
+            last_serving_ms: view.at_ms,
+            ..PodSighting::default()
+        });
+        sighting.update(&pod.json, member.terminating, view.at_ms);
+    }
 
-        // A pod that this poll did not see is gone.
-        let (present, gone): (PodSightings, PodSightings) = std::mem::take(&mut *sightings)
-            .into_iter()
-            .partition(|(_, sighting)| sighting.last_seen_ms == view.at_ms);
-        *sightings = present;
+    // A pod that this poll did not see is gone.
+    let gone: Vec<_> = sightings.extract_if(.., |_, pod| pod.last_seen_ms != view.at_ms).collect();
 
-        // The grace period matters only for an event in which Redis gets SIGTERM.
-        let is_graceful = self.observation().event.is_some_and(|event| event.spec().graceful);
-        if !is_graceful {
-            return;
-        }
+    // The grace period matters only for an event in which Redis gets SIGTERM.
+    let is_graceful = run.observation().event.is_some_and(|event| event.spec().graceful);
+    if !is_graceful {
+        return;
+    }
 
-        for sighting in gone.into_values() {
-            let fault_ms = self.latest_fault().at_ms;
-            if let Some(overdue) = sighting.overdue_containers(fault_ms, self.deployment.now_ms()) {
-                self.add_fault_detail(FaultDetail::OutlivedGrace(overdue));
-            }
+    for (_uid, sighting) in gone {
+        let fault_ms = run.latest_fault().at_ms;
+        if let Some(overdue) = sighting.overdue_containers(fault_ms, run.deployment.now_ms()) {
+            faults::add_detail(run, FaultDetail::OutlivedGrace(overdue));
         }
     }
 }

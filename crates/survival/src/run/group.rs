@@ -7,11 +7,11 @@
 //!
 //! The first server of a deployment is the Redis under test.
 
-use super::{SurvivalPlan, SurvivalRun, probes::field_or};
+use super::{SurvivalPlan, SurvivalRun, probes::field_or, route};
 use crate::{
     Result, SurvivalError,
     deadline::{FIRST_SYNC_MS, Timeouts},
-    deployment::DeployedServer,
+    deployment::{DeployedServer, LiveDeployment},
     login::ServerAccess,
     own_services::OwnServices,
 };
@@ -237,162 +237,172 @@ fn seconds_until_ready(container: &Container) -> u64 {
     seconds
 }
 
-impl SurvivalRun {
-    /// Returns the workload, container and image of each Sentinel, replica and proxy whose image is
-    /// not available.
-    pub(super) fn containers_without_image(&self) -> Vec<(String, String, String)> {
-        let mut containers = Vec::new();
-        for (server, is_sentinel) in peers(&self.plan.roles, &self.plan.redis) {
-            if is_sentinel || self.is_configured_as_replica(server) {
-                containers.push(server.id.clone());
-            }
-        }
-        containers.extend(self.proxies().into_iter().map(|proxy| proxy.id));
-
-        let mut left_out = Vec::new();
-        for id in containers {
-            if let Some(image) = self.plan.missing_image(&id) {
-                left_out.push((id.workload.to_string(), id.name, image.to_owned()));
-            }
-        }
-        left_out
-    }
-
-    /// Whether the manifests configure this server as a replica.
-    pub(super) fn is_configured_as_replica(&self, server: &roles::Server) -> bool {
-        self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
-    }
-
-    /// Returns the workloads that were expected to join the Redis Cluster under test, but have not.
-    ///
-    /// If the manifests spread one Cluster over several workloads, only one of them is tested. The
-    /// others, which `sharing_result` lists, get its result. That is wrong for one that never
-    /// joined.
-    pub(super) fn nodes_outside_cluster(&self) -> Vec<String> {
-        if !self.plan.redis.is_cluster() {
-            return Vec::new();
-        }
-
-        let has_joined = |id: &roles::ContainerId| {
-            self.deployment.servers.iter().any(|server| server.role.id == *id)
-        };
-        self.plan
-            .sharing_result
-            .iter()
-            .filter(|id| !has_joined(id))
-            .map(|id| id.workload.to_string())
-            .collect()
-    }
-
-    /// If the Redis under test has become a replica in its Cluster, tests another workload of that
-    /// Cluster instead, one that runs a master. That workload becomes the first of the servers,
-    /// which is the one that events hit.
-    pub(super) fn switch_to_cluster_master(&mut self) {
-        let view = self.view();
-        let servers = &mut self.deployment.servers;
-        if view.topology() != RedisTopology::Cluster || runs_master(&servers[0], &view) {
-            return;
-        }
-
-        let substitute = servers.iter().position(|server| {
-            self.plan.sharing_result.contains(&server.role.id) && runs_master(server, &view)
-        });
-        if let Some(index) = substitute {
-            servers.swap(0, index);
-            self.recorder.edit().workload = servers[0].role.id.workload.to_string();
+/// Returns the workload, container and image of each Sentinel, replica and proxy whose image is
+/// not available.
+pub(super) fn containers_without_image(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+) -> Vec<(String, String, String)> {
+    let mut containers = Vec::new();
+    for (server, is_sentinel) in peers(&plan.roles, &plan.redis) {
+        if is_sentinel || is_configured_as_replica(plan, server) {
+            containers.push(server.id.clone());
         }
     }
+    containers.extend(route::proxies(plan, deployment).into_iter().map(|proxy| proxy.id));
 
-    /// Leaves out the peers that turned out to belong to another Redis.
-    pub(super) fn drop_unrelated(&mut self) -> Result {
-        // With an operator, all candidates come from one custom resource. They belong together and
-        // have one master, even if the operator has not linked them yet.
-        if self.plan.operator_resource().is_some() {
-            self.deployment.expected.masters = Some(1);
-            return Ok(());
+    let mut left_out = Vec::new();
+    for id in containers {
+        if let Some(image) = plan.missing_image(&id) {
+            left_out.push((id.workload.to_string(), id.name, image.to_owned()));
         }
+    }
+    left_out
+}
 
-        // Begin with the Redis under test, and add every server that is linked to the group.
-        let view = self.view();
-        let candidates = &self.deployment.servers;
-        let (mut group, mut others): (Vec<Rc<DeployedServer>>, Vec<Rc<DeployedServer>>) =
-            candidates
-                .iter()
-                .cloned()
-                .partition(|server| server.role.id == self.plan.redis.server.id);
-        while let Some(index) = others.iter().position(|other| is_linked(other, &group, &view)) {
-            group.push(others.remove(index));
-        }
+/// Whether the manifests configure this server as a replica.
+pub(super) fn is_configured_as_replica(plan: &SurvivalPlan, server: &roles::Server) -> bool {
+    plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
+}
 
-        // The Redis under test cannot be tested if it is only a replica of a master outside the
-        // manifests, as with `replicaof redis.example.com 6379`.
-        let tested = &group[0];
-        if let Some((_, replica)) = view.replicas().find(|(member, _)| tested.runs(member))
-            && !runs_master(tested, &view)
-            && is_orphan(tested, candidates, &view)
-        {
-            let workload = &tested.role.id.workload;
-            let host = replica.follows.as_deref().unwrap_or_default();
-            let words = self.plan.set.words();
-            return Err(SurvivalError::Untested(format!(
-                "no {} takes writes: {workload} follows {host}, which is not in these {}",
-                words.pod, words.manifests
-            )));
-        }
-
-        // A Sentinel or replica with a misspelt master is linked to nothing, and dropping it would
-        // hide that mistake. It was probably meant for this Redis if this one already has several
-        // members, or is the only master.
-        let has_several_members = members_of_group(&group, &view).len() > 1;
-        let is_only_master = !others.iter().any(|other| runs_master(other, &view));
-        if has_several_members || is_only_master {
-            group.extend(others.into_iter().filter(|other| self.is_broken_follower(other, &view)));
-        }
-
-        self.keep_only_servers(group, &view);
-        Ok(())
+/// Returns the workloads that were expected to join the Redis Cluster under test, but have not.
+///
+/// If the manifests spread one Cluster over several workloads, only one of them is tested. The
+/// others, which `sharing_result` lists, get its result. That is wrong for one that never
+/// joined.
+pub(super) fn nodes_outside_cluster(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+) -> Vec<String> {
+    if !plan.redis.is_cluster() {
+        return Vec::new();
     }
 
-    /// Whether the server is a Sentinel or replica that has no master at all: it depends on no
-    /// candidate, names no Redis of the manifests, and has no working link to a master elsewhere.
-    fn is_broken_follower(&self, server: &DeployedServer, view: &HealthView) -> bool {
-        let is_follower = server.is_sentinel || self.is_configured_as_replica(&server.role);
-        if !is_follower {
-            return false;
-        }
-        let depends_on_a_candidate = !is_orphan(server, &self.deployment.servers, view);
-        if depends_on_a_candidate || runs_master(server, view) {
-            return false;
-        }
+    let has_joined =
+        |id: &roles::ContainerId| deployment.servers.iter().any(|server| server.role.id == *id);
+    plan.sharing_result
+        .iter()
+        .filter(|id| !has_joined(id))
+        .map(|id| id.workload.to_string())
+        .collect()
+}
 
-        let names_a_master =
-            self.plan.roles.redis.iter().any(|redis| server.role.names_as_master(&redis.server));
-        let follows_a_master =
-            view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up);
-        // A Sentinel adds flags such as `s_down` to a master that it cannot reach.
-        let monitors_a_master = view
+/// If the Redis under test has become a replica in its Cluster, tests another workload of that
+/// Cluster instead, one that runs a master. That workload becomes the first of the servers,
+/// which is the one that events hit.
+pub(super) fn switch_to_cluster_master(run: &mut SurvivalRun) {
+    let view = run.view();
+    let servers = &mut run.deployment.servers;
+    if view.topology() != RedisTopology::Cluster || runs_master(&servers[0], &view) {
+        return;
+    }
+
+    let substitute = servers.iter().position(|server| {
+        run.plan.sharing_result.contains(&server.role.id) && runs_master(server, &view)
+    });
+    if let Some(index) = substitute {
+        servers.swap(0, index);
+        run.recorder.edit().workload = servers[0].role.id.workload.to_string();
+    }
+}
+
+/// Leaves out the peers that turned out to belong to another Redis.
+pub(super) fn drop_unrelated(run: &mut SurvivalRun) -> Result {
+    // With an operator, all candidates come from one custom resource. They belong together and
+    // have one master, even if the operator has not linked them yet.
+    if run.plan.operator_resource().is_some() {
+        run.deployment.expected.masters = Some(1);
+        return Ok(());
+    }
+
+    // Begin with the Redis under test, and add every server that is linked to the group.
+    let view = run.view();
+    let candidates = &run.deployment.servers;
+    let (mut group, mut others): (Vec<Rc<DeployedServer>>, Vec<Rc<DeployedServer>>) =
+        candidates.iter().cloned().partition(|server| server.role.id == run.plan.redis.server.id);
+    while let Some(index) = others.iter().position(|other| is_linked(other, &group, &view)) {
+        group.push(others.remove(index));
+    }
+
+    // The Redis under test cannot be tested if it is only a replica of a master outside the
+    // manifests, as with `replicaof redis.example.com 6379`.
+    let tested = &group[0];
+    if let Some((_, replica)) = view.replicas().find(|(member, _)| tested.runs(member))
+        && !runs_master(tested, &view)
+        && is_orphan(tested, candidates, &view)
+    {
+        let workload = &tested.role.id.workload;
+        let host = replica.follows.as_deref().unwrap_or_default();
+        let words = run.plan.set.words();
+        return Err(SurvivalError::Untested(format!(
+            "no {} takes writes: {workload} follows {host}, which is not in these {}",
+            words.pod, words.manifests
+        )));
+    }
+
+    // A Sentinel or replica with a misspelt master is linked to nothing, and dropping it would
+    // hide that mistake. It was probably meant for this Redis if this one already has several
+    // members, or is the only master.
+    let has_several_members = members_of_group(&group, &view).len() > 1;
+    let is_only_master = !others.iter().any(|other| runs_master(other, &view));
+    if has_several_members || is_only_master {
+        group.extend(
+            others
+                .into_iter()
+                .filter(|other| is_broken_follower(&run.plan, &run.deployment, other, &view)),
+        );
+    }
+
+    keep_only_servers(run, group, &view);
+    Ok(())
+}
+
+/// Whether the server is a Sentinel or replica that has no master at all: it depends on no
+/// candidate, names no Redis of the manifests, and has no working link to a master elsewhere.
+fn is_broken_follower(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    server: &DeployedServer,
+    view: &HealthView,
+) -> bool {
+    let is_follower = server.is_sentinel || is_configured_as_replica(plan, &server.role);
+    if !is_follower {
+        return false;
+    }
+    let depends_on_a_candidate = !is_orphan(server, &deployment.servers, view);
+    if depends_on_a_candidate || runs_master(server, view) {
+        return false;
+    }
+
+    let names_a_master =
+        plan.roles.redis.iter().any(|redis| server.role.names_as_master(&redis.server));
+    let follows_a_master =
+        view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up);
+    // A Sentinel adds flags such as `s_down` to a master that it cannot reach.
+    let monitors_a_master =
+        view.monitors().any(|(member, monitor)| server.runs(member) && monitor.flags == "master");
+    !(names_a_master || follows_a_master || monitors_a_master)
+}
+
+/// Restricts the deployment and the latest view to these servers.
+fn keep_only_servers(
+    run: &mut SurvivalRun,
+    group: Vec<Rc<DeployedServer>>,
+    full_view: &HealthView,
+) {
+    let view = HealthView { members: members_of_group(&group, full_view), at_ms: full_view.at_ms };
+
+    if view.topology() == RedisTopology::Sentinel {
+        let master_names: BTreeSet<String> = view
             .monitors()
-            .any(|(member, monitor)| server.runs(member) && monitor.flags == "master");
-        !(names_a_master || follows_a_master || monitors_a_master)
+            .filter(|(_, monitor)| view.members.iter().any(|member| monitor.points_to(member)))
+            .map(|(_, monitor)| monitor.name.clone())
+            .collect();
+        run.deployment.monitored_names = master_names.into_iter().collect();
     }
 
-    /// Restricts the deployment and the latest view to these servers.
-    fn keep_only_servers(&mut self, group: Vec<Rc<DeployedServer>>, full_view: &HealthView) {
-        let view =
-            HealthView { members: members_of_group(&group, full_view), at_ms: full_view.at_ms };
-
-        if view.topology() == RedisTopology::Sentinel {
-            let master_names: BTreeSet<String> = view
-                .monitors()
-                .filter(|(_, monitor)| view.members.iter().any(|member| monitor.points_to(member)))
-                .map(|(_, monitor)| monitor.name.clone())
-                .collect();
-            self.deployment.monitored_names = master_names.into_iter().collect();
-        }
-
-        self.deployment.servers = group;
-        self.deployment.replace_view(view);
-    }
+    run.deployment.servers = group;
+    run.deployment.replace_view(view);
 }
 
 fn members_of<'v>(

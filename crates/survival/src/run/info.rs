@@ -4,8 +4,8 @@
 //! `Capacity` holds those measurements. The data budget (`--data-budget`) limits how much data a
 //! run writes. If the full data set would be larger, the run writes a smaller sample.
 
-use super::SurvivalRun;
-use crate::{Result, SurvivalError, replies};
+use super::{SurvivalPlan, SurvivalRun};
+use crate::{Result, SurvivalError, deployment::LiveDeployment, replies};
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{ObjectIndex, Quantity};
 use redis_conformance_observation::{capacity::Capacity, view::Member};
@@ -80,118 +80,119 @@ impl InfoReply {
     }
 }
 
-impl SurvivalRun {
-    /// Reads or changes the event's measurements.
-    pub(crate) fn update_capacity<T>(&self, update: impl FnOnce(&mut Capacity) -> T) -> T {
-        update(self.recorder.edit().capacity.get_or_insert_default())
+/// Returns the member's `INFO`, or `None` if it does not answer.
+pub(crate) async fn read(
+    deployment: &LiveDeployment,
+    member: &Member,
+) -> Result<Option<InfoReply>> {
+    let endpoint = deployment.endpoint(member)?;
+    let reply = deployment.client.command_within(&endpoint, &["INFO"], INFO_LIMITS).await?;
+    Ok(reply.text().map(InfoReply))
+}
+
+/// Starts the event's measurements with the memory limits of the first master, and returns
+/// them. Fails on a cluster whose nodes are not on this machine, because the run may not fill
+/// those.
+pub(crate) async fn record_memory_limits(run: &SurvivalRun) -> Result<Capacity> {
+    // `room` measures the free memory and disk space. It is called only because it fails on
+    // such a cluster.
+    run.target().room().await?;
+
+    let master = run.master();
+    let info = read(&run.deployment, &master).await?.ok_or_else(|| {
+        SurvivalError::Untested("Redis does not answer INFO, which this event needs".into())
+    })?;
+    let maxmemory = info.number("maxmemory");
+
+    let pod = run.deployment.pod(&master);
+    let container_limit = container_spec(&pod.json, &master.container)
+        .and_then(|container| Quantity::of(&container["resources"]["limits"]["memory"]).ok())
+        .map(Quantity::units);
+
+    // For both, 0 means that there is no limit.
+    let limits = Capacity {
+        maxmemory_bytes: (maxmemory > 0).then_some(maxmemory),
+        memory_limit_bytes: container_limit.filter(|bytes| *bytes > 0),
+        ..Capacity::default()
+    };
+    run.recorder.edit().capacity = Some(limits.clone());
+    Ok(limits)
+}
+
+/// Returns the size in bytes of the member's data claim, or `None` if the manifests give none.
+pub(crate) fn claim_size(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    member: &Member,
+) -> Option<u64> {
+    let id = &deployment.server(member).ok()?.role.id;
+    let redis = plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
+    let (bytes, _location) = redis.claim_size(&ObjectIndex::new(&plan.set))?;
+    Some(bytes)
+}
+
+/// Changes a setting with `CONFIG SET`, so that a sample can stand in for the full data set.
+pub(crate) async fn set_config(
+    deployment: &LiveDeployment,
+    member: &Member,
+    name: &str,
+    value: u64,
+) -> Result {
+    let reply = deployment.command(member, &["CONFIG", "SET", name, &value.to_string()]).await?;
+    match reply.answer {
+        Answer::Value(_) => Ok(()),
+        _ => Err(SurvivalError::Untested(format!(
+            "the data set exceeds --data-budget, and a sample needs CONFIG SET {name}: {reply}"
+        ))),
     }
+}
 
-    /// Returns the member's `INFO`, or `None` if it does not answer.
-    pub(crate) async fn info(&self, member: &Member) -> Result<Option<InfoReply>> {
-        let endpoint = self.deployment.endpoint(member)?;
-        let reply =
-            self.deployment.client.command_within(&endpoint, &["INFO"], INFO_LIMITS).await?;
-        Ok(reply.text().map(InfoReply))
-    }
+/// Polls the process of `member` until `step` has a result. `step` gets the member as the
+/// latest poll saw it, and its `INFO`. `awaited` describes the wait in messages.
+///
+/// Returns `None`, and records the container's exit, if the process ends first.
+pub(crate) async fn poll_process_until<T>(
+    run: &SurvivalRun,
+    member: &Member,
+    awaited: &str,
+    mut step: impl AsyncFnMut(&Member, &InfoReply) -> Result<Option<T>>,
+) -> Result<Option<T>> {
+    let until_ms = run.deployment.now_ms() + TIMEOUT_MS;
 
-    /// Starts the event's measurements with the memory limits of the first master, and returns
-    /// them. Fails on a cluster whose nodes are not on this machine, because the run may not fill
-    /// those.
-    pub(crate) async fn record_memory_limits(&self) -> Result<Capacity> {
-        // `room` measures the free memory and disk space. It is called only because it fails on
-        // such a cluster.
-        self.target().room().await?;
-
-        let master = self.master();
-        let info = self.info(&master).await?.ok_or_else(|| {
-            SurvivalError::Untested("Redis does not answer INFO, which this event needs".into())
-        })?;
-        let maxmemory = info.number("maxmemory");
-
-        let pod = self.deployment.pod(&master);
-        let container_limit = container_spec(&pod.json, &master.container)
-            .and_then(|container| Quantity::of(&container["resources"]["limits"]["memory"]).ok())
-            .map(Quantity::units);
-
-        // For both, 0 means that there is no limit.
-        let limits = Capacity {
-            maxmemory_bytes: (maxmemory > 0).then_some(maxmemory),
-            memory_limit_bytes: container_limit.filter(|bytes| *bytes > 0),
-            ..Capacity::default()
+    run.watch(async |view| {
+        let polled = view.members.iter().find(|other| {
+            other.uid == member.uid && other.container == member.container && !other.is_sentinel
+        });
+        // The process has ended if its container is gone or has restarted.
+        let Some(current) = polled.filter(|polled| !polled.is_restart_of(member)) else {
+            let exit = polled.and_then(|restarted| restarted.last_exit.clone());
+            run.recorder.update_capacity(|capacity| capacity.exit = exit);
+            return Ok(Poll::Ready(None));
         };
-        self.recorder.edit().capacity = Some(limits.clone());
-        Ok(limits)
-    }
 
-    /// Returns the size in bytes of the member's data claim, or `None` if the manifests give none.
-    pub(crate) fn claim_size(&self, member: &Member) -> Option<u64> {
-        let id = &self.deployment.server(member).ok()?.role.id;
-        let redis = self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
-        let (bytes, _location) = redis.claim_size(&ObjectIndex::new(&self.plan.set))?;
-        Some(bytes)
-    }
-
-    /// Changes a setting with `CONFIG SET`, so that a sample can stand in for the full data set.
-    pub(crate) async fn set_config(&self, member: &Member, name: &str, value: u64) -> Result {
-        let endpoint = self.deployment.endpoint(member)?;
-        let value = value.to_string();
-        let command = ["CONFIG", "SET", name, &value];
-
-        let reply = self.deployment.client.command(&endpoint, &command).await?;
-        match reply.answer {
-            Answer::Value(_) => Ok(()),
-            _ => Err(SurvivalError::Untested(format!(
-                "the data set exceeds --data-budget, and a sample needs CONFIG SET {name}: {reply}"
-            ))),
+        // A new process may answer before the pod's status shows the restart. Ignore its
+        // `INFO`, which `step` would take for that of the old process.
+        let info =
+            read(&run.deployment, member).await?.filter(|info| is_from_process(info, member));
+        if let Some(info) = &info
+            && let Some(result) = step(current, info).await?
+        {
+            return Ok(Poll::Ready(Some(result)));
         }
-    }
 
-    /// Polls the process of `member` until `step` has a result. `step` gets the member as the
-    /// latest poll saw it, and its `INFO`. `awaited` describes the wait in messages.
-    ///
-    /// Returns `None`, and records the container's exit, if the process ends first.
-    pub(crate) async fn poll_process_until<T>(
-        &self,
-        member: &Member,
-        awaited: &str,
-        mut step: impl AsyncFnMut(&Member, &InfoReply) -> Result<Option<T>>,
-    ) -> Result<Option<T>> {
-        let until_ms = self.deployment.now_ms() + TIMEOUT_MS;
+        if view.at_ms > until_ms {
+            return Err(SurvivalError::Undecided(format!(
+                "waited {} s for {awaited}: {view}",
+                TIMEOUT_MS / 1000
+            )));
+        }
 
-        self.watch(async |view| {
-            let polled = view.members.iter().find(|other| {
-                other.uid == member.uid && other.container == member.container && !other.is_sentinel
-            });
-            // The process has ended if its container is gone or has restarted.
-            let Some(current) = polled.filter(|polled| !polled.is_restart_of(member)) else {
-                let exit = polled.and_then(|restarted| restarted.last_exit.clone());
-                self.update_capacity(|capacity| capacity.exit = exit);
-                return Ok(Poll::Ready(None));
-            };
-
-            // A new process may answer before the pod's status shows the restart. Ignore its
-            // `INFO`, which `step` would take for that of the old process.
-            let info = self.info(member).await?.filter(|info| is_from_process(info, member));
-            if let Some(info) = &info
-                && let Some(result) = step(current, info).await?
-            {
-                return Ok(Poll::Ready(Some(result)));
-            }
-
-            if view.at_ms > until_ms {
-                return Err(SurvivalError::Undecided(format!(
-                    "waited {} s for {awaited}: {view}",
-                    TIMEOUT_MS / 1000
-                )));
-            }
-
-            // `watch` polls less and less often while the description of the wait stays the same.
-            // Putting the data size into it keeps the polls frequent while the data grows.
-            let data_mib = info.map_or(0, |info| info.data_bytes() >> 20);
-            Ok(self.keep_waiting(format!("{awaited} ({data_mib} MiB)"), until_ms))
-        })
-        .await
-    }
+        // `watch` polls less and less often while the description of the wait stays the same.
+        // Putting the data size into it keeps the polls frequent while the data grows.
+        let data_mib = info.map_or(0, |info| info.data_bytes() >> 20);
+        Ok(run.keep_waiting(format!("{awaited} ({data_mib} MiB)"), until_ms))
+    })
+    .await
 }
 
 /// Whether the reply has the member's `run_id`. True if the member's is not known.

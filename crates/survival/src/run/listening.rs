@@ -7,8 +7,12 @@
 //! from `before` the fault and from `after` the recovery of Redis. Their times count from the start
 //! of each of these two phases.
 
-use super::{SurvivalRun, logs};
-use crate::{Result, deployment::POLL_TIMEOUTS, fault::key_of};
+use super::{SurvivalPlan, SurvivalRun, logs};
+use crate::{
+    Result,
+    deployment::{LiveDeployment, POLL_TIMEOUTS},
+    fault::{key_of, lasting::LastingFaults},
+};
 use redis_conformance_base::{wait, wait::Poll};
 use redis_conformance_manifest::{Workload, compose::Restart, json};
 use redis_conformance_observation::{
@@ -19,7 +23,7 @@ use redis_conformance_observation::{
         ListeningWorkload, SlowestPodState,
     },
 };
-use redis_conformance_target::{ContainerRef, pod_belongs_to, status::ContainerStatus};
+use redis_conformance_target::{ContainerRef, Target, pod_belongs_to, status::ContainerStatus};
 use redis_conformance_traffic::Answer;
 use serde_json::Value;
 use std::{
@@ -254,106 +258,109 @@ fn why_not_running(pod: &Value) -> Option<String> {
     Some(text.trim_end().to_owned())
 }
 
-impl SurvivalRun {
-    /// Before the first fault, waits until each workload listens steadily or is past its deadline.
-    pub async fn await_listeners(&self, workloads: Vec<ListeningWorkload>) -> Result {
-        let of_compose = self.observation().of_compose;
-        let mut listening = ListeningRecord { workloads, of_compose, ..ListeningRecord::default() };
-        let began_ms = self.deployment.now_ms();
+/// Before the first fault, waits until each workload listens steadily or is past its deadline.
+pub async fn await_listeners(run: &SurvivalRun, workloads: Vec<ListeningWorkload>) -> Result {
+    let of_compose = run.observation().of_compose;
+    let mut listening = ListeningRecord { workloads, of_compose, ..ListeningRecord::default() };
+    let began_ms = run.deployment.now_ms();
 
-        let result: Result = wait::poll(SAMPLE_INTERVAL, async || {
-            listening.other_address = self
-                .sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::BeforeFault)
+    let result: Result = wait::poll(SAMPLE_INTERVAL, async || {
+        listening.other_address =
+            sample_listeners(run, &mut listening.workloads, began_ms, SamplingPhase::BeforeFault)
                 .await?;
-            let deadlines = listening
-                .workloads
-                .iter()
-                .filter(|listener| listener.obstacle.is_none() && !listener.has_settled())
-                .map(|listener| (start_deadline(listener), listener));
-            Ok(self.pending_until_last_deadline("to listen", began_ms, deadlines))
-        })
-        .await;
-        result?;
+        let deadlines = listening
+            .workloads
+            .iter()
+            .filter(|listener| listener.obstacle.is_none() && !listener.has_settled())
+            .map(|listener| (start_deadline(listener), listener));
+        Ok(pending_until_last_deadline(run, "to listen", began_ms, deadlines))
+    })
+    .await;
+    result?;
 
-        // Record whether any client has ever waited for a job, with a command such as `BLPOP`.
-        let stats = self.send_to_every_redis(&["INFO", "commandstats"]).await?.unwrap_or_default();
-        listening.served_pops =
-            BLOCKING_POPS.iter().any(|command| stats.contains(&format!("cmdstat_{command}:")));
-        self.record_listening(listening).await
+    // Record whether any client has ever waited for a job, with a command such as `BLPOP`.
+    let stats = send_to_every_redis(&run.deployment, &run.lasting, &["INFO", "commandstats"])
+        .await?
+        .unwrap_or_default();
+    listening.served_pops =
+        BLOCKING_POPS.iter().any(|command| stats.contains(&format!("cmdstat_{command}:")));
+    record_listening(run, listening).await
+}
+
+/// After Redis has recovered, waits until each workload listens again. Without a `limit`, its
+/// probes and restarts extend the time.
+pub async fn await_listeners_again(run: &SurvivalRun, limit: Option<Duration>) -> Result {
+    let mut listening = run.observation().listening.clone().unwrap_or_default();
+    let began_ms = run.deployment.now_ms();
+    for listener in &mut listening.workloads {
+        listener.after.clear();
     }
 
-    /// After Redis has recovered, waits until each workload listens again. Without a `limit`, its
-    /// probes and restarts extend the time.
-    pub async fn await_listeners_again(&self, limit: Option<Duration>) -> Result {
-        let mut listening = self.observation().listening.clone().unwrap_or_default();
-        let began_ms = self.deployment.now_ms();
-        for listener in &mut listening.workloads {
-            listener.after.clear();
-        }
+    // A worker needs longer after a node is lost, because only a timeout or a keepalive ends
+    // its old connection.
+    let is_node_lost = run.observation().event == Some(Event::NodeLost);
+    let wait_ms = if is_node_lost { 2 * LISTEN_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
+    let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
+    // A worker must listen for `STEADY_MS` before that counts, so each deadline allows for it.
+    let deadline_of = |listener: &ListeningWorkload| {
+        limit_ms.unwrap_or_else(|| recovery_deadline(listener, wait_ms)) + STEADY_MS
+    };
+    let errors_at_recovery = error_counts(&run.deployment, &run.lasting).await?;
 
-        // A worker needs longer after a node is lost, because only a timeout or a keepalive ends
-        // its old connection.
-        let is_node_lost = self.observation().event == Some(Event::NodeLost);
-        let wait_ms = if is_node_lost { 2 * LISTEN_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
-        let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
-        // A worker must listen for `STEADY_MS` before that counts, so each deadline allows for it.
-        let deadline_of = |listener: &ListeningWorkload| {
-            limit_ms.unwrap_or_else(|| recovery_deadline(listener, wait_ms)) + STEADY_MS
-        };
-        let errors_at_recovery = self.error_counts().await?;
+    let result: Result = wait::poll(SAMPLE_INTERVAL, async || {
+        sample_listeners(run, &mut listening.workloads, began_ms, SamplingPhase::AfterFault)
+            .await?;
+        let undecided = listening.workloads.iter().filter(|listener| {
+            listening.result_if_untestable(listener).is_none()
+                && listener.result_if_final().is_none()
+        });
+        let deadlines = undecided.map(|listener| (deadline_of(listener), listener));
+        Ok(pending_until_last_deadline(run, "to listen again", began_ms, deadlines))
+    })
+    .await;
+    result?;
 
-        let result: Result = wait::poll(SAMPLE_INTERVAL, async || {
-            self.sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::AfterFault)
-                .await?;
-            let undecided = listening.workloads.iter().filter(|listener| {
-                listening.result_if_untestable(listener).is_none()
-                    && listener.result_if_final().is_none()
-            });
-            let deadlines = undecided.map(|listener| (deadline_of(listener), listener));
-            Ok(self.pending_until_last_deadline("to listen again", began_ms, deadlines))
-        })
-        .await;
-        result?;
+    listening.errors =
+        application_errors(error_counts(&run.deployment, &run.lasting).await?, &errors_at_recovery);
+    record_listening(run, listening).await
+}
 
-        listening.errors = application_errors(self.error_counts().await?, &errors_at_recovery);
-        self.record_listening(listening).await
+/// Decides whether a polling loop goes on. `deadlines` has an entry for each workload that is
+/// still awaited, counted from `began_ms`. Returns `Poll::Ready` if there is none, or if all
+/// have passed.
+fn pending_until_last_deadline<'l>(
+    run: &SurvivalRun,
+    goal: &str,
+    began_ms: u64,
+    deadlines: impl Iterator<Item = (u64, &'l ListeningWorkload)>,
+) -> Poll<()> {
+    let Some((deadline_ms, listener)) = deadlines.max_by_key(|(ms, _)| *ms) else {
+        return Poll::Ready(());
+    };
+
+    let until_ms = began_ms + deadline_ms;
+    if run.deployment.now_ms() >= until_ms {
+        return Poll::Ready(());
     }
+    run.keep_waiting(format!("{} {goal}", listener.key().name), until_ms)
+}
 
-    /// Decides whether a polling loop goes on. `deadlines` has an entry for each workload that is
-    /// still awaited, counted from `began_ms`. Returns `Poll::Ready` if there is none, or if all
-    /// have passed.
-    fn pending_until_last_deadline<'l>(
-        &self,
-        goal: &str,
-        began_ms: u64,
-        deadlines: impl Iterator<Item = (u64, &'l ListeningWorkload)>,
-    ) -> Poll<()> {
-        let Some((deadline_ms, listener)) = deadlines.max_by_key(|(ms, _)| *ms) else {
-            return Poll::Ready(());
-        };
-
-        let until_ms = began_ms + deadline_ms;
-        if self.deployment.now_ms() >= until_ms {
-            return Poll::Ready(());
-        }
-        self.keep_waiting(format!("{} {goal}", listener.key().name), until_ms)
-    }
-
-    /// Adds one sample to each listener.
-    ///
-    /// Also returns the address of any other client that listens, apart from Sentinels. Such a
-    /// client may be a worker that the run could not assign to its workload.
-    async fn sample_listeners(
-        &self,
-        listeners: &mut [ListeningWorkload],
-        began_ms: u64,
-        phase: SamplingPhase,
-    ) -> Result<Option<String>> {
-        let client_list = match self.send_to_every_redis(&["CLIENT", "LIST"]).await? {
+/// Adds one sample to each listener.
+///
+/// Also returns the address of any other client that listens, apart from Sentinels. Such a
+/// client may be a worker that the run could not assign to its workload.
+async fn sample_listeners(
+    run: &SurvivalRun,
+    listeners: &mut [ListeningWorkload],
+    began_ms: u64,
+    phase: SamplingPhase,
+) -> Result<Option<String>> {
+    let client_list =
+        match send_to_every_redis(&run.deployment, &run.lasting, &["CLIENT", "LIST"]).await? {
             Ok(client_list) => client_list,
             Err(NoAnswer::Silent) => {
                 // The list of servers may be out of date. Refresh it for the next sample.
-                self.poll().await?;
+                run.poll().await?;
                 return Ok(None);
             }
             Err(NoAnswer::Refused(reply)) => {
@@ -364,130 +371,128 @@ impl SurvivalRun {
                 return Ok(None);
             }
         };
-        let at_ms = self.deployment.now_ms() - began_ms;
+    let at_ms = run.deployment.now_ms() - began_ms;
 
-        // Each listener takes its own pods and connections out of these lists.
-        let mut connections: Vec<_> =
-            client_list.lines().filter_map(ClientListEntry::parse).collect();
-        let mut pods = self.target().list("Pod", None).await?;
-        for listener in listeners {
-            let key = listener.key();
-            let own_pods: Vec<Value> =
-                pods.extract_if(.., |pod| pod_belongs_to(pod, &key)).collect();
-            if unfinished_samples(listener, phase).is_some() {
-                let sample = take_sample(listener, phase, at_ms, &own_pods, &connections);
-                // `take_sample` also updates the last exit code, which may decide the result. The
-                // sample is then not needed any more.
-                if let Some(samples) = unfinished_samples(listener, phase) {
-                    samples.push(sample);
-                }
-            }
-            connections.retain(|connection| !is_from(connection, &own_pods));
-        }
-
-        let view = self.view();
-        let is_sentinel = |ip: &str| view.sentinels().any(|(member, _)| member.ip == ip);
-        let unknown = connections
-            .iter()
-            .find(|connection| connection.level.listens() && !is_sentinel(connection.ip));
-        Ok(unknown.map(|connection| connection.ip.to_owned()))
-    }
-
-    /// Sends the command to every Redis that no unhealed fault affects, and concatenates the
-    /// replies. The outer error is a failure of the test itself. The inner one says why a Redis did
-    /// not answer.
-    pub(super) async fn send_to_every_redis(
-        &self,
-        command: &[&str],
-    ) -> Result<std::result::Result<String, NoAnswer>> {
-        let view = self.view();
-        let mut text = String::new();
-
-        for (member, _) in view.redis().filter(|(member, _)| !self.lasting.affects(member)) {
-            let endpoint = self.deployment.endpoint(member)?;
-            let request = self.deployment.client.command_within(&endpoint, command, POLL_TIMEOUTS);
-            // `watched` passes reports of this wait to `drop`, so the progress display omits it.
-            let reply = wait::watched(drop, request).await?;
-            match (reply.text(), reply.answer) {
-                (Some(lines), _) => text.push_str(&lines),
-                (_, Answer::Refused(error))
-                    if error.starts_with("NOPERM") || error.starts_with("ERR unknown") =>
-                {
-                    return Ok(Err(NoAnswer::Refused(error)));
-                }
-                _ => return Ok(Err(NoAnswer::Silent)),
+    // Each listener takes its own pods and connections out of these lists.
+    let mut connections: Vec<_> = client_list.lines().filter_map(ClientListEntry::parse).collect();
+    let mut pods = run.target().list("Pod", None).await?;
+    for listener in listeners {
+        let key = listener.key();
+        let own_pods: Vec<Value> = pods.extract_if(.., |pod| pod_belongs_to(pod, &key)).collect();
+        if unfinished_samples(listener, phase).is_some() {
+            let sample = take_sample(listener, phase, at_ms, &own_pods, &connections);
+            // `take_sample` also updates the last exit code, which may decide the result. The
+            // sample is then not needed any more.
+            if let Some(samples) = unfinished_samples(listener, phase) {
+                samples.push(sample);
             }
         }
-        Ok(if text.is_empty() { Err(NoAnswer::Silent) } else { Ok(text) })
+        connections.retain(|connection| !is_from(connection, &own_pods));
     }
 
-    /// Returns how often Redis has replied with each error code. Empty before Redis 6.2, and where
-    /// `INFO` is denied.
-    async fn error_counts(&self) -> Result<BTreeMap<String, u64>> {
-        let info = self.send_to_every_redis(&["INFO", "errorstats"]).await?.unwrap_or_default();
-        let entries =
-            info.lines().filter_map(|line| line.strip_prefix("errorstat_")?.split_once(":count="));
+    let view = run.view();
+    let is_sentinel = |ip: &str| view.sentinels().any(|(member, _)| member.ip == ip);
+    let unknown = connections
+        .iter()
+        .find(|connection| connection.level.listens() && !is_sentinel(connection.ip));
+    Ok(unknown.map(|connection| connection.ip.to_owned()))
+}
 
-        let mut counts = BTreeMap::<String, u64>::new();
-        for (code, count) in entries {
-            *counts.entry(code.to_owned()).or_default() += count.parse::<u64>().unwrap_or(0);
-        }
-        Ok(counts)
-    }
+/// Sends the command to every Redis that no unhealed fault affects, and concatenates the
+/// replies. The outer error is a failure of the test itself. The inner one says why a Redis did
+/// not answer.
+pub(super) async fn send_to_every_redis(
+    deployment: &LiveDeployment,
+    lasting: &LastingFaults,
+    command: &[&str],
+) -> Result<std::result::Result<String, NoAnswer>> {
+    let view = deployment.view();
+    let mut text = String::new();
 
-    /// Adds the end of each workload's log, and stores the result in the observation.
-    async fn record_listening(&self, mut listening: ListeningRecord) -> Result {
-        let pods = self.target().list("Pod", None).await?;
-        for listener in &mut listening.workloads {
-            let key = listener.key();
-            let own_pods = pods.iter().filter(|pod| pod_belongs_to(pod, &key));
-            // `false` sorts first, so a pod that does not run is preferred.
-            if let Some(pod) = own_pods.min_by_key(|pod| why_not_running(pod).is_none()) {
-                listener.log = self.redacted_log_tail(pod).await;
+    for (member, _) in view.redis().filter(|(member, _)| !lasting.affects(member)) {
+        let endpoint = deployment.endpoint(member)?;
+        let request = deployment.client.command_within(&endpoint, command, POLL_TIMEOUTS);
+        // `watched` passes reports of this wait to `drop`, so the progress display omits it.
+        let reply = wait::watched(drop, request).await?;
+        match (reply.text(), reply.answer) {
+            (Some(lines), _) => text.push_str(&lines),
+            (_, Answer::Refused(error))
+                if error.starts_with("NOPERM") || error.starts_with("ERR unknown") =>
+            {
+                return Ok(Err(NoAnswer::Refused(error)));
             }
+            _ => return Ok(Err(NoAnswer::Silent)),
         }
+    }
+    Ok(if text.is_empty() { Err(NoAnswer::Silent) } else { Ok(text) })
+}
 
-        self.recorder.edit().listening = Some(listening);
-        Ok(())
+/// Returns how often Redis has replied with each error code. Empty before Redis 6.2, and where
+/// `INFO` is denied.
+async fn error_counts(
+    deployment: &LiveDeployment,
+    lasting: &LastingFaults,
+) -> Result<BTreeMap<String, u64>> {
+    let info = send_to_every_redis(deployment, lasting, &["INFO", "errorstats"])
+        .await?
+        .unwrap_or_default();
+    let entries =
+        info.lines().filter_map(|line| line.strip_prefix("errorstat_")?.split_once(":count="));
+
+    let mut counts = BTreeMap::<String, u64>::new();
+    for (code, count) in entries {
+        *counts.entry(code.to_owned()).or_default() += count.parse::<u64>().unwrap_or(0);
+    }
+    Ok(counts)
+}
+
+/// Adds the end of each workload's log, and stores the result in the observation.
+async fn record_listening(run: &SurvivalRun, mut listening: ListeningRecord) -> Result {
+    let pods = run.target().list("Pod", None).await?;
+    for listener in &mut listening.workloads {
+        let key = listener.key();
+        let own_pods = pods.iter().filter(|pod| pod_belongs_to(pod, &key));
+        // `false` sorts first, so a pod that does not run is preferred.
+        if let Some(pod) = own_pods.min_by_key(|pod| why_not_running(pod).is_none()) {
+            listener.log = redacted_log_tail(&run.plan, run.target(), pod).await;
+        }
     }
 
-    /// Returns the end of the log of the container that is not ready, or else of the first one. It
-    /// includes the run before a restart.
-    async fn redacted_log_tail(&self, pod: &Value) -> Vec<String> {
-        let first_name = json::text(pod, "/spec/containers/0/name");
-        let status = ContainerStatus::all(pod)
-            .find(|status| !status.ready)
-            .unwrap_or_else(|| ContainerStatus::for_container(pod, first_name));
-        let key = key_of(pod);
-        let container = ContainerRef {
-            namespace: key.namespace,
-            pod: key.name,
-            container: status.name.to_owned(),
-        };
+    run.recorder.edit().listening = Some(listening);
+    Ok(())
+}
 
-        let mut lines = Vec::new();
-        if status.restarts > 0 {
-            lines.extend(logs::read_previous(self.target(), &container).await.lines);
-        }
-        lines.extend(logs::read_current(self.target(), &container).await.lines);
+/// Returns the end of the log of the container that is not ready, or else of the first one. It
+/// includes the run before a restart.
+async fn redacted_log_tail(plan: &SurvivalPlan, target: &dyn Target, pod: &Value) -> Vec<String> {
+    let first_name = json::text(pod, "/spec/containers/0/name");
+    let status = ContainerStatus::all(pod)
+        .find(|status| !status.ready)
+        .unwrap_or_else(|| ContainerStatus::for_container(pod, first_name));
+    let key = key_of(pod);
+    let container =
+        ContainerRef { namespace: key.namespace, pod: key.name, container: status.name.to_owned() };
 
-        // An image may have passwords that no manifest has, and log them as in `PASSWORD=…` or in a
-        // URL. The whole log is kept in the evidence folder, so the redactor must learn the
-        // passwords from all its lines. `Redactor::object` is called for that effect alone.
-        let settings: Vec<&str> = lines
-            .iter()
-            .flat_map(|line| line.split(' '))
-            .filter(|word| word.contains('=') || word.contains("://"))
-            .collect();
-        self.plan.redactor.object(&Value::from(settings.join("\n")));
-
-        last_distinct_lines(&lines)
-            .into_iter()
-            .map(|line| {
-                self.plan.redactor.redact_source(line).chars().take(LOG_LINE_CHARS).collect()
-            })
-            .collect()
+    let mut lines = Vec::new();
+    if status.restarts > 0 {
+        lines.extend(logs::read_previous(target, &container).await.lines);
     }
+    lines.extend(logs::read_current(target, &container).await.lines);
+
+    // An image may have passwords that no manifest has, and log them as in `PASSWORD=…` or in a
+    // URL. The whole log is kept in the evidence folder, so the redactor must learn the
+    // passwords from all its lines. `Redactor::object` is called for that effect alone.
+    let settings: Vec<&str> = lines
+        .iter()
+        .flat_map(|line| line.split(' '))
+        .filter(|word| word.contains('=') || word.contains("://"))
+        .collect();
+    plan.redactor.object(&Value::from(settings.join("\n")));
+
+    last_distinct_lines(&lines)
+        .into_iter()
+        .map(|line| plan.redactor.redact_source(line).chars().take(LOG_LINE_CHARS).collect())
+        .collect()
 }
 
 /// Returns how often Redis has answered the applications with each error code that is not harmless.

@@ -3,7 +3,7 @@
 //!
 //! A log is marked `before_event` if it began before the first injected fault.
 
-use super::SurvivalRun;
+use super::SurvivalPlan;
 use crate::{Result, deployment::LiveDeployment};
 use k8s_openapi::api::core::v1::Event;
 use redis_conformance_observation::{
@@ -213,29 +213,30 @@ async fn read_init_logs(
     logs
 }
 
-impl SurvivalRun {
-    /// Returns the Kubernetes events in the namespace of Redis that have the type `Warning` or the
-    /// reason `Killing`.
-    pub(crate) async fn warnings(&self) -> Result<Vec<Warning>> {
-        let namespace = &self.plan.redis.server.id.workload.namespace;
-        let events = self.deployment.target.list("Event", Some(namespace)).await?;
+/// Returns the Kubernetes events in the namespace of Redis that have the type `Warning` or the
+/// reason `Killing`.
+pub(super) async fn warnings(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+) -> Result<Vec<Warning>> {
+    let namespace = &plan.redis.server.id.workload.namespace;
+    let events = deployment.target.list("Event", Some(namespace)).await?;
 
-        let mut warnings = Vec::new();
-        for event in events {
-            let event = Event::deserialize(event)?;
-            let reason = event.reason.unwrap_or_default();
-            if event.type_.as_deref() == Some("Warning") || reason == "Killing" {
-                let involved = event.involved_object;
-                warnings.push(Warning {
-                    object: involved.name.unwrap_or_default(),
-                    container: involved.field_path.as_deref().and_then(container_in_field_path),
-                    reason,
-                    message: event.message.unwrap_or_default(),
-                });
-            }
+    let mut warnings = Vec::new();
+    for event in events {
+        let event = Event::deserialize(event)?;
+        let reason = event.reason.unwrap_or_default();
+        if event.type_.as_deref() == Some("Warning") || reason == "Killing" {
+            let involved = event.involved_object;
+            warnings.push(Warning {
+                object: involved.name.unwrap_or_default(),
+                container: involved.field_path.as_deref().and_then(container_in_field_path),
+                reason,
+                message: event.message.unwrap_or_default(),
+            });
         }
-        Ok(warnings)
     }
+    Ok(warnings)
 }
 
 /// Returns `redis` for the field path `spec.containers{redis}`.

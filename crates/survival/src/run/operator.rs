@@ -4,7 +4,7 @@
 //! It creates the workload of a server for a custom resource.
 
 use super::{SurvivalPlan, SurvivalRun};
-use crate::Result;
+use crate::{Result, deployment::LiveDeployment};
 use redis_conformance_base::wait::Poll;
 use redis_conformance_manifest::{
     ObjectKey,
@@ -13,7 +13,10 @@ use redis_conformance_manifest::{
     roles::{Server, ServicePort},
     selector,
 };
-use redis_conformance_observation::view::{HealthProblem, HealthView, ProblemKind};
+use redis_conformance_observation::{
+    observation::EventObservation,
+    view::{HealthProblem, HealthView, ProblemKind},
+};
 
 /// How long an operator is assumed to need to notice a failed master. No server reports this time.
 pub(super) const DETECTION_MS: u64 = 15_000;
@@ -76,62 +79,66 @@ impl SurvivalPlan {
     }
 }
 
-impl SurvivalRun {
-    /// Sets `is_selected` for each Redis in the view: whether the live Service selects its pod.
-    pub(super) async fn mark_selected(&self, service: &ObjectKey, view: &mut HealthView) -> Result {
-        let live = self.target().get(service).await?.unwrap_or_default();
-        for member in view.members.iter_mut().filter(|member| !member.is_sentinel) {
-            let pod = self.deployment.pod(member);
-            let labels = json::labels(&pod.json);
-            member.is_selected = Some(selector::selects(&live["spec"]["selector"], labels));
+/// Sets `is_selected` for each Redis in the view: whether the live Service selects its pod.
+pub(super) async fn mark_selected(
+    deployment: &LiveDeployment,
+    service: &ObjectKey,
+    view: &mut HealthView,
+) -> Result {
+    let live = deployment.target.get(service).await?.unwrap_or_default();
+    for member in view.members.iter_mut().filter(|member| !member.is_sentinel) {
+        let pod = deployment.pod(member);
+        let labels = json::labels(&pod.json);
+        member.is_selected = Some(selector::selects(&live["spec"]["selector"], labels));
+    }
+    Ok(())
+}
+
+/// Returns the Service that selects the master alone, or `None` if there is no such Service.
+///
+/// A Service that selects no pod may be the right one, before the operator has labelled the
+/// master. So this waits while there is such a Service. If it still selects no pod at the
+/// timeout, it is returned, so that the test's clients fail as real clients would. That
+/// excludes a Service whose name says that it is for reading, such as `redis-replicas`.
+pub(super) async fn await_master_service(
+    run: &SurvivalRun,
+    services: Vec<ServicePort>,
+) -> Result<Option<ServicePort>> {
+    let until_ms = run.deployment.now_ms() + run.timeouts.margin_ms;
+
+    run.watch(async |view| {
+        let mut view = view.clone();
+        let mut services_without_pods = Vec::new();
+        for service in services.iter().filter(|service| !service.headless) {
+            mark_selected(&run.deployment, &service.key, &mut view).await?;
+            let selects_only_master = view.wrongly_selected_member().is_none();
+            if selects_only_master {
+                return Ok(Poll::Ready(Some(service.clone())));
+            }
+            if view.redis().all(|(member, _)| member.is_selected == Some(false)) {
+                services_without_pods.push(service);
+            }
         }
-        Ok(())
-    }
 
-    /// Returns the Service that selects the master alone, or `None` if there is no such Service.
-    ///
-    /// A Service that selects no pod may be the right one, before the operator has labelled the
-    /// master. So this waits while there is such a Service. If it still selects no pod at the
-    /// timeout, it is returned, so that the test's clients fail as real clients would. That
-    /// excludes a Service whose name says that it is for reading, such as `redis-replicas`.
-    pub(super) async fn await_master_service(
-        &self,
-        services: Vec<ServicePort>,
-    ) -> Result<Option<ServicePort>> {
-        let until_ms = self.deployment.now_ms() + self.timeouts.margin_ms;
+        if !services_without_pods.is_empty() && view.at_ms < until_ms {
+            return Ok(run.keep_waiting("the operator to label the master", until_ms));
+        }
 
-        self.watch(async |view| {
-            let mut view = view.clone();
-            let mut services_without_pods = Vec::new();
-            for service in services.iter().filter(|service| !service.headless) {
-                self.mark_selected(&service.key, &mut view).await?;
-                let selects_only_master = view.wrongly_selected_member().is_none();
-                if selects_only_master {
-                    return Ok(Poll::Ready(Some(service.clone())));
-                }
-                if view.redis().all(|(member, _)| member.is_selected == Some(false)) {
-                    services_without_pods.push(service);
-                }
-            }
+        let for_writers =
+            services_without_pods.into_iter().find(|service| !is_for_readers(&service.key.name));
+        Ok(Poll::Ready(for_writers.cloned()))
+    })
+    .await
+}
 
-            if !services_without_pods.is_empty() && view.at_ms < until_ms {
-                return Ok(self.keep_waiting("the operator to label the master", until_ms));
-            }
-
-            let for_writers = services_without_pods
-                .into_iter()
-                .find(|service| !is_for_readers(&service.key.name));
-            Ok(Poll::Ready(for_writers.cloned()))
-        })
-        .await
-    }
-
-    /// Returns a problem if the master's Service selects a replica or leaves out the master. The
-    /// writes alone do not show this, because a client keeps the connection that it has.
-    pub(super) fn selection_problem(&self, view: &HealthView) -> Option<HealthProblem> {
-        let member = view.wrongly_selected_member()?;
-        let route = self.observation().route.clone();
-        let text = format!("{route} {}", member.describe_misselection());
-        Some(HealthProblem::new(ProblemKind::ClientsFail, member, text))
-    }
+/// Returns a problem if the master's Service selects a replica or leaves out the master. The
+/// writes alone do not show this, because a client keeps the connection that it has.
+pub(super) fn selection_problem(
+    observation: &EventObservation,
+    view: &HealthView,
+) -> Option<HealthProblem> {
+    let member = view.wrongly_selected_member()?;
+    let route = observation.route.clone();
+    let text = format!("{route} {}", member.describe_misselection());
+    Some(HealthProblem::new(ProblemKind::ClientsFail, member, text))
 }

@@ -4,8 +4,7 @@
 //! A [`Probe`] is the result for one probe: whether it passes, and for how long it may fail before
 //! the kubelet acts.
 
-use super::SurvivalRun;
-use crate::{Result, SurvivalError};
+use crate::{Result, SurvivalError, deployment::LiveDeployment};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Probe as ProbeSpec;
 use redis_conformance_base::wait;
@@ -49,100 +48,91 @@ pub(super) fn exec_command(spec: &ProbeSpec) -> Vec<&str> {
     words.map(String::as_str).collect()
 }
 
-impl SurvivalRun {
-    /// Runs all probes of the member's container at once. The result of a command counts only if
-    /// `is_in_same_state` confirms afterwards that the state of Redis has not changed.
-    pub(crate) async fn try_probes(
-        &self,
-        member: &Member,
-        is_in_same_state: impl AsyncFn() -> Result<bool>,
-    ) -> Result<Vec<Probe>> {
-        let pod = self.deployment.pod(member);
-        let Some(pod_spec) = &pod.typed.spec else { return Ok(Vec::new()) };
-        let containers =
-            pod_spec.containers.iter().chain(pod_spec.init_containers.iter().flatten());
+/// Runs all probes of the member's container at once. The result of a command counts only if
+/// `is_in_same_state` confirms afterwards that the state of Redis has not changed.
+pub(crate) async fn try_all(
+    deployment: &LiveDeployment,
+    member: &Member,
+    is_in_same_state: impl AsyncFn() -> Result<bool>,
+) -> Result<Vec<Probe>> {
+    let pod = deployment.pod(member);
+    let Some(container) = pod.container(&member.container) else { return Ok(Vec::new()) };
+    let probes = [
+        ("startup", &container.startup_probe),
+        ("liveness", &container.liveness_probe),
+        ("readiness", &container.readiness_probe),
+    ];
+    let attempts = probes.into_iter().filter_map(|(kind, spec)| {
+        Some(try_probe(deployment, member, kind, spec.as_ref()?, &is_in_same_state))
+    });
+    try_join_all(attempts).await
+}
 
-        let mut attempts = Vec::new();
-        for container in containers.filter(|container| container.name == member.container) {
-            let probes = [
-                ("startup", &container.startup_probe),
-                ("liveness", &container.liveness_probe),
-                ("readiness", &container.readiness_probe),
-            ];
-            for (kind, spec) in probes {
-                if let Some(spec) = spec {
-                    attempts.push(self.try_probe(member, kind, spec, &is_in_same_state));
-                }
-            }
-        }
-        try_join_all(attempts).await
-    }
+/// Runs one probe once. In the result, `passes` is `None` if it is unknown whether the probe
+/// passes.
+async fn try_probe(
+    deployment: &LiveDeployment,
+    member: &Member,
+    kind: &str,
+    spec: &ProbeSpec,
+    is_in_same_state: &impl AsyncFn() -> Result<bool>,
+) -> Result<Probe> {
+    let passes = if !exec_command(spec).is_empty() {
+        let passes = exec_probe(deployment, member, spec).await?;
+        if is_in_same_state().await? { passes } else { None }
+    } else if spec.tcp_socket.is_some() {
+        // Redis accepts connections while it loads and while it refuses writes.
+        Some(true)
+    } else {
+        None
+    };
 
-    /// Runs one probe once. In the result, `passes` is `None` if it is unknown whether the probe
-    /// passes.
-    async fn try_probe(
-        &self,
-        member: &Member,
-        kind: &str,
-        spec: &ProbeSpec,
-        is_in_same_state: &impl AsyncFn() -> Result<bool>,
-    ) -> Result<Probe> {
-        let passes = if !exec_command(spec).is_empty() {
-            let passes = self.exec_probe(member, spec).await?;
-            if is_in_same_state().await? { passes } else { None }
-        } else if spec.tcp_socket.is_some() {
-            // Redis accepts connections while it loads and while it refuses writes.
-            Some(true)
-        } else {
-            None
-        };
+    // A probe without a result may use up its timeout in every round.
+    let period_s = period_seconds(spec);
+    let round_s = if passes.is_some() { period_s } else { period_s.max(timeout_seconds(spec)) };
+    Ok(Probe { kind: kind.into(), passes, allows_ms: tolerated_ms(spec, round_s) })
+}
 
-        // A probe without a result may use up its timeout in every round.
-        let period_s = period_seconds(spec);
-        let round_s = if passes.is_some() { period_s } else { period_s.max(timeout_seconds(spec)) };
-        Ok(Probe { kind: kind.into(), passes, allows_ms: tolerated_ms(spec, round_s) })
-    }
+/// Returns whether the probe's command succeeds. `None` if it times out, if its program is
+/// missing, or if the container is gone.
+async fn exec_probe(
+    deployment: &LiveDeployment,
+    member: &Member,
+    spec: &ProbeSpec,
+) -> Result<Option<bool>> {
+    // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy. And
+    // the real image may have a program that its stand-in lacks.
+    let code = exit_code_of_probe(deployment, member, spec, Duration::ZERO).await?;
+    Ok(code.filter(|code| *code != COMMAND_NOT_FOUND).map(|code| code == 0))
+}
 
-    /// Returns whether the probe's command succeeds. `None` if it times out, if its program is
-    /// missing, or if the container is gone.
-    async fn exec_probe(&self, member: &Member, spec: &ProbeSpec) -> Result<Option<bool>> {
-        // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy. And
-        // the real image may have a program that its stand-in lacks.
-        let code = self.exit_code_of_probe(member, spec, Duration::ZERO).await?;
-        Ok(code.filter(|code| *code != COMMAND_NOT_FOUND).map(|code| code == 0))
-    }
+/// Returns the probe's command as the kubelet runs it in the member's container.
+fn expanded_command(
+    deployment: &LiveDeployment,
+    member: &Member,
+    spec: &ProbeSpec,
+) -> Result<Vec<String>> {
+    let container = json!(deployment.pod(member).container(&member.container));
+    probe_command(&json!(spec), list(&container, "/env"))
+        .map_err(|refusal| SurvivalError::Undecided(format!("the command of a probe {refusal}")))
+}
 
-    /// Returns the probe's command as the kubelet runs it in the member's container.
-    fn expanded_command(&self, member: &Member, spec: &ProbeSpec) -> Result<Vec<String>> {
-        let pod = self.deployment.pod(member);
-        let container = pod
-            .typed
-            .spec
-            .iter()
-            .flat_map(|pod| pod.containers.iter().chain(pod.init_containers.iter().flatten()))
-            .find(|container| container.name == member.container);
-        probe_command(&json!(spec), list(&json!(container), "/env")).map_err(|refusal| {
-            SurvivalError::Undecided(format!("the command of a probe {refusal}"))
-        })
-    }
-
-    /// Runs the probe's command. Returns `None` if it exceeds its timeout by more than `slack`, or
-    /// if the container is gone.
-    pub(super) async fn exit_code_of_probe(
-        &self,
-        member: &Member,
-        spec: &ProbeSpec,
-        slack: Duration,
-    ) -> Result<Option<i32>> {
-        let words = self.expanded_command(member, spec)?;
-        let command: Vec<&str> = words.iter().map(String::as_str).collect();
-        let timeout = Duration::from_secs(timeout_seconds(spec)) + slack;
-        let container = self.deployment.container(member);
-        let execution = self.target().exec(&container, &command, b"");
-        match wait::at_most(timeout, "a probe", execution).await {
-            Some(Ok(output)) => Ok(Some(output.code)),
-            Some(Err(TargetError::Missing(_))) | None => Ok(None),
-            Some(Err(error)) => Err(error.into()),
-        }
+/// Runs the probe's command. Returns `None` if it exceeds its timeout by more than `slack`, or
+/// if the container is gone.
+pub(super) async fn exit_code_of_probe(
+    deployment: &LiveDeployment,
+    member: &Member,
+    spec: &ProbeSpec,
+    slack: Duration,
+) -> Result<Option<i32>> {
+    let words = expanded_command(deployment, member, spec)?;
+    let command: Vec<&str> = words.iter().map(String::as_str).collect();
+    let timeout = Duration::from_secs(timeout_seconds(spec)) + slack;
+    let container = deployment.container(member);
+    let execution = deployment.target.exec(&container, &command, b"");
+    match wait::at_most(timeout, "a probe", execution).await {
+        Some(Ok(output)) => Ok(Some(output.code)),
+        Some(Err(TargetError::Missing(_))) | None => Ok(None),
+        Some(Err(error)) => Err(error.into()),
     }
 }

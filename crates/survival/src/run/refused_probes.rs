@@ -4,7 +4,7 @@
 //! A probe often hides the reply, as in `redis-cli ping | grep PONG`. So the run executes it, and
 //! asks Redis whether it has refused a login meanwhile.
 
-use super::SurvivalRun;
+use super::{SurvivalRun, info, probes};
 use crate::{Result, deadline::WaitProgress};
 use k8s_openapi::api::core::v1::Probe;
 use redis_conformance_base::wait::pause;
@@ -94,16 +94,20 @@ pub(super) async fn try_probe(
 
 /// Counts the refused logins while the probe runs, and then for as long without it.
 async fn attempt(run: &SurvivalRun, member: &Member, probe: &Probe) -> Result<ProbeLogin> {
-    let Some(before) = run.info(member).await? else { return Ok(ProbeLogin::Unknown) };
+    let Some(before) = info::read(&run.deployment, member).await? else {
+        return Ok(ProbeLogin::Unknown);
+    };
     let began = Instant::now();
-    let code = run.exit_code_of_probe(member, probe, Duration::ZERO).await?;
-    let Some(after) = run.info(member).await? else { return Ok(ProbeLogin::Unknown) };
+    let code = probes::exit_code_of_probe(&run.deployment, member, probe, Duration::ZERO).await?;
+    let Some(after) = info::read(&run.deployment, member).await? else {
+        return Ok(ProbeLogin::Unknown);
+    };
     if code == Some(0) || after.refused_logins() == before.refused_logins() {
         return Ok(ProbeLogin::NotRefused);
     }
 
     pause(began.elapsed()).await;
-    let later = run.info(member).await?;
+    let later = info::read(&run.deployment, member).await?;
     let are_others_silent =
         later.is_some_and(|later| later.refused_logins() == after.refused_logins());
     Ok(if code.is_some() && are_others_silent { ProbeLogin::Refused } else { ProbeLogin::Unknown })

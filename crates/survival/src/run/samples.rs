@@ -4,7 +4,7 @@
 //!
 //! Each shard gets its own sample keys.
 
-use super::SurvivalRun;
+use super::SurvivalPlan;
 use crate::{Result, deployment::LiveDeployment};
 use redis_conformance_observation::view::Member;
 use redis_conformance_traffic::{Answer, Client, Endpoint, Limits, Reply};
@@ -136,25 +136,26 @@ pub(super) async fn missing(
     Ok(missing)
 }
 
-impl SurvivalRun {
-    /// Returns the databases other than 0 that the applications of the manifests use. Each is tried
-    /// with `SELECT`, and is left out if Redis refuses that.
-    pub(super) async fn other_databases(&self, endpoint: &Endpoint) -> Result<Vec<u32>> {
-        // `dial` holds the details of an application's connection, if a test can try it.
-        let connections = self.plan.usage.connections.iter();
-        let named_databases: BTreeSet<u32> =
-            connections.filter_map(|connection| Some(connection.dial.as_ref()?.database)).collect();
+/// Returns the databases other than 0 that the applications of the manifests use. Each is tried
+/// with `SELECT`, and is left out if Redis refuses that.
+pub(super) async fn other_databases(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    endpoint: &Endpoint,
+) -> Result<Vec<u32>> {
+    // `dial` holds the details of an application's connection, if a test can try it.
+    let connections = plan.usage.connections.iter();
+    let named_databases: BTreeSet<u32> =
+        connections.filter_map(|connection| Some(connection.dial.as_ref()?.database)).collect();
 
-        let mut databases = Vec::new();
-        for database in
-            named_databases.into_iter().filter(|database| *database > 0).take(MAX_DATABASES)
-        {
-            let number = database.to_string();
-            let reply = self.deployment.client.command(endpoint, &["SELECT", &number]).await?;
-            if matches!(reply.answer, Answer::Value(_)) {
-                databases.push(database);
-            }
+    let mut databases = Vec::new();
+    for database in named_databases.into_iter().filter(|database| *database > 0).take(MAX_DATABASES)
+    {
+        let number = database.to_string();
+        let reply = deployment.client.command(endpoint, &["SELECT", &number]).await?;
+        if matches!(reply.answer, Answer::Value(_)) {
+            databases.push(database);
         }
-        Ok(databases)
     }
+    Ok(databases)
 }

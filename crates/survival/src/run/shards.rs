@@ -1,7 +1,7 @@
 //! Finds the shards of a deployment, records the settings of their masters, and follows each master
 //! through failovers and replacements.
 
-use super::{SurvivalRun, operator};
+use super::{SurvivalPlan, SurvivalRun, operator};
 use crate::{Result, SurvivalError, deployment::LiveDeployment, replies};
 use redis_conformance_base::redact::names::{CREDENTIALS, names_secret_of_kind};
 use redis_conformance_manifest::{Object, ObjectKey};
@@ -10,7 +10,7 @@ use redis_conformance_observation::{
     persistence::PersistenceSetup,
     view::{HealthView, Member, RedisStatus},
 };
-use redis_conformance_traffic::{Endpoint, slot_of};
+use redis_conformance_traffic::slot_of;
 use std::{cell::RefCell, collections::BTreeMap};
 
 /// The settings that decide how long a run waits and what loss it allows.
@@ -143,192 +143,198 @@ fn find_shard_master<'v>(
         .find(|member| !known_pods.contains(&member.pod))
 }
 
-impl SurvivalRun {
-    /// Adds a shard for each ready and writable master, and takes the run's timeouts from the
-    /// masters' settings.
-    pub(super) async fn add_shards(&mut self, view: &HealthView) -> Result {
-        let mut masters: Vec<_> = view
-            .masters()
-            .filter(|(member, redis)| member.ready && redis.refuses.is_none())
-            .collect();
-        // Faults of the master hit the first shard, so a shard of the Redis under test comes first
-        // (`false` sorts before `true`).
-        masters.sort_by_key(|(master, _)| !self.is_shard_under_test(view, master));
+/// Adds a shard for each ready and writable master, and takes the run's timeouts from the
+/// masters' settings.
+pub(super) async fn add(run: &mut SurvivalRun, view: &HealthView) -> Result {
+    let mut masters: Vec<_> =
+        view.masters().filter(|(member, redis)| member.ready && redis.refuses.is_none()).collect();
+    // Faults of the master hit the first shard, so a shard of the Redis under test comes first
+    // (`false` sorts before `true`).
+    masters.sort_by_key(|(master, _)| !is_shard_under_test(&run.deployment, view, master));
 
-        for (master, redis) in masters {
-            let live_shard = self.new_live_shard(view, master, redis)?;
-            let record = self.read_shard_settings(master).await?;
+    for (master, redis) in masters {
+        let live_shard = new_live_shard(&run.deployment, view, master, redis)?;
+        let record = read_shard_settings(&run.plan, &run.deployment, master).await?;
 
-            // The run has one set of timeouts, so the last shard's settings are the ones that stay.
-            let is_in_cluster = live_shard.slot.is_some();
-            self.timeouts.failure_detection_ms = if is_in_cluster {
-                numeric_setting(&record, "cluster-node-timeout")
-                    .unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS)
-            } else {
-                self.master_down_after_ms(view)
-            };
-            let repl_timeout = numeric_setting(&record, "repl-timeout");
-            self.timeouts.repl_timeout_ms =
-                repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
-
-            self.shards.0.get_mut().push(live_shard);
-            self.recorder.edit().shards.push(record);
-        }
-        Ok(())
-    }
-
-    /// Whether the master or one of its replicas is a pod of the Redis under test.
-    fn is_shard_under_test(&self, view: &HealthView, master: &Member) -> bool {
-        // The Redis under test is always the first server.
-        let tested_server = &self.deployment.servers[0];
-        tested_server.runs(master)
-            || view.replicas_of(master).any(|(replica, _)| tested_server.runs(replica))
-    }
-
-    /// Returns the shard of this master, with a key prefix that its ACL and its slots allow.
-    fn new_live_shard(
-        &self,
-        view: &HealthView,
-        master: &Member,
-        redis: &RedisStatus,
-    ) -> Result<LiveShard> {
-        let acl_prefix = self.deployment.server(master)?.access.key_prefix();
-        let mut prefix = format!("{acl_prefix}redis-conformance:");
-        let mut slot = None;
-        let is_cluster_node = !redis.cluster.is_empty();
-        if is_cluster_node {
-            prefix = with_owned_hash_tag(&prefix, redis).ok_or_else(|| {
-                SurvivalError::Untested(format!(
-                    "the ACL allows no key in the slots of {}",
-                    master.pod
-                ))
-            })?;
-            slot = Some(slot_of(&prefix));
-        }
-
-        let sentinel_master_name = view
-            .monitors()
-            .find(|(_, monitor)| monitor.points_to(master))
-            .map(|(_, monitor)| monitor.name.clone());
-        Ok(LiveShard {
-            master: master.clone(),
-            sentinel_master_name,
-            slot,
-            prefix,
-            is_restricted: slot.is_some() || !acl_prefix.is_empty(),
-        })
-    }
-
-    /// Returns how long Sentinels or an operator take to notice that a master is down, or 0 if
-    /// nothing would replace the master.
-    fn master_down_after_ms(&self, view: &HealthView) -> u64 {
-        let longest_down_after_ms = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max();
-        if let Some(down_after_ms) = longest_down_after_ms {
-            return down_after_ms;
-        }
-
-        let has_operator = self.plan.operator_resource().is_some();
-        let has_replica = view.replicas().next().is_some();
-        if has_operator && has_replica { operator::DETECTION_MS } else { 0 }
-    }
-
-    /// Returns a setting as the manifests declare it, for a Redis that does not offer `CONFIG`.
-    fn declared_setting(&self, member: &Member, name: &str) -> Option<String> {
-        let id = &self.deployment.server(member).ok()?.role.id;
-        let redis = self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
-        let config = &redis.server.config;
-        match name {
-            "dir" => Some(redis.data.dir.clone()),
-            "save" => {
-                config.saves().first().map(|(seconds, changes)| format!("{seconds} {changes}"))
-            }
-            _ => config.value(name).map(str::to_lowercase),
-        }
-    }
-
-    /// Reads the settings, the persistence and the version of a master.
-    async fn read_shard_settings(&self, master: &Member) -> Result<ShardRecord> {
-        let endpoint = self.deployment.endpoint(master)?;
-        let config = self.read_redacted_config(master, &endpoint).await?;
-
-        let setting = |name: &str| match config.get(name) {
-            Some(value) => value.clone(),
-            None => self.declared_setting(master, name).unwrap_or_default(),
+        // The run has one set of timeouts, so the last shard's settings are the ones that stay.
+        let is_in_cluster = live_shard.slot.is_some();
+        run.timeouts.failure_detection_ms = if is_in_cluster {
+            numeric_setting(&record, "cluster-node-timeout")
+                .unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS)
+        } else {
+            master_down_after_ms(&run.plan, view)
         };
-        let pod_spec = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
-        let mut persistence = PersistenceSetup::from_pod(&pod_spec, &master.container, setting);
-        if let Some(claim) = persistence.claim.clone() {
-            persistence.host_volume = Box::pin(self.host_volume(master, claim)).await?;
-        }
+        let repl_timeout = numeric_setting(&record, "repl-timeout");
+        run.timeouts.repl_timeout_ms = repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
 
-        let reply = self.deployment.client.command(&endpoint, &["INFO", "server"]).await?;
-        let info = reply.text().unwrap_or_default();
-        Ok(ShardRecord {
-            pod: master.pod.clone(),
-            persistence,
-            config,
-            config_file: replies::field(&info, "config_file").map(str::to_owned),
-            version: product_and_version(&info),
-            ..ShardRecord::default()
-        })
+        run.shards.0.get_mut().push(live_shard);
+        run.recorder.edit().shards.push(record);
+    }
+    Ok(())
+}
+
+/// Whether the master or one of its replicas is a pod of the Redis under test.
+fn is_shard_under_test(deployment: &LiveDeployment, view: &HealthView, master: &Member) -> bool {
+    let tested_server = deployment.server_under_test();
+    tested_server.runs(master)
+        || view.replicas_of(master).any(|(replica, _)| tested_server.runs(replica))
+}
+
+/// Returns the shard of this master, with a key prefix that its ACL and its slots allow.
+fn new_live_shard(
+    deployment: &LiveDeployment,
+    view: &HealthView,
+    master: &Member,
+    redis: &RedisStatus,
+) -> Result<LiveShard> {
+    let acl_prefix = deployment.server(master)?.access.key_prefix();
+    let mut prefix = format!("{acl_prefix}redis-conformance:");
+    let mut slot = None;
+    let is_cluster_node = !redis.cluster.is_empty();
+    if is_cluster_node {
+        prefix = with_owned_hash_tag(&prefix, redis).ok_or_else(|| {
+            SurvivalError::Untested(format!("the ACL allows no key in the slots of {}", master.pod))
+        })?;
+        slot = Some(slot_of(&prefix));
     }
 
-    /// Returns the result of `CONFIG GET *` without credentials. If `CONFIG` is not available,
-    /// returns the timing settings of the manifests.
-    async fn read_redacted_config(
-        &self,
-        master: &Member,
-        endpoint: &Endpoint,
-    ) -> Result<BTreeMap<String, String>> {
-        let reply = self.deployment.client.command(endpoint, &["CONFIG", "GET", "*"]).await?;
-        let mut config = replies::pairs(replies::items(&reply));
-        for (name, value) in &mut config {
-            let is_credential = names_secret_of_kind(name, CREDENTIALS);
-            if is_credential && !value.is_empty() {
-                // Register the value, so that it is also hidden wherever else it appears.
-                self.plan.redactor.secret(value.as_bytes());
-                *value = "set".into();
+    let sentinel_master_name = view
+        .monitors()
+        .find(|(_, monitor)| monitor.points_to(master))
+        .map(|(_, monitor)| monitor.name.clone());
+    Ok(LiveShard {
+        master: master.clone(),
+        sentinel_master_name,
+        slot,
+        prefix,
+        is_restricted: slot.is_some() || !acl_prefix.is_empty(),
+    })
+}
+
+/// Returns how long Sentinels or an operator take to notice that a master is down, or 0 if
+/// nothing would replace the master.
+fn master_down_after_ms(plan: &SurvivalPlan, view: &HealthView) -> u64 {
+    let longest_down_after_ms = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max();
+    if let Some(down_after_ms) = longest_down_after_ms {
+        return down_after_ms;
+    }
+
+    let has_operator = plan.operator_resource().is_some();
+    let has_replica = view.replicas().next().is_some();
+    if has_operator && has_replica { operator::DETECTION_MS } else { 0 }
+}
+
+/// Returns a setting as the manifests declare it, for a Redis that does not offer `CONFIG`.
+fn declared_setting(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    member: &Member,
+    name: &str,
+) -> Option<String> {
+    let id = &deployment.server(member).ok()?.role.id;
+    let redis = plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
+    let config = &redis.server.config;
+    match name {
+        "dir" => Some(redis.data.dir.clone()),
+        "save" => config.saves().first().map(|(seconds, changes)| format!("{seconds} {changes}")),
+        _ => config.value(name).map(str::to_lowercase),
+    }
+}
+
+/// Reads the settings, the persistence and the version of a master.
+async fn read_shard_settings(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    master: &Member,
+) -> Result<ShardRecord> {
+    let config = read_redacted_config(plan, deployment, master).await?;
+
+    let setting = |name: &str| match config.get(name) {
+        Some(value) => value.clone(),
+        None => declared_setting(plan, deployment, master, name).unwrap_or_default(),
+    };
+    let pod_spec = deployment.pod(master).typed.spec.clone().unwrap_or_default();
+    let mut persistence = PersistenceSetup::from_pod(&pod_spec, &master.container, setting);
+    if let Some(claim) = persistence.claim.clone() {
+        persistence.host_volume = Box::pin(host_volume(plan, deployment, master, claim)).await?;
+    }
+
+    let reply = deployment.command(master, &["INFO", "server"]).await?;
+    let info = reply.text().unwrap_or_default();
+    Ok(ShardRecord {
+        pod: master.pod.clone(),
+        persistence,
+        config,
+        config_file: replies::field(&info, "config_file").map(str::to_owned),
+        version: product_and_version(&info),
+        ..ShardRecord::default()
+    })
+}
+
+/// Returns the result of `CONFIG GET *` without credentials. If `CONFIG` is not available,
+/// returns the timing settings of the manifests.
+async fn read_redacted_config(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    master: &Member,
+) -> Result<BTreeMap<String, String>> {
+    let reply = deployment.command(master, &["CONFIG", "GET", "*"]).await?;
+    let mut config = replies::pairs(replies::items(&reply));
+    for (name, value) in &mut config {
+        let is_credential = names_secret_of_kind(name, CREDENTIALS);
+        if is_credential && !value.is_empty() {
+            // Register the value, so that it is also hidden wherever else it appears.
+            plan.redactor.secret(value.as_bytes());
+            *value = "set".into();
+        }
+    }
+
+    if config.is_empty() {
+        for name in TIMING_SETTINGS {
+            if let Some(value) = declared_setting(plan, deployment, master, name) {
+                config.insert(name.to_owned(), value);
             }
         }
+    }
+    Ok(config)
+}
 
-        if config.is_empty() {
-            for name in TIMING_SETTINGS {
-                if let Some(value) = self.declared_setting(master, name) {
-                    config.insert(name.to_owned(), value);
-                }
-            }
-        }
-        Ok(config)
+/// Returns the name of the volume that is bound to the member's claim, if the manifests declare
+/// that volume as a hostPath without node affinity.
+async fn host_volume(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    member: &Member,
+    claim: String,
+) -> Result<Option<String>> {
+    let objects = plan.set.objects.iter();
+    let host_volumes: Vec<&str> =
+        objects.filter(|object| object.is_unpinned_host_path()).map(Object::name).collect();
+    if host_volumes.is_empty() {
+        return Ok(None);
     }
 
-    /// Returns the name of the volume that is bound to the member's claim, if the manifests declare
-    /// that volume as a hostPath without node affinity.
-    async fn host_volume(&self, member: &Member, claim: String) -> Result<Option<String>> {
-        let objects = self.plan.set.objects.iter();
-        let host_volumes: Vec<&str> =
-            objects.filter(|object| object.is_unpinned_host_path()).map(Object::name).collect();
-        if host_volumes.is_empty() {
-            return Ok(None);
-        }
+    let key = ObjectKey {
+        kind: "PersistentVolumeClaim".to_owned(),
+        namespace: deployment.container(member).namespace,
+        name: claim,
+    };
+    let live_claim = deployment.target.get(&key).await?.unwrap_or_default();
+    let bound_volume = live_claim["spec"]["volumeName"].as_str();
+    Ok(bound_volume.filter(|name| host_volumes.contains(name)).map(str::to_owned))
+}
 
-        let key = ObjectKey {
-            kind: "PersistentVolumeClaim".to_owned(),
-            namespace: self.deployment.container(member).namespace,
-            name: claim,
-        };
-        let live_claim = self.deployment.target.get(&key).await?.unwrap_or_default();
-        let bound_volume = live_claim["spec"]["volumeName"].as_str();
-        Ok(bound_volume.filter(|name| host_volumes.contains(name)).map(str::to_owned))
+/// Returns the data directory of a master or replica, or `None` if it is not on a volume.
+pub(crate) async fn directory_on_volume(
+    plan: &SurvivalPlan,
+    deployment: &LiveDeployment,
+    member: &Member,
+) -> Result<Option<String>> {
+    let persistence = read_shard_settings(plan, deployment, member).await?.persistence;
+    if persistence.volume.is_none() {
+        return Ok(None);
     }
-
-    /// Returns the data directory of a master or replica, or `None` if it is not on a volume.
-    pub(crate) async fn directory_on_volume(&self, member: &Member) -> Result<Option<String>> {
-        let persistence = self.read_shard_settings(member).await?.persistence;
-        if persistence.volume.is_none() {
-            return Ok(None);
-        }
-        Ok(Some(persistence.directory))
-    }
+    Ok(Some(persistence.directory))
 }
 
 /// Appends a hash tag to the prefix, so that its keys fall into a slot of this cluster node.

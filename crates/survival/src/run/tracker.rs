@@ -4,7 +4,7 @@
 //! advance. Only the latest action is watched. If the polls show that it has hit Redis, it is
 //! logged as a fault.
 
-use super::{SurvivalRun, WaitGoal};
+use super::{SurvivalRun, WaitGoal, faults};
 use crate::Result;
 use redis_conformance_base::{assumption::Assumption, wait::Poll};
 use redis_conformance_observation::{
@@ -209,7 +209,7 @@ pub fn count_as_fault(run: &SurvivalRun) {
     let known = BTreeSet::from_iter(run.latest_fault().pods);
     let hit = &action.watch.effect.pods;
     if !hit.is_subset(&known) {
-        run.add_fault_detail(FaultDetail::Pods(known.union(hit).cloned().collect()));
+        faults::add_detail(run, FaultDetail::Pods(known.union(hit).cloned().collect()));
     }
 }
 

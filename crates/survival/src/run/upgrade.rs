@@ -6,12 +6,14 @@
 //! A plan holds one version of the manifests. An open login is a way into Redis that needs no
 //! password.
 
-use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
-use crate::{Result, SurvivalError, deadline::WaitProgress, fault::Deletion};
-use redis_conformance_base::{
-    image::{FileCompatibility, ImageRef},
-    wait::Poll,
+use super::{
+    NO_STEADY_TIME, SurvivalPlan, SurvivalRun, apply, apply::ManifestUpdate, data, faults, group,
+    open_logins, rollout, route, shards,
 };
+use crate::{
+    Result, SurvivalError, deadline::WaitProgress, deployment::LiveDeployment, fault::Deletion,
+};
+use redis_conformance_base::image::{FileCompatibility, ImageRef};
 use redis_conformance_observation::{
     observation::{EventObservation, OpenLogin, SettledState, Upgrade},
     result::Rollback,
@@ -19,9 +21,6 @@ use redis_conformance_observation::{
 };
 use serde_json::json;
 use std::{cell::RefCell, collections::BTreeSet, mem, slice};
-
-/// Makes `settle` return as soon as the problems are gone, without a wait for steady roles.
-const NO_STEADY_WINDOW_MS: u64 = 0;
 
 /// The version of the manifests that comes after those of a run.
 #[derive(Default)]
@@ -46,382 +45,388 @@ impl Versions {
     }
 }
 
-impl SurvivalRun {
-    /// Rolls the plan out while clients write. Afterwards [`Versions`] holds the run of the
-    /// new manifests, unless the API server refused the update.
-    pub(crate) async fn upgrade(&self, mut plan: SurvivalPlan) -> Result {
-        let update = self.apply(&mut plan).await?;
-        let mut upgrade = Upgrade {
-            refused: update.refused.clone(),
-            restarted: update.restarted_only_by_test.clone(),
-            with_old_password: update.with_old_password.clone(),
-            ..Upgrade::default()
-        };
-        // If no workload gets new pods, the API server has refused the update.
-        if update.replaced.is_empty() {
-            self.recorder.edit().upgrade = Some(upgrade);
-            self.recorder.skip_event("the API server refuses the update");
-            return Ok(());
-        }
-        ensure_stand_ins_suffice(&self.plan, &plan)?;
+/// Rolls the plan out while clients write. Afterwards [`Versions`] holds the run of the
+/// new manifests, unless the API server refused the update.
+pub(crate) async fn roll_out(run: &SurvivalRun, mut plan: SurvivalPlan) -> Result {
+    let update = apply::manifests(run, &mut plan).await?;
+    let mut upgrade = Upgrade {
+        refused: update.refused.clone(),
+        restarted: update.restarted_only_by_test.clone(),
+        with_old_password: update.with_old_password.clone(),
+        ..Upgrade::default()
+    };
+    // If no workload gets new pods, the API server has refused the update.
+    if update.replaced.is_empty() {
+        run.recorder.edit().upgrade = Some(upgrade);
+        run.recorder.skip_event("the API server refuses the update");
+        return Ok(());
+    }
+    ensure_stand_ins_suffice(&run.plan, &plan)?;
 
-        let mut new_run = self.replace_pods(plan, &update).await?;
-        let after = new_run.await_upgraded_deployment(self).await?;
-        if after.problems.is_empty() {
-            upgrade.open_logins = new_run.open_logins_added_since(self, &after.view).await?;
-        }
-
-        new_run.inherit_observation(self, upgrade, after);
-        new_run.logs = self.logs.take();
-        // A rollback applies the old plan next.
-        new_run.versions.set_next(self.plan.clone());
-        new_run.faults.join(self.faults.log());
-        self.versions.successor.replace(Some(Box::new(new_run)));
-        Ok(())
+    let mut new_run = replace_pods(run, plan, &update).await?;
+    let after = await_upgraded_deployment(&mut new_run, run).await?;
+    if after.problems.is_empty() {
+        upgrade.open_logins = open_logins_added_since(&new_run, run, &after.view).await?;
     }
 
-    /// Once the pods are replaced, waits for new Jobs, points the clients at the new deployment,
-    /// and waits until it is as healthy as the `previous` one was.
-    async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<SettledState> {
-        // `self` is the run of the new manifests. For that run, `before` is the state in which its
-        // pods settled, which is the state after the rollout.
-        let after_rollout = self.observation().before.clone();
-        let is_rolled_out = after_rollout.problems.is_empty();
-        if is_rolled_out {
-            self.await_new_jobs(&previous.plan).await?;
-        }
+    inherit_observation(&new_run, run, upgrade, after);
+    new_run.logs = run.logs.take();
+    // A rollback applies the old plan next.
+    new_run.versions.set_next(run.plan.clone());
+    new_run.faults.join(run.faults.log());
+    run.versions.successor.replace(Some(Box::new(new_run)));
+    Ok(())
+}
 
-        // `is_new_problem` compares with `before.problems`. Put the problems of the old manifests
-        // there, so that they are not blamed on the upgrade.
-        let old_problems = previous.observation().before.problems.clone();
-        self.recorder.edit().before.problems = old_problems;
-        if !is_rolled_out || self.refresh_masters(&after_rollout.view).iter().any(Option::is_none) {
-            return Ok(after_rollout);
-        }
+/// Once the pods are replaced, waits for new Jobs, points the clients at the new deployment,
+/// and waits until it is as healthy as the `previous` one was.
+async fn await_upgraded_deployment(
+    run: &mut SurvivalRun,
+    previous: &SurvivalRun,
+) -> Result<SettledState> {
+    // `run` is the run of the new manifests. For that run, `before` is the state in which its
+    // pods settled, which is the state after the rollout.
+    let after_rollout = run.observation().before.clone();
+    let is_rolled_out = after_rollout.problems.is_empty();
+    if is_rolled_out {
+        apply::await_new_jobs(run, &previous.plan).await?;
+    }
 
-        let route = self.choose_route(&after_rollout.view).await?;
-        self.clients.redis.set_route(route);
-        self.settle(&mut self.new_wait_progress(), self.steady_ms(), |problem| {
-            self.is_new_problem(problem)
-        })
+    // `is_new_problem` compares with `before.problems`. Put the problems of the old manifests
+    // there, so that they are not blamed on the upgrade.
+    let old_problems = previous.observation().before.problems.clone();
+    run.recorder.edit().before.problems = old_problems;
+    if !is_rolled_out || run.refresh_masters(&after_rollout.view).iter().any(Option::is_none) {
+        return Ok(after_rollout);
+    }
+
+    let route = route::choose(run, &after_rollout.view).await?;
+    run.clients.redis.set_route(route);
+    run.settle(&mut run.new_wait_progress(), run.steady_ms(), |problem| run.is_new_problem(problem))
         .await
+}
+
+/// Returns the open logins of this run, without those that the `previous` run had too.
+async fn open_logins_added_since(
+    run: &SurvivalRun,
+    previous: &SurvivalRun,
+    view: &HealthView,
+) -> Result<Vec<OpenLogin>> {
+    let mut logins = Box::pin(open_logins::find(run, view)).await?;
+    for old in &previous.observation().open_logins {
+        // An old attempt that got no answer does not show that the login was open before.
+        let was_proven = old.unanswered.is_none();
+        if was_proven {
+            logins.retain(|new| !old.is_same_way_in(new));
+        }
+    }
+    Ok(logins)
+}
+
+/// Takes over the observation of the `previous` run, and completes it with the outcome of the
+/// upgrade.
+fn inherit_observation(
+    run: &SurvivalRun,
+    previous: &SurvivalRun,
+    mut upgrade: Upgrade,
+    after: SettledState,
+) {
+    let old_image = previous.plan.image();
+    let new_image = run.plan.image();
+    let has_stand_in = previous.plan.applied.stand_ins.contains(&old_image)
+        || run.plan.applied.stand_ins.contains(&new_image);
+    let left_out = group::containers_without_image(&run.plan, &run.deployment);
+
+    let new_observation = mem::take(&mut *run.recorder.edit());
+    let old_observation = mem::take(&mut *previous.recorder.edit());
+
+    let ran_same_version = redis_version(&old_observation) == redis_version(&new_observation);
+    if has_stand_in && old_image != new_image && ran_same_version {
+        // One and the same program stood in for both images.
+        upgrade.one_program = redis_version(&new_observation);
+    }
+    upgrade.images = [old_image, new_image];
+    upgrade.shards = new_observation.shards;
+
+    *run.recorder.edit() = EventObservation {
+        after: Some(after),
+        upgrade: Some(upgrade),
+        crashes: Vec::new(),
+        services: new_observation.services,
+        stuck_rollout: new_observation.stuck_rollout,
+        pulled: new_observation.pulled,
+        left_out,
+        ..old_observation
+    };
+}
+
+/// After an upgrade, applies the old manifests again and records how much data is left.
+///
+/// `claim_deletion` says why a deployment tool would delete the old claim. If it is set, it is
+/// recorded and nothing is rolled back.
+pub async fn roll_back(run: &SurvivalRun, claim_deletion: Option<String>) -> Result {
+    if claim_deletion.is_some() {
+        if let Some(upgrade) = &mut run.recorder.edit().upgrade {
+            upgrade.claim_deletion = claim_deletion;
+        }
+        return Ok(());
     }
 
-    /// Returns the open logins of this run, without those that the `previous` run had too.
-    async fn open_logins_added_since(
-        &self,
-        previous: &Self,
-        view: &HealthView,
-    ) -> Result<Vec<OpenLogin>> {
-        let mut logins = Box::pin(open_logins::find(self, view)).await?;
-        for old in &previous.observation().open_logins {
-            // An old attempt that got no answer does not show that the login was open before.
-            let was_proven = old.unanswered.is_none();
-            if was_proven {
-                logins.retain(|new| !old.is_same_way_in(new));
-            }
-        }
-        Ok(logins)
+    // After an upgrade, the next version is the old one.
+    let Some(mut old_plan) = run.versions.take_next() else { return Ok(()) };
+
+    // Pods that a stuck rollout never replaced need no rollback.
+    let is_stuck =
+        run.view().members.iter().any(|member| runs_old_manifests(&run.deployment, member));
+    if is_stuck || run.observation().upgrade.is_none() {
+        return Ok(());
     }
 
-    /// Takes over the observation of the `previous` run, and completes it with the outcome of the
-    /// upgrade.
-    fn inherit_observation(&self, previous: &Self, mut upgrade: Upgrade, after: SettledState) {
-        let old_image = previous.plan.image();
-        let new_image = self.plan.image();
-        let has_stand_in = previous.plan.applied.stand_ins.contains(&old_image)
-            || self.plan.applied.stand_ins.contains(&new_image);
-        let left_out = self.containers_without_image();
+    let views_before_rollback = run.observation().views.len();
+    let update = apply::manifests(run, &mut old_plan).await?;
+    let rollback = if update.replaced.is_empty()
+        && let Some(refused) = update.refused.first()
+    {
+        let failure = format!("the API server refuses {}: {}", refused.object, refused.reason);
+        Rollback { lost: 0, failure: Some(failure) }
+    } else {
+        let rolled_back = replace_pods(run, old_plan, &update).await?;
+        read_after_rollback(&rolled_back).await?
+    };
 
-        let new_observation = mem::take(&mut *self.recorder.edit());
-        let old_observation = mem::take(&mut *previous.recorder.edit());
+    let mut observation = run.recorder.edit();
+    // The observation describes the upgrade, so the polls made during the rollback are dropped.
+    observation.views.truncate(views_before_rollback);
+    observation.upgrade.get_or_insert_default().rollback = Some(rollback);
+    Ok(())
+}
 
-        let ran_same_version = redis_version(&old_observation) == redis_version(&new_observation);
-        if has_stand_in && old_image != new_image && ran_same_version {
-            // One and the same program stood in for both images.
-            upgrade.one_program = redis_version(&new_observation);
-        }
-        upgrade.images = [old_image, new_image];
-        upgrade.shards = new_observation.shards;
+/// Counts the writes from before the upgrade that are missing after the rollback. `run` is the
+/// run that the rollback has created, so its `before` is the state after the rollback.
+async fn read_after_rollback(run: &SurvivalRun) -> Result<Rollback> {
+    let settled = run.observation().before.clone();
+    let masters = run.refresh_masters(&settled.view);
+    if let Some(problem) = settled.problems.first() {
+        return Ok(Rollback { lost: 0, failure: Some(problem.text.clone()) });
+    }
 
-        *self.recorder.edit() = EventObservation {
-            after: Some(after),
-            upgrade: Some(upgrade),
-            crashes: Vec::new(),
-            services: new_observation.services,
-            stuck_rollout: new_observation.stuck_rollout,
-            pulled: new_observation.pulled,
-            left_out,
-            ..old_observation
+    let mut rollback = Rollback::default();
+    for (index, master) in masters.into_iter().enumerate() {
+        let Some(master) = master else {
+            rollback.failure = Some(format!("a master is missing: {}", settled.view));
+            continue;
         };
+        let (read_back, _) = data::read_back_earlier_writes(run, index, &master).await?;
+        rollback.lost += read_back.lost;
+    }
+    Ok(rollback)
+}
+
+/// Waits for the pods of the applied plan, and returns the plan's run with this run's shards.
+/// In the observation of that run, `before` says how the new pods settled.
+async fn replace_pods(
+    run: &SurvivalRun,
+    plan: SurvivalPlan,
+    update: &ManifestUpdate,
+) -> Result<SurvivalRun> {
+    if let Some(image) = plan.missing_image(&plan.redis.server.id) {
+        return Err(SurvivalError::Untested(format!("the image {image} is not available")));
     }
 
-    /// After an upgrade, applies the old manifests again and records how much data is left.
-    ///
-    /// `claim_deletion` says why a deployment tool would delete the old claim. If it is set, it is
-    /// recorded and nothing is rolled back.
-    pub async fn roll_back(&self, claim_deletion: Option<String>) -> Result {
-        if claim_deletion.is_some() {
-            if let Some(upgrade) = &mut self.recorder.edit().upgrade {
-                upgrade.claim_deletion = claim_deletion;
+    let mut old_members = run.view().members;
+    old_members.retain(|member| update.replaced.contains(&member.workload));
+    delete_unready_old_pods(&run.deployment, &old_members).await?;
+
+    let mut new_run = new_successor(run, plan, &old_members);
+    let settled = run
+        .poll_during(Box::pin(await_pod_replacement(&mut new_run, run, &old_members, update)))
+        .await?;
+    new_run.deployment.expected.masters = Some(settled.view.masters().count());
+    shards::add(&mut new_run, &settled.view).await?;
+
+    new_run.shards.inherit(&run.shards);
+    new_run.data = run.data.take();
+    new_run.clients = run.clients.take();
+
+    // Each shard still names its old master, and this call stores the new one. It must come
+    // before the observation's `before` is set below: a pod that is listed there is never taken
+    // for the replacement of an old master.
+    new_run.refresh_masters(&settled.view);
+
+    new_run.recorder.edit().before = settled;
+    Ok(new_run)
+}
+
+/// Deletes the pods that are not ready, as an administrator would: a StatefulSet does not
+/// replace them.
+async fn delete_unready_old_pods(deployment: &LiveDeployment, old_members: &[Member]) -> Result {
+    for member in old_members.iter().filter(|member| !member.ready) {
+        let key = deployment.key(member);
+        let live_pod = deployment.target.get(&key).await?;
+        if live_pod.is_some_and(|pod| pod["metadata"]["uid"] == member.uid.as_str()) {
+            deployment.target.delete(&key, None).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates the run of another plan, with the clock and the timeouts of this run.
+fn new_successor(run: &SurvivalRun, plan: SurvivalPlan, old_members: &[Member]) -> SurvivalRun {
+    let outdated = old_members.iter().map(|member| member.uid.clone()).collect();
+    let deployment = run.deployment.successor(group::servers(&plan), outdated);
+    let mut new_run = SurvivalRun {
+        clock_origin: run.clock_origin,
+        heartbeat: run.heartbeat.clone(),
+        ..SurvivalRun::new(plan, deployment)
+    };
+    new_run.timeouts.failure_detection_ms = run.timeouts.failure_detection_ms;
+    new_run.timeouts.repl_timeout_ms = run.timeouts.repl_timeout_ms;
+    new_run.deployment.expected.has_unready_replicas_by_design =
+        run.deployment.expected.has_unready_replicas_by_design;
+    new_run
+}
+
+/// Waits until the old pods of the `previous` run are gone and the new pods have settled. If
+/// they cannot, the result holds the problems.
+async fn await_pod_replacement(
+    run: &mut SurvivalRun,
+    previous: &SurvivalRun,
+    old_members: &[Member],
+    update: &ManifestUpdate,
+) -> Result<SettledState> {
+    run.deployment.update_expected_pods(&run.plan.roles).await?;
+    let began_ms = run.deployment.now_ms();
+    if let Some(failed) = roll_out_by_hand(run, previous, old_members, update).await? {
+        return Ok(failed);
+    }
+
+    let mut remaining_old = run.poll().await?.members;
+    remaining_old.retain(|member| runs_old_manifests(&run.deployment, member));
+    let is_replaced = |member: &Member| update.replaced.contains(&member.workload);
+    let stuck = rollout::await_end(run, &remaining_old, is_replaced).await?;
+    if let Some(stuck) = stuck {
+        let view = run.view();
+        remaining_old.retain(|member| has_pod_of(&view, member));
+        // Kubernetes reports `Multi-Attach` if a new pod waits for a volume that an old pod
+        // still has. Any other cause ends the upgrade here.
+        let waits_for_volume = stuck.reason.contains("Multi-Attach");
+        if !waits_for_volume {
+            let mut problems = view.problems(&run.deployment.expected);
+            problems.retain(|problem| is_problem_of_new_pod(&run.deployment, previous, problem));
+            if problems.is_empty()
+                && let Some(member) = remaining_old.first()
+            {
+                problems.push(HealthProblem::new(ProblemKind::NotReady, member, stuck.reason));
             }
-            return Ok(());
+            return Ok(SettledState { waited_ms: view.at_ms - began_ms, view, problems });
         }
 
-        // After an upgrade, the next version is the old one.
-        let Some(mut old_plan) = self.versions.take_next() else { return Ok(()) };
+        // Record the stuck rollout, and free the volume so that the upgrade can go on.
+        run.recorder.edit().stuck_rollout = Some(stuck.reason);
+        release_volumes(run, previous, &remaining_old).await?;
+    }
 
-        // Pods that a stuck rollout never replaced need no rollback.
-        let is_stuck = self.view().members.iter().any(|member| self.runs_old_manifests(member));
-        if is_stuck || self.observation().upgrade.is_none() {
-            return Ok(());
-        }
+    let settled = settle_new_pods(run, previous).await?;
+    Ok(SettledState { waited_ms: settled.view.at_ms - began_ms, ..settled })
+}
 
-        let views_before_rollback = self.observation().views.len();
-        let update = self.apply(&mut old_plan).await?;
-        let rollback = if update.replaced.is_empty()
-            && let Some(refused) = update.refused.first()
-        {
-            let failure = format!("the API server refuses {}: {}", refused.object, refused.reason);
-            Rollback { lost: 0, failure: Some(failure) }
+/// Deletes the old pods that no controller would replace, one at a time and the last pod first.
+/// Returns the failed wait if a replacement does not come up, and otherwise `None`.
+async fn roll_out_by_hand(
+    run: &SurvivalRun,
+    previous: &SurvivalRun,
+    old_members: &[Member],
+    update: &ManifestUpdate,
+) -> Result<Option<SettledState>> {
+    for member in old_members.iter().rev() {
+        let workload = &previous.deployment.server(member)?.role.id.workload;
+        let live_workload = run.target().get(workload).await?.unwrap_or_default();
+        // An operator replaces the pods itself, except those that only this test restarts. Any
+        // other workload does so unless its update strategy is `OnDelete`.
+        let is_updated_by_hand = if run.plan.operator_resource().is_some() {
+            update.restarted_only_by_test.contains(&member.workload)
         } else {
-            let rolled_back = self.replace_pods(old_plan, &update).await?;
-            rolled_back.read_after_rollback().await?
+            live_workload["spec"]["updateStrategy"]["type"] == "OnDelete"
         };
-
-        let mut observation = self.recorder.edit();
-        // The observation describes the upgrade, so the polls made during the rollback are dropped.
-        observation.views.truncate(views_before_rollback);
-        observation.upgrade.get_or_insert_default().rollback = Some(rollback);
-        Ok(())
-    }
-
-    /// Counts the writes from before the upgrade that are missing after the rollback. `self` is the
-    /// run that the rollback has created, so its `before` is the state after the rollback.
-    async fn read_after_rollback(&self) -> Result<Rollback> {
-        let settled = self.observation().before.clone();
-        let masters = self.refresh_masters(&settled.view);
-        if let Some(problem) = settled.problems.first() {
-            return Ok(Rollback { lost: 0, failure: Some(problem.text.clone()) });
+        // A pod whose sidecar cannot start never gets ready, and its controller would wait for
+        // that forever.
+        let needs_deletion = is_updated_by_hand || member.blocked_sidecar.is_some();
+        if !needs_deletion || !has_pod_of(&run.poll().await?, member) {
+            continue;
         }
 
-        let mut rollback = Rollback::default();
-        for (index, master) in masters.into_iter().enumerate() {
-            let Some(master) = master else {
-                rollback.failure = Some(format!("a master is missing: {}", settled.view));
-                continue;
-            };
-            let (read_back, _) = self.read_back_earlier_writes(index, &master).await?;
-            rollback.lost += read_back.lost;
+        faults::delete(run, slice::from_ref(member), Deletion::InOrder).await?;
+        let is_new_pod_problem =
+            |problem: &HealthProblem| is_problem_of_new_pod(&run.deployment, previous, problem);
+        let settled =
+            run.settle(&mut run.new_wait_progress(), NO_STEADY_TIME, is_new_pod_problem).await?;
+        if !settled.problems.is_empty() {
+            return Ok(Some(settled));
         }
-        Ok(rollback)
     }
+    Ok(None)
+}
 
-    /// Waits for the pods of the applied plan, and returns the plan's run with this run's shards.
-    /// In the observation of that run, `before` says how the new pods settled.
-    async fn replace_pods(&self, plan: SurvivalPlan, update: &ManifestUpdate) -> Result<Self> {
-        if let Some(image) = plan.missing_image(&plan.redis.server.id) {
-            return Err(SurvivalError::Untested(format!("the image {image} is not available")));
+/// Waits first for the new pods, and then until the deployment has no problem that the
+/// `previous` one did not have.
+async fn settle_new_pods(run: &mut SurvivalRun, previous: &SurvivalRun) -> Result<SettledState> {
+    let mut progress = WaitProgress::at_start(&run.timeouts);
+    progress.last_milestone_ms = run.deployment.now_ms();
+    let is_new_pod_problem =
+        |problem: &HealthProblem| problem.kind.is_pod_problem() && previous.is_new_problem(problem);
+    run.settle(&mut progress, NO_STEADY_TIME, is_new_pod_problem).await?;
+
+    // Now that the pods are up, learn what healthy means for them: which servers belong to this
+    // Redis, how many pods there are, and whether replicas are meant to stay unready.
+    group::drop_unrelated(run)?;
+    run.deployment.update_expected_pods(&run.plan.roles).await?;
+    run.deployment.expected.has_unready_replicas_by_design = run.view().has_only_master_ready();
+    run.settle(&mut progress, NO_STEADY_TIME, |problem| previous.is_new_problem(problem)).await
+}
+
+fn runs_old_manifests(deployment: &LiveDeployment, member: &Member) -> bool {
+    deployment.outdated_pod_uids.contains(&member.uid)
+}
+
+/// Whether a pod of the new manifests has this problem, and the `previous` run did not have it.
+fn is_problem_of_new_pod(
+    deployment: &LiveDeployment,
+    previous: &SurvivalRun,
+    problem: &HealthProblem,
+) -> bool {
+    let members = deployment.view().members;
+    let is_in_old_pod = members
+        .iter()
+        .any(|member| member.pod == problem.pod && runs_old_manifests(deployment, member));
+    problem.kind.is_pod_problem() && !is_in_old_pod && previous.is_new_problem(problem)
+}
+
+/// Frees the volumes of the old pods by scaling their workloads to zero and back. Deleting a
+/// pod is not enough, because its replacement may get the volume again.
+async fn release_volumes(
+    run: &SurvivalRun,
+    previous: &SurvivalRun,
+    old_members: &[Member],
+) -> Result {
+    let mut scaled_workloads = BTreeSet::new();
+    for member in old_members {
+        if !scaled_workloads.insert(&member.workload) {
+            continue;
         }
+        let workload = &previous.deployment.server(member)?.role.id.workload;
+        let Some(live_workload) = run.target().get(workload).await? else { continue };
 
-        let mut old_members = self.view().members;
-        old_members.retain(|member| update.replaced.contains(&member.workload));
-        self.delete_unready_old_pods(&old_members).await?;
+        run.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
+        let awaited = format!("{workload} to release its volume");
+        run.await_within(run.timeouts.pod_replacement_ms(), &awaited, async |view| {
+            Ok(view.members.iter().all(|other| other.workload != member.workload))
+        })
+        .await?;
 
-        let mut new_run = self.new_successor(plan, &old_members);
-        let settled = self
-            .poll_during(Box::pin(new_run.await_pod_replacement(self, &old_members, update)))
-            .await?;
-        new_run.deployment.expected.masters = Some(settled.view.masters().count());
-        new_run.add_shards(&settled.view).await?;
-
-        new_run.shards.inherit(&self.shards);
-        new_run.data = self.data.take();
-        new_run.clients = self.clients.take();
-
-        // Each shard still names its old master, and this call stores the new one. It must come
-        // before the observation's `before` is set below: a pod that is listed there is never taken
-        // for the replacement of an old master.
-        new_run.refresh_masters(&settled.view);
-
-        new_run.recorder.edit().before = settled;
-        Ok(new_run)
+        let scale_back = json!({ "spec": { "replicas": live_workload["spec"]["replicas"] } });
+        run.target().patch(workload, &scale_back).await?;
     }
-
-    /// Deletes the pods that are not ready, as an administrator would: a StatefulSet does not
-    /// replace them.
-    async fn delete_unready_old_pods(&self, old_members: &[Member]) -> Result {
-        for member in old_members.iter().filter(|member| !member.ready) {
-            let key = self.deployment.key(member);
-            let live_pod = self.target().get(&key).await?;
-            if live_pod.is_some_and(|pod| pod["metadata"]["uid"] == member.uid.as_str()) {
-                self.target().delete(&key, None).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Creates the run of another plan, with the clock and the timeouts of this run.
-    fn new_successor(&self, plan: SurvivalPlan, old_members: &[Member]) -> Self {
-        let outdated = old_members.iter().map(|member| member.uid.clone()).collect();
-        let deployment = self.deployment.successor(group::servers(&plan), outdated);
-        let mut new_run = Self {
-            clock_origin: self.clock_origin,
-            heartbeat: self.heartbeat.clone(),
-            ..Self::new(plan, deployment)
-        };
-        new_run.timeouts.failure_detection_ms = self.timeouts.failure_detection_ms;
-        new_run.timeouts.repl_timeout_ms = self.timeouts.repl_timeout_ms;
-        new_run.deployment.expected.has_unready_replicas_by_design =
-            self.deployment.expected.has_unready_replicas_by_design;
-        new_run
-    }
-
-    /// Waits until the old pods of the `previous` run are gone and the new pods have settled. If
-    /// they cannot, the result holds the problems.
-    async fn await_pod_replacement(
-        &mut self,
-        previous: &Self,
-        old_members: &[Member],
-        update: &ManifestUpdate,
-    ) -> Result<SettledState> {
-        self.deployment.update_expected_pods(&self.plan.roles).await?;
-        let began_ms = self.deployment.now_ms();
-        if let Some(failed) = self.roll_out_by_hand(previous, old_members, update).await? {
-            return Ok(failed);
-        }
-
-        let mut remaining_old = self.poll().await?.members;
-        remaining_old.retain(|member| self.runs_old_manifests(member));
-        let is_replaced = |member: &Member| update.replaced.contains(&member.workload);
-        let stuck = self.await_rollout(&remaining_old, is_replaced).await?;
-        if let Some(stuck) = stuck {
-            let view = self.view();
-            remaining_old.retain(|member| has_pod_of(&view, member));
-            // Kubernetes reports `Multi-Attach` if a new pod waits for a volume that an old pod
-            // still has. Any other cause ends the upgrade here.
-            let waits_for_volume = stuck.reason.contains("Multi-Attach");
-            if !waits_for_volume {
-                let mut problems = view.problems(&self.deployment.expected);
-                problems.retain(|problem| self.is_problem_of_new_pod(previous, problem));
-                if problems.is_empty()
-                    && let Some(member) = remaining_old.first()
-                {
-                    problems.push(HealthProblem::new(ProblemKind::NotReady, member, stuck.reason));
-                }
-                return Ok(SettledState { waited_ms: view.at_ms - began_ms, view, problems });
-            }
-
-            // Record the stuck rollout, and free the volume so that the upgrade can go on.
-            self.recorder.edit().stuck_rollout = Some(stuck.reason);
-            self.release_volumes(previous, &remaining_old).await?;
-        }
-
-        let settled = self.settle_new_pods(previous).await?;
-        Ok(SettledState { waited_ms: settled.view.at_ms - began_ms, ..settled })
-    }
-
-    /// Deletes the old pods that no controller would replace, one at a time and the last pod first.
-    /// Returns the failed wait if a replacement does not come up, and otherwise `None`.
-    async fn roll_out_by_hand(
-        &self,
-        previous: &Self,
-        old_members: &[Member],
-        update: &ManifestUpdate,
-    ) -> Result<Option<SettledState>> {
-        for member in old_members.iter().rev() {
-            let workload = &previous.deployment.server(member)?.role.id.workload;
-            let live_workload = self.target().get(workload).await?.unwrap_or_default();
-            // An operator replaces the pods itself, except those that only this test restarts. Any
-            // other workload does so unless its update strategy is `OnDelete`.
-            let is_updated_by_hand = if self.plan.operator_resource().is_some() {
-                update.restarted_only_by_test.contains(&member.workload)
-            } else {
-                live_workload["spec"]["updateStrategy"]["type"] == "OnDelete"
-            };
-            // A pod whose sidecar cannot start never gets ready, and its controller would wait for
-            // that forever.
-            let needs_deletion = is_updated_by_hand || member.blocked_sidecar.is_some();
-            if !needs_deletion || !has_pod_of(&self.poll().await?, member) {
-                continue;
-            }
-
-            let graceful_deletion = Deletion::InOrder;
-            self.delete(slice::from_ref(member), graceful_deletion).await?;
-            let is_new_pod_problem =
-                |problem: &HealthProblem| self.is_problem_of_new_pod(previous, problem);
-            let settled = self
-                .settle(&mut self.new_wait_progress(), NO_STEADY_WINDOW_MS, is_new_pod_problem)
-                .await?;
-            if !settled.problems.is_empty() {
-                return Ok(Some(settled));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Waits first for the new pods, and then until the deployment has no problem that the
-    /// `previous` one did not have.
-    async fn settle_new_pods(&mut self, previous: &Self) -> Result<SettledState> {
-        let mut progress = WaitProgress::at_start(&self.timeouts);
-        progress.last_milestone_ms = self.deployment.now_ms();
-        let is_new_pod_problem = |problem: &HealthProblem| {
-            problem.kind.is_pod_problem() && previous.is_new_problem(problem)
-        };
-        self.settle(&mut progress, NO_STEADY_WINDOW_MS, is_new_pod_problem).await?;
-
-        // Now that the pods are up, learn what healthy means for them: which servers belong to this
-        // Redis, how many pods there are, and whether replicas are meant to stay unready.
-        self.drop_unrelated()?;
-        self.deployment.update_expected_pods(&self.plan.roles).await?;
-        self.deployment.expected.has_unready_replicas_by_design =
-            self.view().has_only_master_ready();
-        self.settle(&mut progress, NO_STEADY_WINDOW_MS, |problem| previous.is_new_problem(problem))
-            .await
-    }
-
-    fn runs_old_manifests(&self, member: &Member) -> bool {
-        self.deployment.outdated_pod_uids.contains(&member.uid)
-    }
-
-    /// Whether a pod of the new manifests has this problem, and the `previous` run did not have it.
-    fn is_problem_of_new_pod(&self, previous: &Self, problem: &HealthProblem) -> bool {
-        let members = self.view().members;
-        let is_in_old_pod = members
-            .iter()
-            .any(|member| member.pod == problem.pod && self.runs_old_manifests(member));
-        problem.kind.is_pod_problem() && !is_in_old_pod && previous.is_new_problem(problem)
-    }
-
-    /// Frees the volumes of the old pods by scaling their workloads to zero and back. Deleting a
-    /// pod is not enough, because its replacement may get the volume again.
-    async fn release_volumes(&self, previous: &Self, old_members: &[Member]) -> Result {
-        let mut scaled_workloads = BTreeSet::new();
-        for member in old_members {
-            if !scaled_workloads.insert(&member.workload) {
-                continue;
-            }
-            let workload = &previous.deployment.server(member)?.role.id.workload;
-            let Some(live_workload) = self.target().get(workload).await? else { continue };
-
-            self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
-            let until_ms = self.deployment.now_ms() + self.timeouts.pod_replacement_ms();
-            self.watch(async |view| {
-                let has_pods = view.members.iter().any(|other| other.workload == member.workload);
-                if has_pods && view.at_ms < until_ms {
-                    return Ok(
-                        self.keep_waiting(format!("{workload} to release its volume"), until_ms)
-                    );
-                }
-                Ok(Poll::Ready(()))
-            })
-            .await?;
-
-            let scale_back = json!({ "spec": { "replicas": live_workload["spec"]["replicas"] } });
-            self.target().patch(workload, &scale_back).await?;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 fn has_pod_of(view: &HealthView, member: &Member) -> bool {

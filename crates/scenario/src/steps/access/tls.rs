@@ -20,6 +20,7 @@ use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffe
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_runbook::Block;
+use redis_conformance_survival::run::route;
 use redis_conformance_traffic::{Answer, Client, Endpoint, TlsVerification, was_not_sent};
 use std::collections::BTreeSet;
 
@@ -190,8 +191,9 @@ fn parse_listening_port(line: &str) -> Option<u16> {
 async fn nobody_answers_without_tls(world: &mut World) -> StepResult {
     let client = world.get_or_start_client().await?;
     let place = world.stage.place_of_setting(&["port", "tls-port"]);
-    let service_host =
-        world.get_or_start_run().await?.service_endpoint().await?.map(|service| service.host);
+    let service_host = route::service_endpoint(&*world.get_or_start_run().await?)
+        .await?
+        .map(|service| service.host);
     // If the user's files lack the Secret with the certificate, the run has generated one.
     let generated_secret = world.stage.set()?.generated_certificate();
     // A built-in system is an example that ships with this program. Its scenario must also test

@@ -15,7 +15,7 @@ use redis_conformance_manifest::{ObjectKey, Workload};
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{
     fault::{Deletion, delete_pod, kill_container},
-    run::RedisFaultKind,
+    run::{RedisFaultKind, inject},
 };
 use redis_conformance_target::{ContainerRef, Kill, status::ContainerStatus};
 use serde_json::{Value, json};
@@ -122,7 +122,7 @@ async fn inject_if_redis(
     drop(run);
     world
         .inject_with(Some(kind.event()), async |run| {
-            Ok(Box::pin(run.inject_fault(kind, &victims)).await?)
+            Ok(Box::pin(inject::fault(run, kind, &victims)).await?)
         })
         .await?;
     Ok(true)

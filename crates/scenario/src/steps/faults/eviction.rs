@@ -15,7 +15,7 @@ use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{
     fault::key_of,
-    run::{SurvivalRun, Victim},
+    run::{SurvivalRun, Victim, faults, inject},
 };
 use redis_conformance_target::{Target, TargetError};
 use serde::Deserialize;
@@ -52,10 +52,10 @@ async fn a_redis_is_evicted(world: &mut World) -> StepResult {
 }
 
 async fn evict_one_redis(run: &SurvivalRun) -> StepResult {
-    let mut victims = run.choose_victims(Victim::Redis).await?;
+    let mut victims = inject::choose_victims(run, Victim::Redis).await?;
     let victim = victims.swap_remove(0);
     let pod = run.deployment.key(&victim);
-    run.begin_fault(&[victim], "is evicted");
+    faults::begin_fault(run, &[victim], "is evicted");
     Until::within(EVICTION_TIMEOUT)
         .every(POLL_INTERVAL)
         .met("one Redis to be evicted", || try_eviction(run.target(), &pod))

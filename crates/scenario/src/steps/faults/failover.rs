@@ -25,7 +25,8 @@ use redis_conformance_observation::{
 };
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::run::{
-    RedisFaultKind, SurvivalRun, Victim, clients::CLIENT_RECONNECT_TIMEOUT, tracker,
+    RedisFaultKind, SurvivalRun, Victim, clients::CLIENT_RECONNECT_TIMEOUT, inject, scenario,
+    tracker,
 };
 use redis_conformance_traffic::{Comparison, Ledger, Observation};
 use std::{
@@ -51,7 +52,9 @@ const REJOIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the last master that a fault has hit, as it was before that fault.
 pub(super) fn old_master(run: &SurvivalRun) -> StepResult<Member> {
-    run.old_masters().pop().ok_or_else(|| Failure::broken("no earlier step hit the master"))
+    inject::old_masters(&run.observation())
+        .pop()
+        .ok_or_else(|| Failure::broken("no earlier step hit the master"))
 }
 
 /// Returns the name of the setting that says when a silent master counts as down, if there is one.
@@ -150,7 +153,9 @@ async fn start_failover_clock(world: &mut World) -> StepResult<Instant> {
         return last_fault_or_healing_time(world);
     };
     let was_promoted_before_healing = is_replaced
-        && fault.healed.is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
+        && fault
+            .healed
+            .is_some_and(|healed| healed.elapsed() < scenario::time_since_promotion(&run));
     let began = if was_promoted_before_healing { fault.began } else { fault.recovery_start() };
     match began {
         Some(began) => Ok(began),
@@ -319,7 +324,7 @@ fn check_promotion_time(
     limit: Duration,
     outcome: &str,
 ) -> StepResult {
-    let promotion_time = began.elapsed().saturating_sub(run.time_since_promotion());
+    let promotion_time = began.elapsed().saturating_sub(scenario::time_since_promotion(run));
     if promotion_time <= limit {
         return Ok(());
     }
@@ -425,7 +430,7 @@ async fn the_master_stands_still(world: &mut World) -> StepResult {
     let run = world.get_or_start_run().await?;
     let began = last_fault_or_healing_time(world)?;
     run.poll_for(freeze_time.saturating_sub(began.elapsed())).await?;
-    run.heal().await?;
+    inject::heal(&run).await?;
     record_healing_step(world, "it runs again");
 
     // A freeze that took much longer than planned tests nothing: the Sentinels are right to replace
@@ -537,7 +542,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
 /// writes before it was replaced.
 fn old_master_run_ids(run: &SurvivalRun) -> BTreeSet<String> {
     let current_run_id = run.master().run_id;
-    let old_masters = run.old_masters();
+    let old_masters = inject::old_masters(&run.observation());
     let observation = run.observation();
 
     let mut run_ids = BTreeSet::new();
@@ -674,7 +679,7 @@ async fn each_pod_is_deleted(world: &mut World) -> StepResult {
 async fn delete_pod(run: &SurvivalRun, pod: &str) -> StepResult {
     let mut victims = run.view().members;
     victims.retain(|member| member.pod == pod);
-    Ok(run.inject_fault(RedisFaultKind::Delete, &victims).await?)
+    Ok(inject::fault(run, RedisFaultKind::Delete, &victims).await?)
 }
 
 /// Returns the longest time for which a master may acknowledge writes that no replica gets. It
@@ -688,7 +693,7 @@ pub(super) fn max_unreplicated_time(run: &SurvivalRun) -> Duration {
 
 /// Stops observing the roles of the servers, and returns which of them was master when.
 pub(super) async fn finish_role_history(run: &SurvivalRun) -> StepResult<Observation> {
-    run.stop_recording_roles().await?.ok_or_else(|| {
+    run.role_recording.stop().await?.ok_or_else(|| {
         Failure::broken("no earlier step injected a fault into a set with Sentinels")
     })
 }

@@ -38,7 +38,7 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{
     fault::FaultError,
     injectors::injector_for,
-    run::{RedisFaultKind, SurvivalRun, Victim},
+    run::{RedisFaultKind, SurvivalRun, Victim, downtime, inject},
 };
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ impl World {
         // The writes must be older than the loss that the scenario allows, or no check could fail.
         self.age_writes(&run).await?;
         Box::pin(self.start_clients_before_restore(&run)).await?;
-        run.prepare_fault(similar_event).await?;
+        inject::prepare_fault(&run, similar_event).await?;
 
         self.record_faults(&run);
         self.fault_timeline.add(Fact::Injecting);
@@ -96,12 +96,12 @@ impl World {
         let run = self.get_or_start_run().await?;
         record_healing_step(self, "the fault is healed");
 
-        // `run.heal()` fails if the run has no lasting fault. That is the right answer to a
+        // `inject::heal` fails if the run has no lasting fault. That is the right answer to a
         // scenario with nothing to heal, but not to one that has only stopped an application.
         let has_stopped_applications = !self.faults.stopped_applications.is_empty();
         let has_only_applications_to_heal = has_stopped_applications && !run.lasting.any();
         if !has_only_applications_to_heal {
-            Box::pin(run.heal()).await?;
+            Box::pin(inject::heal(&run)).await?;
             run.faults.record_healing();
         }
         self.record_faults(&run);
@@ -192,15 +192,15 @@ async fn hit_victims(
         run.await_masters(default_limit).await?;
     }
 
-    let victims = run.choose_victims(victim).await?;
+    let victims = inject::choose_victims(run, victim).await?;
 
     // `end_without_restart` injects the fault itself and returns `true` if the victims are Compose
     // containers that Docker would leave stopped, and another server can take over. Otherwise it
     // does nothing.
-    let stays_down =
-        follows_restart_policy && Box::pin(run.end_without_restart(kind, &victims)).await?;
+    let stays_down = follows_restart_policy
+        && Box::pin(inject::end_without_restart(run, kind, &victims)).await?;
     if !stays_down {
-        Box::pin(run.inject_fault(kind, &victims)).await?;
+        Box::pin(inject::fault(run, kind, &victims)).await?;
     }
 
     let fault = run.latest_fault();
@@ -265,7 +265,7 @@ declare!(redis_refuses_connections: InjectsFault, Lasts);
 async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> StepResult {
     world
         .inject_with(Some(Event::AllPodsDeleted), async |run| {
-            Ok(Box::pin(run.stop_for(time.0)).await?)
+            Ok(Box::pin(downtime::stop_for(run, time.0)).await?)
         })
         .await
 }
@@ -278,7 +278,9 @@ async fn redis_comes_back_empty(world: &mut World) -> StepResult {
     world.premises.data_was_deleted = true;
     world.premises.files_were_deleted = true;
     let similar_event = None;
-    world.inject_with(similar_event, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
+    world
+        .inject_with(similar_event, async |run| Ok(Box::pin(downtime::restart_empty(run)).await?))
+        .await
 }
 
 declare!(the_fault_lasts: Lasts);

@@ -11,7 +11,7 @@ use cucumber::then;
 use redis_conformance_base::wait::pause;
 use redis_conformance_observation::view::{HealthView, Member, RedisTopology};
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::run::{SurvivalRun, clients::CLIENT_RECONNECT_TIMEOUT};
+use redis_conformance_survival::run::{SurvivalRun, clients::CLIENT_RECONNECT_TIMEOUT, scenario};
 use std::time::{Duration, Instant};
 
 /// Fails if another Redis is made master within this time.
@@ -38,7 +38,7 @@ async fn check_master_stays(world: &mut World, duration: Duration) -> StepResult
     // A Sentinel enters TILT mode when its process has stalled, and then takes no part in a
     // failover. The master could not have changed, so the step must not pass.
     let master = watch.master;
-    if run.saw_tilt() {
+    if scenario::saw_tilt(&run.observation()) {
         let message = format!("{master} stayed master while no failover was possible");
         return Err(unless_stalled(&run, Failure::violated(message)));
     }
@@ -103,7 +103,7 @@ impl<'r> MasterWatch<'r> {
         let topology = self.run.observation().topology;
         let Some(setting) = detection_setting(topology) else { return Ok(()) };
         let needed = time_to_replace_master(topology, detection_time);
-        let down_for = self.run.downtime_of(master).unwrap_or(watched);
+        let down_for = scenario::downtime_of(self.run, master).unwrap_or(watched);
         if down_for >= needed {
             return Ok(());
         }

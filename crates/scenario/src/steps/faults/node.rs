@@ -16,7 +16,7 @@ use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     fault,
     fault::{FaultError, NODE_MONITOR_TIMEOUT},
-    run::{RedisFaultKind, SurvivalRun},
+    run::{RedisFaultKind, SurvivalRun, faults::begin_fault, inject},
 };
 use redis_conformance_target::{ContainerRef, Process, Target};
 use std::time::Duration;
@@ -149,7 +149,7 @@ async fn the_nodes_are_drained(world: &mut World) -> StepResult {
 /// Drains and reopens the node of each Redis. `limit` is how long a budget may block an eviction.
 async fn drain_each_node(run: &SurvivalRun, limit: Duration) -> StepResult {
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
-        match run.drain(member, limit).await {
+        match inject::drain(run, member, limit).await {
             // `Kept` means that the pod could not be evicted within the limit.
             Err(survival::SurvivalError::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
                 let node = &member.node;
@@ -161,7 +161,7 @@ async fn drain_each_node(run: &SurvivalRun, limit: Duration) -> StepResult {
             result => result?,
         }
         // Reopen the node: the new pod waits for its volume, which is on that node.
-        run.heal().await?;
+        inject::heal(run).await?;
     }
     Ok(())
 }
@@ -184,7 +184,7 @@ async fn restart_cluster(run: &SurvivalRun) -> StepResult {
     let old_process = target.process(&container).await?;
 
     run.stop_clients().await?;
-    run.begin_fault(&run.view().members, "is stopped with the whole cluster");
+    begin_fault(run, &run.view().members, "is stopped with the whole cluster");
     target.restart_everything().await?;
     // Everything has been started again, so the time of the recovery counts from now.
     run.faults.record_healing();

@@ -13,7 +13,7 @@ use cucumber::{then, when};
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_observation::{events::Event, view::Member};
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::run::{SurvivalRun, Victim};
+use redis_conformance_survival::run::{SurvivalRun, Victim, faults::begin_fault, inject};
 use redis_conformance_target::{Link, Loss};
 use redis_conformance_traffic::{Answer, Endpoint, NOBODYS};
 use std::{
@@ -50,14 +50,14 @@ async fn cut_links(
         return Err(Failure::skipped(format!("this step needs two pods: {}", run.view())));
     }
     let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
-    run.begin_fault(members, description);
+    begin_fault(run, members, description);
 
     // A connection between two of the pods is tried before and after the cut, as proof that
     // packets are lost.
-    let link_check = run.link_check(members, members)?;
+    let link_check = inject::link_check(run, members, members)?;
     // The fault is in the links between the pods, so no single pod counts as its victim.
     let no_victims: &[Member] = &[];
-    Ok(run.cut(no_victims, links, loss, link_check).await?)
+    Ok(inject::cut(run, no_victims, links, loss, link_check).await?)
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);
@@ -107,8 +107,8 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> StepResult {
     // This fails if no Sentinel monitors a master.
     sentinels::require_monitored_master(world).await?;
     let choose_pair = async |run: &SurvivalRun| {
-        let sentinel = run.choose_victims(Victim::Sentinel).await?;
-        let master = run.choose_victims(Victim::Master).await?;
+        let sentinel = inject::choose_victims(run, Victim::Sentinel).await?;
+        let master = inject::choose_victims(run, Victim::Master).await?;
         Ok([sentinel, master].concat())
     };
     inject_packet_loss(world, Loss::Every, "is cut off from the other", choose_pair).await
@@ -200,7 +200,7 @@ declare!(the_partition_is_healed: Heals);
 async fn the_partition_is_healed(world: &mut World) -> StepResult {
     record_healing_step(world, "the network partition is healed");
     let run = world.get_or_start_run().await?;
-    run.heal_links().await?;
+    inject::heal_links(&run).await?;
     run.faults.record_healing();
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::steps::World;
 use redis_conformance_base::assumption::{Assumption, VerdictTopic};
 use redis_conformance_manifest::ObjectKey;
 use redis_conformance_observation::log::{Fact, Impact, Item, READY};
-use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_survival::run::{SurvivalRun, compose};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,9 +45,9 @@ impl World {
             publish(self, Fact::Published, "fault", &description);
         }
 
-        self.stage.assumptions.extend(run.dns_lookup_assumption());
-        self.stage.assumptions.extend(run.reboot_address_assumption());
-        self.stage.assumptions.extend(run.down_address_assumption());
+        self.stage.assumptions.extend(compose::dns_lookup_assumption(run));
+        self.stage.assumptions.extend(compose::reboot_address_assumption(run));
+        self.stage.assumptions.extend(compose::down_address_assumption(run));
         self.stage.assumptions.extend(run.faults.setup_assumptions());
         if self.fault_timeline.has(&Fact::DeletedGracefully) {
             self.stage.assumptions.mark_topic(VerdictTopic::Stop);

@@ -21,7 +21,7 @@ use redis_conformance_observation::{
     observation::SettledState,
 };
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::run::{SurvivalRun, WaitGoal};
+use redis_conformance_survival::run::{SurvivalRun, WaitGoal, compose};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -121,14 +121,14 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
 
 /// Fails if Redis is back only because the test has started a Compose service again.
 pub(in crate::steps) fn require_unaided_recovery(world: &World, run: &SurvivalRun) -> StepResult {
-    let Some(service) = run.service_restarted_by_run() else { return Ok(()) };
+    let Some(service) = compose::service_restarted_by_run(run) else { return Ok(()) };
     let problem = "is back only because the test started it; Docker would leave it stopped";
     Err(missing_policy_failure(world, service, problem))
 }
 
 /// Fails if a server of a Compose set has ended and stays down. A failover does not bring it back.
 fn require_no_server_left_stopped(world: &World, run: &SurvivalRun) -> StepResult {
-    let Some(service) = run.service_left_stopped() else { return Ok(()) };
+    let Some(service) = compose::service_left_stopped(run) else { return Ok(()) };
     let problem = "has ended, and Docker leaves it stopped; to test only the failover, write \
                    `stopped` as the fault";
     Err(missing_policy_failure(world, service, problem))

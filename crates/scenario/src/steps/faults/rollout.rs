@@ -13,7 +13,7 @@ use redis_conformance_base::assumption::VerdictTopic;
 use redis_conformance_observation::events::Event;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_rules::logs;
-use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_survival::run::{SurvivalRun, event};
 
 declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.
@@ -49,7 +49,7 @@ async fn never_did_two_redis_serve(world: &mut World) -> StepResult {
     if !run.has_faults() {
         return Err(Failure::broken("no earlier step rolled Redis out"));
     }
-    run.collect_evidence().await?;
+    event::collect_evidence(&run).await?;
 
     let Some(evidence) = find_overlap(&run) else { return Ok(()) };
     let strategy_place = world.stage.redis_object()?.place_of("/spec/strategy");

@@ -25,7 +25,7 @@ use redis_conformance_observation::log::{Condition, Fact, Impact};
 use redis_conformance_plan::spec::{Property, has_step_function};
 use redis_conformance_survival::{
     fault::grace_period,
-    run::{SurvivalRun, WaitGoal, tracker},
+    run::{SurvivalRun, WaitGoal, inject, tracker},
 };
 use redis_conformance_target::Target;
 use serde_json::json;
@@ -247,7 +247,7 @@ pub(in crate::steps) async fn prepare_operation(world: &mut World) -> StepResult
     Box::pin(world.start_clients_before_restore(&run)).await?;
     // An operation resembles no standard kind of fault.
     let similar_event = None;
-    Ok(run.prepare_fault(similar_event).await?)
+    Ok(inject::prepare_fault(&run, similar_event).await?)
 }
 
 /// Polls Redis once, if the scenario has a run.

@@ -22,7 +22,7 @@ use redis_conformance_base::{
 use redis_conformance_evidence::Evidence;
 use redis_conformance_manifest::{ManifestSet, Object, Workload};
 use redis_conformance_observation::view::RedisTopology;
-use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_survival::run::{SurvivalRun, route};
 use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::json;
 use std::{
@@ -323,7 +323,7 @@ async fn route_to_master(run: &SurvivalRun, route: &watch::Sender<RelayRoute>) -
 
     let endpoint = match through_sentinels(run, &master_pod) {
         Some(endpoint) => endpoint,
-        None if is_single_redis => run.service_endpoint().await?.unwrap_or(master_pod),
+        None if is_single_redis => route::service_endpoint(run).await?.unwrap_or(master_pod),
         None => master_pod,
     };
     route.send_modify(|route| route.redirect(endpoint, master_address));

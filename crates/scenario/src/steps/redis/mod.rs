@@ -21,7 +21,7 @@ use redis_conformance_base::{
 use redis_conformance_manifest::{Object, ObjectKey, json, roles::Data};
 use redis_conformance_observation::wordings::Logged;
 use redis_conformance_plan::spec::declare;
-use redis_conformance_survival::replies;
+use redis_conformance_survival::{replies, run::route};
 use redis_conformance_target::{ContainerRef, Target};
 use redis_conformance_traffic::{Client, Endpoint};
 use serde_json::Value;
@@ -157,7 +157,7 @@ async fn the_manifests_are_applied(world: &mut World) -> StepResult {
 #[then("clients reach Redis through a Service")]
 async fn clients_reach_redis_through_a_service(world: &mut World) -> StepResult {
     let run = world.get_or_start_run().await?;
-    let Some(service) = run.service_endpoint().await? else {
+    let Some(service) = route::service_endpoint(&run).await? else {
         let port = run.deployment.endpoint(&run.master())?.port;
         return Err(missing_service(world, &run.plan.redis.server.id.workload, port));
     };

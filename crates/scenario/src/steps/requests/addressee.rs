@@ -12,7 +12,7 @@ use crate::steps::{
 use redis_conformance_base::wait::{Poll, poll};
 use redis_conformance_manifest::{ManifestSet, ObjectKey, Place, roles};
 use redis_conformance_observation::view::{HealthView, Member};
-use redis_conformance_survival::run::SurvivalRun;
+use redis_conformance_survival::run::{SurvivalRun, inject};
 use redis_conformance_traffic::Endpoint;
 use std::{
     rc::Rc,
@@ -146,7 +146,7 @@ fn master_members(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
 
 /// Returns the Redis in the pod that was the master when the last fault hit a master.
 fn old_master_member(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
-    let Some(old) = run.old_masters().pop() else {
+    let Some(old) = inject::old_masters(&run.observation()).pop() else {
         return Err(Failure::skipped("there is no old master: no fault has hit the master"));
     };
     let running = running_members(view, |member| !member.is_sentinel && member.pod == old.pod);

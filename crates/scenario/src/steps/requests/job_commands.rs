@@ -9,7 +9,7 @@ use redis_conformance_manifest::{
     ObjectIndex, ObjectKey, Workload,
     roles::{Script, ScriptCommand, Server},
 };
-use redis_conformance_survival::run::CommandStats;
+use redis_conformance_survival::run::{CommandStats, command_stats};
 use std::collections::BTreeSet;
 
 /// Commands whose counts prove nothing: scripts repeat them until Redis is up, the run sends them
@@ -54,7 +54,7 @@ impl JobCommands {
             return Ok(None);
         }
 
-        let before = run.command_stats().await?;
+        let before = command_stats::read(&run).await?;
         Ok(Some(Self { job: job.clone(), names, stats_before: before }))
     }
 
@@ -63,7 +63,7 @@ impl JobCommands {
     pub(super) async fn add_caveat_about_commands(self, world: &mut World) -> StepResult {
         let Self { job, names, stats_before: before } = self;
         let Some(run) = world.engine.run.clone() else { return Ok(()) };
-        let after = run.command_stats().await?;
+        let after = command_stats::read(&run).await?;
 
         let counts: Option<Vec<_>> = match (before, after) {
             (Some(before), Some(after)) => {

@@ -27,7 +27,7 @@ use redis_conformance_runbook::{
     ScratchObstacle, ToolScope, WRITE_REMEDY,
 };
 use redis_conformance_shell::KeyDeletion;
-use redis_conformance_survival::run::{SurvivalRun, tracker};
+use redis_conformance_survival::run::{SurvivalRun, compose, scenario, stop, tracker};
 use redis_conformance_target::{Applied, Target, WithoutProgram};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -503,7 +503,7 @@ async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
         for call in calls {
             record_stops(run, call);
         }
-        world.stage.assumptions.extend(run.dns_lookup_assumption());
+        world.stage.assumptions.extend(compose::dns_lookup_assumption(&run));
     }
 }
 
@@ -520,11 +520,11 @@ fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
 fn record_stops(run: &SurvivalRun, call: &KubectlCall) {
     for container in &call.container_effects.stopped {
         let is_stopped = true;
-        run.record_stop(container, is_stopped);
+        stop::record_stop(run, container, is_stopped);
     }
     for container in &call.container_effects.started {
         let is_stopped = false;
-        run.record_stop(container, is_stopped);
+        stop::record_stop(run, container, is_stopped);
     }
 }
 
@@ -600,7 +600,7 @@ async fn explain_failure(
     // A Sentinel enters TILT mode after a pause, and then takes no part in a failover. Poll once
     // more to see that. If this machine has stalled too, the failure is inconclusive.
     run.poll().await?;
-    Ok(if run.saw_tilt() { unless_stalled(&run, failure) } else { failure })
+    Ok(if scenario::saw_tilt(&run.observation()) { unless_stalled(&run, failure) } else { failure })
 }
 
 /// Returns the container that a command names and that was not started because its image is not

@@ -15,6 +15,7 @@ use redis_conformance_observation::{
 use redis_conformance_plan::spec::declare;
 use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
+use redis_conformance_survival::run::connections;
 use redis_conformance_verdicts::finding::Finding;
 
 /// States the use for this scenario. It decides what later steps find.
@@ -36,7 +37,7 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     }
 
     let earlier_attempt_count = run.observation().connections.len();
-    Box::pin(run.try_connections()).await?;
+    Box::pin(connections::try_all(&run)).await?;
 
     let observation = run.observation();
     let plan = &run.plan;

@@ -16,13 +16,13 @@ use redis_conformance_observation::{
 };
 use redis_conformance_rules as rules;
 use redis_conformance_rules::{ManifestFacts, ObservationDiagnosis};
-use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun};
+use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, event, scenario};
 use redis_conformance_verdicts::finding::Finding;
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {
     failure.inconclusive_if_stalled(
-        run.evidence_of_stall().map(|stall| format!("{MACHINE_STALLED} ({stall})")),
+        event::evidence_of_stall(run).map(|stall| format!("{MACHINE_STALLED} ({stall})")),
     )
 }
 
@@ -132,7 +132,7 @@ pub(in crate::steps) async fn unhealthy_failure(
         .titled(first_problem)
         .titled(&format!("{headline}: {first_problem}"));
 
-    let symptoms = run.record_problems(settled_state);
+    let symptoms = scenario::record_problems(run, settled_state);
     world.with_findings(run, failure, symptoms).await
 }
 
@@ -176,7 +176,7 @@ pub(in crate::steps) async fn causes_of_lost_keys(world: &World) -> StepResult<V
     let Some(read_back) = lost_keys(&run.observation(), &view) else {
         return Ok(Vec::new());
     };
-    run.collect_evidence().await?;
+    event::collect_evidence(&run).await?;
 
     // The rules expect a read-back, which says how many of the engine's own writes are lost. There
     // is none here, so a copy of the observation gets one that is made from the number of keys.
@@ -256,7 +256,10 @@ fn has_process(view: &HealthView, member: &Member) -> bool {
 /// Records the engine's last view of the deployment as its final state, and returns the symptoms of
 /// that state.
 fn record_current_symptoms(run: &SurvivalRun) -> Vec<Symptom> {
-    run.record_problems(SettledState { view: run.view(), problems: Vec::new(), waited_ms: 0 })
+    scenario::record_problems(
+        run,
+        SettledState { view: run.view(), problems: Vec::new(), waited_ms: 0 },
+    )
 }
 
 /// Adds a title and findings to the failure for replicas that do not catch up.
@@ -285,7 +288,7 @@ pub(in crate::steps) async fn explain_missing_promotion(
             .fixed_by("Give each master a replica on another node.")
     };
     // This gives at most one symptom: none if there was no replica, or if the old master is back.
-    let symptoms = Vec::from_iter(run.record_failed_election());
+    let symptoms = Vec::from_iter(scenario::record_failed_election(run));
     world.with_findings(run, failure, symptoms).await
 }
 
@@ -312,7 +315,7 @@ async fn try_findings(
     failure: Failure,
     mut symptoms: Vec<Symptom>,
 ) -> StepResult<Failure> {
-    run.collect_evidence().await?;
+    event::collect_evidence(run).await?;
     let crash = judge::record_crash_causes(world, run).await?;
     let observation = run.observation();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);

@@ -24,7 +24,10 @@ use redis_conformance_rules as rules;
 use redis_conformance_rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis};
 use redis_conformance_survival::{
     deployment::obstacle,
-    run::{SurvivalPlan, SurvivalRun, cluster_setups, why_event_cannot_happen},
+    run::{
+        SurvivalPlan, SurvivalRun, cluster_setups, connections, event, upgrade,
+        why_event_cannot_happen,
+    },
 };
 use redis_conformance_target::RefusedObject;
 use redis_conformance_verdicts::{
@@ -220,10 +223,10 @@ async fn finish_observation(
     if run.lasting.any() {
         world.heal().await?;
     }
-    let comparison = Box::pin(run.finish()).await?;
+    let comparison = Box::pin(event::finish(run)).await?;
     if world.stage.case.tagged_event().is_some() && ended_healthy(run) {
         // Record whether the applications could still connect with their own settings.
-        Box::pin(run.try_connections()).await?;
+        Box::pin(connections::try_all(run)).await?;
     }
     world.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
     world.engine.last_comparison = Some(comparison);
@@ -235,7 +238,7 @@ async fn finish_observation(
 
     // After an upgrade, also test the way back. For any other event this does nothing.
     let claim_deletion = Box::pin(super::upgrade::claim_deletion(world)).await?;
-    if let Err(error) = Box::pin(run.roll_back(claim_deletion)).await {
+    if let Err(error) = Box::pin(upgrade::roll_back(run, claim_deletion)).await {
         world.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
     }
 

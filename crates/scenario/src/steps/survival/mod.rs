@@ -27,7 +27,7 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     injectors,
-    run::{FaultInjector, SurvivalRun},
+    run::{FaultInjector, SurvivalRun, event},
 };
 use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
 use redis_conformance_verdicts::survival::Survival;
@@ -73,7 +73,7 @@ impl SurvivalState {
         let run = self.run.take()?;
 
         let clients_stopped = run.stop_clients().await;
-        let observer_stopped = run.stop_recording_roles().await;
+        let observer_stopped = run.role_recording.stop().await;
         match clients_stopped.and(observer_stopped) {
             Ok(observed) => self.observed = observed,
             Err(error) => {
@@ -104,7 +104,7 @@ impl SurvivalState {
 pub(super) async fn recovered_run(world: &mut World) -> StepResult<Rc<SurvivalRun>> {
     let run = world.get_or_start_run().await?;
     if world.engine.is_after_event
-        && let Some(symptom) = run.await_recovery_and_find_error().await?
+        && let Some(symptom) = event::await_recovery_and_find_error(&run).await?
     {
         let failure = Failure::violated(&symptom.text);
         return Err(world.with_findings(&run, failure, vec![symptom]).await);
@@ -140,7 +140,7 @@ async fn inject_faults(world: &mut World, event: Event, faults: FaultInjector) -
     let is_in_event_table = world.stage.case.tagged_event().is_some();
     // In a scenario of that table, no other step injects or measures anything.
     let is_only_action = is_in_event_table;
-    run.inject(event, faults, is_only_action).await?;
+    event::inject(&run, event, faults, is_only_action).await?;
     let run = upgrade::run_after_event(world, run);
     world.record_faults(&run);
     world.engine.is_after_event = true;

@@ -20,6 +20,7 @@ use redis_conformance_observation::{
 };
 use redis_conformance_plan::spec::{Property, has_step_function};
 use redis_conformance_rules as rules;
+use redis_conformance_survival::run::scenario;
 use redis_conformance_verdicts::{
     doubt::Doubt,
     finding::{Basis, Finding},
@@ -38,7 +39,7 @@ pub(crate) async fn conclude_and_collect_warnings(world: &mut World) -> StepResu
     let run = world.get_or_start_run().await?;
     let allows_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     let reads_writes_back = !allows_loss;
-    Box::pin(run.conclude(reads_writes_back)).await?;
+    Box::pin(scenario::conclude(&run, reads_writes_back)).await?;
     // This adds the reasons for any crashes to the observation, where the rules read them.
     judge::record_crash_causes(world, &run).await?;
     let mut observation = (*run.observation()).clone();
@@ -138,7 +139,7 @@ pub(crate) async fn check_writes(
     }
 
     let reads_writes_back = true;
-    let read_back = Box::pin(run.conclude(reads_writes_back)).await;
+    let read_back = Box::pin(scenario::conclude(run, reads_writes_back)).await;
     let outcome = judge_writes((*run.observation()).clone(), &remaining);
     if outcome == WritesOutcome::Kept
         && let Err(error) = read_back

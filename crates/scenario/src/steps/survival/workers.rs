@@ -27,7 +27,10 @@ use redis_conformance_rules as rules;
 use redis_conformance_rules::ManifestFacts;
 use redis_conformance_survival::{
     fault,
-    run::{SurvivalRun, WaitGoal, listening::new_listener},
+    run::{
+        SurvivalRun, WaitGoal, faults,
+        listening::{await_listeners, await_listeners_again, new_listener},
+    },
 };
 use redis_conformance_target::{Skip, TargetError, apply_accepted};
 use redis_conformance_verdicts::{
@@ -200,7 +203,7 @@ pub async fn watch_listeners(world: &mut World) -> StepResult {
     }
 
     let run = world.get_or_start_run().await?;
-    Ok(Box::pin(run.await_listeners(listeners)).await?)
+    Ok(Box::pin(await_listeners(&run, listeners)).await?)
 }
 
 /// Waits until Redis has recovered, and then until the workloads listen again. Without a `limit`,
@@ -233,7 +236,7 @@ async fn await_recovery_and_listeners(
     if world.stage.case.tagged_event().is_some() {
         run.stop_clients().await?;
     }
-    Ok(Box::pin(run.await_listeners_again(limit)).await?)
+    Ok(Box::pin(await_listeners_again(run, limit)).await?)
 }
 
 /// Judges whether the watched workloads listen again, and reports the results. `only` limits this
@@ -353,8 +356,11 @@ async fn its_applications_run(world: &mut World) -> StepResult {
     // Keep the workers off the node that will be lost. A worker there would be replaced, and the
     // new pod would have no connection to lose.
     let loses_node = world.stage.case.injected_events().any(|event| event == Event::NodeLost);
-    let lost_node =
-        if loses_node { run.victims().first().map(|victim| victim.node.clone()) } else { None };
+    let lost_node = if loses_node {
+        faults::victims(&run).first().map(|victim| victim.node.clone())
+    } else {
+        None
+    };
     if let Some(node) = &lost_node {
         fault::require_node_faults(run.target()).await?;
         fault::cordon_node(run.target(), node).await?;
@@ -371,7 +377,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
     if loses_node {
         exclude_listeners_on_node(&run, &mut listeners, lost_node.as_deref()).await?;
     }
-    Box::pin(run.await_listeners(listeners)).await?;
+    Box::pin(await_listeners(&run, listeners)).await?;
     if let Some(node) = &lost_node {
         fault::uncordon_node(run.target(), node).await?;
     }

@@ -17,7 +17,9 @@ use redis_conformance_observation::{
     view::{Member, RedisTopology},
 };
 use redis_conformance_plan::spec::{Property, has_step_function};
-use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, WaitGoal, peers};
+use redis_conformance_survival::run::{
+    SurvivalPlan, SurvivalRun, WaitGoal, order, peers, route, scenario,
+};
 use redis_conformance_target::{ContainerRef, Skip};
 use redis_conformance_traffic::{Endpoint, Limits};
 use std::{
@@ -101,7 +103,7 @@ impl World {
         // step still holds another one, the run is not reloaded.
         self.engine.run = None;
         let reloaded = match Rc::get_mut(&mut run) {
-            Some(run) => run.reload(new_plan, new_client).await,
+            Some(run) => scenario::reload(run, new_plan, new_client).await,
             None => Ok(()),
         };
         self.engine.run = Some(Rc::clone(&run));
@@ -155,7 +157,7 @@ impl World {
         run: &SurvivalRun,
         timeout: Duration,
     ) -> StepResult {
-        let Some(service) = run.service_endpoint().await? else {
+        let Some(service) = route::service_endpoint(run).await? else {
             self.stage.note(format!(
                 "no Service leads to {}: clients connect to its pod",
                 run.plan.redis.server.id.workload
@@ -182,7 +184,7 @@ impl World {
             return Ok(run);
         }
 
-        let final_state = run.await_steady_state().await?;
+        let final_state = scenario::await_steady_state(&run).await?;
         let message = "the deployment is not healthy before any fault";
         self.ensure_settled(&run, message, final_state)
             .await
@@ -283,7 +285,7 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
     let may_correct_order = !world.fault_timeline.has_when_or_fault_before(world.step_index);
     let starting = async move {
         let run = SurvivalRun::start(plan, target, client, timeout).await?;
-        if may_correct_order { run.start_in_order(timeout).await } else { Ok(run) }
+        if may_correct_order { order::start_in_order(run, timeout).await } else { Ok(run) }
     };
 
     let mut run = tokio::select! {
@@ -384,7 +386,7 @@ async fn await_sidecars(world: &mut World, run: &SurvivalRun) -> StepResult {
     if !run.view().members.iter().any(may_have_blocked_sidecar) {
         return Ok(());
     }
-    run.await_sidecars().await?;
+    scenario::await_sidecars(run).await?;
 
     // A sidecar may be blocked only because its image is not available here. Report that before
     // looking for a crash.

@@ -7,8 +7,9 @@ use crate::{
     Result, SurvivalError,
     deployment::{LiveDeployment, POLL_TIMEOUTS},
     run::{
-        NO_STEADY_TIME, SurvivalRun,
+        NO_STEADY_TIME, SurvivalRun, data,
         data::ClientData,
+        info, route,
         route::LiveRoute,
         shards::{LiveShard, Shards},
     },
@@ -59,7 +60,7 @@ impl WritingClient for RedisClient {
             return Ok(());
         }
 
-        let preferred = run.choose_route(&run.view()).await?;
+        let preferred = route::choose(run, &run.view()).await?;
         run.recorder.edit().route = preferred.to_client_route();
 
         // Try the application's route first, and then the addresses of the pods.
@@ -256,9 +257,11 @@ async fn read_back_shard(
     master: &Member,
     writes_during: &Ledger,
 ) -> Result<(Comparison, Comparison)> {
-    let (read_back, before_event) = run.read_back_earlier_writes(shard_index, master).await?;
-    let during_event = run.compare_on(master, writes_during.clone()).await?;
-    let files = run.list_data_files(shard_index, master).await;
+    let (read_back, before_event) =
+        data::read_back_earlier_writes(run, shard_index, master).await?;
+    let during_event = data::compare_on(run, master, writes_during.clone()).await?;
+    let files =
+        data::list_data_files(&run.deployment, &run.observation(), shard_index, master).await;
 
     let record = &mut run.recorder.edit().shards[shard_index];
     record.read_back = Some(read_back);
@@ -274,7 +277,7 @@ async fn is_out_of_memory_again(run: &SurvivalRun, master: &Member) -> Result<bo
     }
 
     // A master that does not answer is down, and one with another run id has restarted.
-    let Some(info) = run.info(master).await? else { return Ok(true) };
+    let Some(info) = info::read(&run.deployment, master).await? else { return Ok(true) };
     Ok(master.run_id.as_ref().is_some_and(|run_id| !info.has_value("run_id", run_id)))
 }
 

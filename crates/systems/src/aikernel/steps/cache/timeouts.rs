@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use redis_conformance_manifest::Place;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_scenario::steps::{Failure, StepResult, World};
-use redis_conformance_survival::run::{RedisFaultKind, SurvivalRun};
+use redis_conformance_survival::run::{RedisFaultKind, SurvivalRun, inject};
 use std::time::Duration;
 
 /// How much longer than its timeout a client may wait. This allows for a machine with two busy
@@ -108,7 +108,7 @@ async fn every_redis_is_frozen(world: &mut World) -> StepResult {
         .inject_with(Some(RedisFaultKind::Freeze.event()), async |run: &SurvivalRun| {
             let redis_members: Vec<_> =
                 run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
-            Ok(run.inject_fault(RedisFaultKind::Freeze, &redis_members).await?)
+            Ok(inject::fault(run, RedisFaultKind::Freeze, &redis_members).await?)
         })
         .await
 }
