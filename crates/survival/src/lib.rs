@@ -1,9 +1,9 @@
 //! The survival engine: injects an event while clients write, and records what happens.
 //!
-//! Start at `SurvivalRun` in `run/mod.rs`. It starts the deployment, writes through the clients of
-//! the crate `traffic`, injects the event, waits for recovery and reads back. It reaches pods only
-//! through the trait `Target`. Its result is an `EventObservation`, which the crate `observation`
-//! defines and checks.
+//! Start at `SurvivalRun` in `run/mod.rs`, which holds the parts of a run. `run/event.rs` starts the
+//! clients, injects the event, waits for recovery and reads back. A run reaches pods only through
+//! the trait `Target`. Its result is an `EventObservation`, which the crate `observation` defines
+//! and checks.
 //!
 //! `injectors/` has one file for each event, and `fault/` the single faults that these and the
 //! steps use. A fault must come with proof that it happened and that it healed.

@@ -4,8 +4,7 @@
 //! A "set-up" is a workload that forms the cluster, usually a Job that runs
 //! `redis-cli --cluster create`. A set-up that gave up before all nodes were up is run again.
 //!
-//! Here a node is a Redis in cluster mode, not a Kubernetes node. `watch` polls until its closure
-//! returns `Poll::Ready`.
+//! Here a node is a Redis in cluster mode, not a Kubernetes node.
 
 use super::{
     SurvivalPlan, SurvivalRun, objects, order,

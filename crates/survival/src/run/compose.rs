@@ -5,11 +5,15 @@
 //! on an [`Assumption`] with [`VerdictEffect::Helps`], and one with [`VerdictEffect::Hinders`] can
 //! explain a failure.
 
-use super::{SurvivalPlan, SurvivalRun, tracker::Faults};
+use super::{SurvivalPlan, SurvivalRun};
 use crate::{Result, deployment::LiveDeployment, fault};
 use redis_conformance_base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{Object, compose::Restart, roles};
-use redis_conformance_observation::{log::Fact, observation::EventObservation, view::Member};
+use redis_conformance_observation::{
+    log::{Fact, FaultLog},
+    observation::EventObservation,
+    view::Member,
+};
 use redis_conformance_target::{Order, TargetError};
 use std::net::IpAddr;
 
@@ -42,7 +46,7 @@ pub fn service_left_stopped(run: &SurvivalRun) -> Option<&Object> {
 pub fn service_restarted_by_run(run: &SurvivalRun) -> Option<&Object> {
     let view = run.view();
     let member = view.members.iter().find(|member| {
-        has_restarted_unrequested(&run.faults, &run.observation(), member)
+        has_restarted_unrequested(run.faults.log(), &run.observation(), member)
             && !would_docker_restart(run, member)
     })?;
     service_of(&run.plan, &run.deployment, member)
@@ -50,11 +54,11 @@ pub fn service_restarted_by_run(run: &SurvivalRun) -> Option<&Object> {
 
 /// Whether the member has restarted after a fault, and no start was requested since that fault.
 fn has_restarted_unrequested(
-    faults: &Faults,
+    log: &FaultLog,
     observation: &EventObservation,
     member: &Member,
 ) -> bool {
-    let fault_count = faults.log().faults_since_start_of(&member.pod);
+    let fault_count = log.faults_since_start_of(&member.pod);
     let faults = observation.faults.iter().rev().take(fault_count);
     faults
         .filter(|fault| fault.pods.contains(&member.pod))
@@ -110,7 +114,7 @@ pub fn dns_lookup_assumption(run: &SurvivalRun) -> Option<Assumption> {
 /// it can. Docker gives out the lowest free address, which is usually the old one.
 pub(super) async fn keep_addresses(
     deployment: &LiveDeployment,
-    faults: &Faults,
+    log: &FaultLog,
     members: &[Member],
 ) -> Result {
     for member in members {
@@ -118,7 +122,7 @@ pub(super) async fn keep_addresses(
         let result = deployment.target.order(&container, Order::Remove).await;
         // A target that follows this order gives the next pod the same address. One that does
         // not support it gives a new address. The report states which it was.
-        faults.log().add(Fact::AddressesKept(result.is_ok()));
+        log.add(Fact::AddressesKept(result.is_ok()));
         match result {
             Ok(()) | Err(TargetError::Unsupported(_)) => {}
             Err(error) => return Err(error.into()),

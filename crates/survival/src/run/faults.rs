@@ -107,7 +107,7 @@ pub(crate) async fn delete(run: &SurvivalRun, members: &[Member], deletion: Dele
     let are_stopped_first =
         workloads.iter().all(|workload| !Platform::of(run.plan.set.get(workload)).has_rollouts);
     if is_graceful && are_stopped_first {
-        compose::keep_addresses(&run.deployment, &run.faults, members).await?;
+        compose::keep_addresses(&run.deployment, run.faults.log(), members).await?;
         // A Compose service runs here as a Deployment. Deleting its pod would start the new one
         // while the old one still shuts down, which Compose never does. A restart of the
         // Deployment, which has the strategy `Recreate`, keeps the two apart.

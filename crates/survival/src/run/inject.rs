@@ -41,7 +41,7 @@ const SINGLE_POD_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// finds the members that have it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
-    /// The same members that an event hits: see [`victims`].
+    /// The same members that an event hits: see [`faults::victims`].
     Redis,
     Master,
     /// The master that an earlier fault hit.

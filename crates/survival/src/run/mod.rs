@@ -143,7 +143,6 @@ pub struct SurvivalRun {
     pub(super) timeouts: Timeouts,
     /// The time that `LiveDeployment::now_ms` counts from.
     pub clock_origin: SystemTime,
-
     pub faults: tracker::Faults,
     pub lasting: LastingFaults,
     pub role_recording: role_recording::RoleRecording,
@@ -174,13 +173,11 @@ impl SurvivalRun {
             plan,
             versions: upgrade::Versions::default(),
             clock_origin: SystemTime::now(),
-
             shards: Shards::default(),
             data: data::WrittenData::default(),
             clients: Clients::default(),
             lasting: LastingFaults::default(),
             role_recording: role_recording::RoleRecording::default(),
-
             filling: fill::Filling::default(),
             cluster_formed_at_ms: 0,
             logs: FollowedLogs::default(),
@@ -275,7 +272,7 @@ impl SurvivalRun {
         observation.before = before;
     }
 
-    /// Whether a master accepts writes. Without one, only [`finish`] is left to do.
+    /// Whether a master accepts writes. Without one, only [`event::finish`] is left to do.
     pub fn is_writable(&self) -> bool {
         !self.shards.is_empty()
     }

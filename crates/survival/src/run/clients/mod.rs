@@ -1,7 +1,8 @@
 //! The clients that write before, during and after the faults.
 //!
 //! A kind of client implements [`WritingClient`]. Every run has the one that writes to Redis, and a
-//! step may add one that writes through an application. The run starts, stops and reads back all of them together.
+//! step may add one that writes through an application. The run starts, stops and reads back all of
+//! them together.
 
 mod application;
 mod redis;
