@@ -36,7 +36,7 @@ pub(in crate::steps) async fn save(world: &mut World) -> StepResult {
 
     let mut logs = BTreeMap::new();
     for pod in target.list("Pod", None).await? {
-        for status in ContainerStatus::long_running(&pod).filter(|status| status.is_running()) {
+        for status in ContainerStatus::long_running(&pod).filter(ContainerStatus::is_running) {
             let container = container_in(&pod, status.name);
             let log = match container_log(target.as_ref(), &container).await {
                 // The pod was deleted since it was listed.
