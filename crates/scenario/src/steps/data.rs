@@ -313,7 +313,9 @@ impl World {
         }
         ledger.writes.sort_by_key(|write| write.sent_unix_ns);
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
-        self.note_outage(run, &ledger, &comparison);
+        if checks_writes_to_redis(run) {
+            self.note_outage(run, &ledger, &comparison);
+        }
         Ok((ledger, comparison))
     }
 

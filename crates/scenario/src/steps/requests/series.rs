@@ -45,7 +45,7 @@ async fn clients_keep_sending(
     rate: Rate,
 ) -> StepResult {
     let per_second = rate.0.unwrap_or(HTTP_REQUESTS_PER_SECOND);
-    let request = Template::new(world, step, Action::http(method)?, path, expectation)?;
+    let request = Template::new(world, step, Action::http(method)?, &path, expectation)?;
     keep_sending(world, request, service, per_second).await
 }
 
@@ -64,7 +64,7 @@ async fn clients_keep_calling(
     rate: Rate,
 ) -> StepResult {
     let per_second = rate.0.unwrap_or(TOOL_CALLS_PER_SECOND);
-    let request = Template::new(world, step, Action::Tool(tool), path, expectation)?;
+    let request = Template::new(world, step, Action::Tool(tool), &path, expectation)?;
     keep_sending(world, request, service, per_second).await
 }
 
@@ -79,7 +79,7 @@ async fn each_is_read_back(
     path: String,
     expectation: Expectation,
 ) -> StepResult {
-    let read = Template::new(world, step, Action::http(method)?, path, expectation)?;
+    let read = Template::new(world, step, Action::http(method)?, &path, expectation)?;
     read_back_by(world, read).await
 }
 
@@ -93,7 +93,7 @@ async fn each_is_read_back_by_tool(
     path: String,
     expectation: Expectation,
 ) -> StepResult {
-    let read = Template::new(world, step, Action::Tool(tool), path, expectation)?;
+    let read = Template::new(world, step, Action::Tool(tool), &path, expectation)?;
     read_back_by(world, read).await
 }
 
@@ -155,7 +155,7 @@ impl Template {
         world: &World,
         step: &gherkin::Step,
         action: Action,
-        path: String,
+        path: &str,
         expectation: Expectation,
     ) -> StepResult<Self> {
         let text = body(step).to_owned();
@@ -164,7 +164,7 @@ impl Template {
         }
         Ok(Self {
             action,
-            path: unescaped(&path),
+            path: unescaped(path),
             headers: read_headers_and_register_secrets(world, step)?,
             text,
             expected: expectation.0,
