@@ -332,7 +332,7 @@ async fn await_setups<'s>(
     pods_may_form: bool,
 ) -> Result<Vec<&'s Object>> {
     let mut setup_watch = SetupWatch {
-        run: run,
+        run,
         setups,
         pods_may_form,
         reachable_from_ms: run.deployment.now_ms() + run.timeouts.dns_delay_ms(),

@@ -66,7 +66,7 @@ fn reason_to_skip(
         return Some("the Sentinels' image is not available".into());
     }
 
-    let EventObservation { topology, before, workload, .. } = &*observation;
+    let EventObservation { topology, before, workload, .. } = observation;
     if !before.problems.is_empty() {
         return Some("the deployment is not healthy to begin with".into());
     }

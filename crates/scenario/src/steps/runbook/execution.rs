@@ -503,7 +503,7 @@ async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
         for call in calls {
             record_stops(run, call);
         }
-        world.stage.assumptions.extend(compose::dns_lookup_assumption(&run));
+        world.stage.assumptions.extend(compose::dns_lookup_assumption(run));
     }
 }
 

@@ -176,7 +176,7 @@ pub(in crate::steps) async fn causes_of_lost_keys(world: &World) -> StepResult<V
     let Some(read_back) = lost_keys(&run.observation(), &view) else {
         return Ok(Vec::new());
     };
-    event::collect_evidence(&run).await?;
+    event::collect_evidence(run).await?;
 
     // The rules expect a read-back, which says how many of the engine's own writes are lost. There
     // is none here, so a copy of the observation gets one that is made from the number of keys.
