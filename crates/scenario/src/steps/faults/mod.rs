@@ -33,6 +33,7 @@ use redis_conformance_manifest::Place;
 use redis_conformance_observation::{
     events::Event,
     log::{Fact, RecoveryLimit},
+    observation::InjectedFault,
 };
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::{
@@ -140,20 +141,20 @@ pub(super) async fn inject_fault(
     let follows_restart_policy = !is_built_in;
     let inject =
         async |run: &SurvivalRun| hit_victims(run, victim, kind, follows_restart_policy).await;
-    let outcome = world.inject_with(Some(similar_kind.event()), inject).await?;
+    let (fault, stays_down) = world.inject_with(Some(similar_kind.event()), inject).await?;
 
-    if outcome.was_graceful {
+    if fault.was_graceful {
         let reason = "this cluster can only end the pod gracefully; run it on kind";
         return Err(Failure::unsupported(Capability::Field("a crash".into()), reason));
     }
-    if outcome.outlived_grace_period {
+    if fault.outlived_grace {
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
     }
 
     // In a user's scenario, a guarantee of recovery depends on the Compose restart policy.
     let ends_process =
         matches!(kind, RedisFaultKind::Kill | RedisFaultKind::Terminate | RedisFaultKind::LoseNode);
-    let needs_restart = ends_process && follows_restart_policy && !outcome.stays_down;
+    let needs_restart = ends_process && follows_restart_policy && !stays_down;
     let missing_policy =
         world.stage.redis_object()?.compose().and_then(|it| it.missing_restart_policy.clone());
     if needs_restart && let Some(place) = missing_policy {
@@ -166,24 +167,14 @@ pub(super) async fn inject_fault(
     Ok(())
 }
 
-/// How the victims of a fault reacted.
-struct InjectionOutcome {
-    /// They are Compose containers that their restart policy leaves stopped.
-    stays_down: bool,
-    /// SIGTERM did not stop them within the grace period.
-    outlived_grace_period: bool,
-    /// The fault was meant as a crash, but the target could only end the pods gracefully.
-    was_graceful: bool,
-}
-
 /// Chooses the victims and injects the fault. With `follows_restart_policy`, a Compose container
-/// that Docker would not restart may be left stopped.
+/// that Docker would not restart may be left stopped. Returns the fault, and whether one was.
 async fn hit_victims(
     run: &SurvivalRun,
     victim: Victim,
     kind: RedisFaultKind,
     follows_restart_policy: bool,
-) -> StepResult<InjectionOutcome> {
+) -> StepResult<(InjectedFault, bool)> {
     // After an earlier fault such as a kill, a failover may be under way. Wait until there is a
     // master again before choosing it as the victim.
     let may_be_recovering = run.has_faults() && !run.lasting.any();
@@ -202,13 +193,7 @@ async fn hit_victims(
     if !stays_down {
         Box::pin(inject::fault(run, kind, &victims)).await?;
     }
-
-    let fault = run.latest_fault();
-    Ok(InjectionOutcome {
-        stays_down,
-        outlived_grace_period: fault.outlived_grace,
-        was_graceful: fault.was_graceful,
-    })
+    Ok((run.latest_fault(), stays_down))
 }
 
 /// Records how long recovery may take, which the report shows beside the time that it took.

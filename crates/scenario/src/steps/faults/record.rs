@@ -70,8 +70,7 @@ pub(super) fn update(world: &mut World) {
 }
 
 /// Completes the record of the action that caused a failover, once a step has seen the new master.
-pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Instant) {
-    world.record_faults(run);
+pub(super) fn record_failover(world: &World, run: &SurvivalRun, began: Instant) {
     let log = &world.fault_timeline;
 
     // If a command caused the failover, the new master proves that it has hit Redis. The run need

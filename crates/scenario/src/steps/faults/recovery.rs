@@ -106,8 +106,7 @@ fn is_fault_evident(impact: Impact, recovery: Recovery) -> bool {
 }
 
 /// Adds a caveat if the fault has shown no more effect than a busy machine could have caused.
-fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
-    world.record_faults(run);
+fn qualify_unless_fault_is_evident(world: &mut World) {
     let recovered = world.fault_timeline.recovery(Condition::Recovered);
     let Some(fault) = world.fault_timeline.fault_awaiting_recovery() else { return };
     if !is_fault_evident(fault.impact, recovered) {
@@ -199,7 +198,7 @@ pub(super) async fn check_ready_within_limit_from(
     if recovery_time.is_zero() {
         qualify_covered_outage(world, ready, fault.recovery_start().unwrap_or(start), limit);
     }
-    qualify_unless_fault_is_evident(world, &run);
+    qualify_unless_fault_is_evident(world);
     world.record_redis_recovery();
     record_bounded_time(world, start + limit);
     let seconds = recovery_time.as_secs_f64();
@@ -311,7 +310,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
         world.await_service_answer(&run, limit.saturating_sub(began.elapsed())).await?;
     }
 
-    qualify_unless_fault_is_evident(world, &run);
+    qualify_unless_fault_is_evident(world);
     world.record_redis_recovery();
     record_bounded_time(world, began + limit);
     world.stage.note(format!("recovered after {:.1} s", recovery_time.as_secs_f64()));

@@ -321,8 +321,8 @@ impl RedisPoller {
     }
 }
 
-/// Waits for a late effect of the last command or procedure, brings the fault records up to date,
-/// and returns the run. A check of survival or recovery starts with this.
+/// Waits for a late effect of the last command or procedure, and returns the run. A check of
+/// survival or recovery starts with this.
 pub(in crate::steps) async fn run_with_updated_records(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
