@@ -134,3 +134,18 @@ fn the_annotation_of_a_system_names_a_file() {
     answer.is(4, &[" file=a/r.yaml,"]);
     assert!(!answer.output.contains("file=jobs,"), "{}", answer.output);
 }
+
+#[rstest]
+#[case::only_an_old_loss("", "### ✅ Redis: nothing got worse\n")]
+#[case::a_first_policy(
+    "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p}, spec: {podSelector: {}, ingress: [{from: [{podSelector: {}}]}]}}\n",
+    "### ⚠️ Redis: nothing got worse; new warning: The change closes a way to Redis\n"
+)]
+fn the_heading_names_only_what_the_change_brings(#[case] more: &str, #[case] heading: &str) {
+    let before =
+        super::layers::REDIS.replace("persistentVolumeClaim: {claimName: jobs}", "emptyDir: {}");
+    let after = before.replace("'yes'", "'yes', --hz, '20'") + more;
+    let shop = history(&[("a/r.yaml", &before)], &[("a/r.yaml", &after)]);
+    gate(shop.path(), &["--base", "main", "--event", "upgrade", "--format", "markdown"])
+        .is(0, &[heading]);
+}

@@ -49,7 +49,7 @@ pub(super) struct ChangeJudge<'j> {
 
 /// The same Redis in both versions.
 pub(super) struct RedisPair {
-    before: Redis,
+    pub(super) before: Redis,
     pub(super) after: Redis,
 }
 

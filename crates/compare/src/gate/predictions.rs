@@ -4,7 +4,7 @@
 //! A run that a fault of the base stops early does neither, so that fault cannot hide the new one.
 
 use super::{
-    judge::{ChangeJudge, accepted_reason, is_of_set, reported_for},
+    judge::{ChangeJudge, RedisPair, accepted_reason, is_of_set, redis_pairs, reported_for},
     request::GateRequest,
     results::SetResults,
     set::ComparedSet,
@@ -24,7 +24,7 @@ use redis_conformance_verdicts::{
     change::Changes,
     finding::{Basis, Finding, Severity},
     redaction::redact_texts,
-    rule_ids::{RACES, REFERENCE_MISSING, VOLUME_REPLACED},
+    rule_ids::{OLD_DATA_NOT_PERSISTENT, RACES, REFERENCE_MISSING, VOLUME_REPLACED},
     survival::Survival,
 };
 use std::collections::BTreeSet;
@@ -105,13 +105,24 @@ pub(super) fn mark_old_warnings(judge: &ChangeJudge<'_>, changes: &mut Changes) 
             let uses = JudgedUses::for_set(set, judge.configs);
             let old = check(base, &uses, &judge.configs[Side::Base]);
             changes.mark_old_warnings(|new| {
-                is_of_set(new, set) && old.iter().any(|old| old.has_cause_of(&new.finding))
+                let is_in_base = old.iter().any(|old| old.has_cause_of(&new.finding));
+                is_of_set(new, set) && (is_in_base || is_loss_at_each_restart(&new.finding, set))
             });
         } else if !edits_redis {
             // The change only declares a system for manifests that were there.
             changes.mark_old_warnings(|new| is_of_set(new, set) && new.finding.is_from_rule());
         }
     }
+}
+
+/// Whether the upgrade loses data that no volume keeps in either version.
+fn is_loss_at_each_restart(finding: &Finding, set: &ComparedSet) -> bool {
+    let stays_temporary = |RedisPair { before, after }: &RedisPair| {
+        after.server.id.workload.to_string() == finding.subject
+            && before.data.volume == after.data.volume
+            && !after.data.volume.outlives_the_pod()
+    };
+    finding.id == OLD_DATA_NOT_PERSISTENT && redis_pairs(set).iter().any(stays_temporary)
 }
 
 /// Prints the new errors before anything runs.
