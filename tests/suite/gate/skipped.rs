@@ -57,7 +57,7 @@ fn with_fail_fast_an_event_that_confirms_a_new_error_ends_the_gate() {
 }
 
 #[rstest]
-#[case::a_harmful_edit(DEFINES_TWICE, DEFINES_TWICE, true, 1, "a repaired copy was tested")]
+#[case::a_harmful_edit(DEFINES_TWICE, DEFINES_TWICE, true, 1, "a repaired copy was compared")]
 #[case::the_repair(DEFINES_TWICE, BUILDS, false, 0, "nothing")]
 #[case::a_repair_with_harm(DEFINES_TWICE, BUILDS, true, 1, "LOSES writes")]
 #[case::a_new_build_error(BUILDS, DEFINES_TWICE, false, 1, "login")]

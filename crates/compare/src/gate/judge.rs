@@ -563,7 +563,10 @@ fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Change
         }
     }
 
-    if let Some(fault) = after.scenarios.iter().flat_map(blocked::repaired_faults).next() {
+    // A build error has its remark from the rendering.
+    let builds = !set.states[Side::Change].as_ref().is_some_and(DeploymentState::is_repaired_copy);
+    if builds && let Some(fault) = after.scenarios.iter().flat_map(blocked::repaired_faults).next()
+    {
         changes.remarks.push(format!(
             "{} has the fault {}, so a repaired copy was tested",
             set.name, fault.id

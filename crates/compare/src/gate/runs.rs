@@ -21,6 +21,7 @@ use super::{
 };
 use anyhow::Context as _;
 use redis_conformance_manifest::{Place, normalize_path};
+use redis_conformance_observation::events::EventNeeds;
 use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::{
     problem::CommandError,
@@ -149,7 +150,11 @@ impl JobRun<'_> {
         let has_passed = !upgrade.scenarios.is_empty()
             && upgrade.scenarios.iter().all(|result| result.outcome == Outcome::Passed);
         let mut events = Event::ALL.to_vec();
-        events.retain(|event| !event.is_opt_in() && *event != Event::Upgrade);
+        let is_single_pod = self.set.states.iter().flatten().all(|state| state.is_single_pod(None));
+        events.retain(|event| {
+            let needs = event.spec().needs;
+            needs == EventNeeds::Any || (needs.requires_several_pods() && !is_single_pod)
+        });
 
         let mut results = SetResults::default();
         if has_passed && upgrade.scenarios.iter().all(is_clean) {

@@ -456,6 +456,13 @@ fn redis_builds(state: &DeploymentState) -> BTreeSet<&str> {
 /// nothing runs.
 fn add_rendering_remarks(change: &ComparedSide<'_>, changes: &mut Changes) {
     for rendered in change.rendered.values().flatten() {
+        for repair in rendered.subject.build_repairs() {
+            let place = &repair.place;
+            changes.remarks.push(format!(
+                "{place}: this does not build, so a repaired copy was compared; `check` shows why"
+            ));
+        }
+
         let second_documents: Vec<_> =
             rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();
         for (place, remark) in &rendered.manifests.remarks {
