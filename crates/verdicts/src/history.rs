@@ -63,6 +63,14 @@ pub struct Contents {
 }
 
 impl History {
+    /// Whether Redis or an application has lost acknowledged writes.
+    #[must_use]
+    pub fn has_loss(&self) -> bool {
+        let mut of_applications = self.applications.iter().map(|application| &application.writes);
+        self.loss.is_some()
+            || of_applications.any(|writes| writes.lost_before > 0 || !writes.lost.is_empty())
+    }
+
     /// Returns the time of the first fault, or the start of the history if there is none.
     #[must_use]
     pub fn fault(&self) -> Duration {

@@ -45,7 +45,7 @@ impl Verdict {
 
 /// Whether the scenario of a guarantee passed although acknowledged writes were lost.
 fn passes_with_loss(scenario: &ScenarioResult) -> bool {
-    let has_loss = scenario.history.as_ref().is_some_and(|history| history.loss.is_some());
+    let has_loss = scenario.history.as_ref().is_some_and(|history| history.has_loss());
     has_loss && scenario.survival.is_none() && scenario.outcome == Outcome::Passed
 }
 
