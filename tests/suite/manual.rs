@@ -4,12 +4,12 @@
 //! ```` ```yaml file=k8s/redis.yaml ```` is written to disk, and with `append=` added to the file. `$CHECKOUT`
 //! is this repository.
 //! ```` ```console exit=1 ```` runs the lines that begin with `$ ` and expects that exit code and the other lines, in their order. In
-//! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/start/first-run.md ```` repeats lines of that page.
-//! A page with the line `<!-- continues docs/start/first-run.md -->` starts with the files that the examples of that page leave.
+//! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/manifests/plain.md ```` repeats lines of that page.
+//! If the line `> For the examples you need …` links to a page, the examples start with the files that those of that page leave.
 //! A page that needs Docker, a cluster or an image names the file of its test instead: `<!-- run by tests/kind/manual.rs -->`.
 //! `PAGES=recipes,start/` runs only the pages with one of these texts in their path.
 
-use crate::examples::{Block, blocks, read, try_page};
+use crate::examples::{Block, blocks, needs, read, try_page};
 use std::{
     collections::BTreeSet,
     env, fs,
@@ -115,6 +115,14 @@ fn every_task_page_opens_with_a_tested_example() {
         without.is_empty(),
         "open these pages with an example that has `exit=` or `from=`: {without:#?}"
     );
+}
+
+#[test]
+fn a_page_that_writes_files_says_where() {
+    for (path, page) in pages() {
+        let writes = blocks(&page).iter().any(|block| block.word("file").is_some());
+        assert!(!writes || needs(&page).is_some(), "{} must say what it needs", path.display());
+    }
 }
 
 #[test]

@@ -115,14 +115,18 @@ fn try_example(
     }
 }
 
+/// What the page tells its reader to start from.
+pub(crate) fn needs(page: &str) -> Option<&str> {
+    page.lines().find_map(|line| line.strip_prefix("> For the examples you need "))
+}
+
 /// Runs the examples of a page in a folder, and returns what differs. They get the environment
 /// variables of `like`.
 pub(crate) fn try_page(path: &Path, folder: &Path, like: Option<&Command>) -> Vec<String> {
     let page = read(path);
-    let earlier =
-        page.lines().find_map(|line| line.strip_prefix("<!-- continues ")?.strip_suffix(" -->"));
+    let earlier = needs(&page).and_then(|needs| needs.split_once("](")?.1.split(')').next());
     let mut wrong =
-        earlier.map_or_else(Vec::new, |earlier| try_page(Path::new(earlier), folder, like));
+        earlier.map_or_else(Vec::new, |link| try_page(&path.with_file_name(link), folder, like));
     for block in blocks(&page) {
         if let Some(name) = block.word("file") {
             let file = folder.join(name);

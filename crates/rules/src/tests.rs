@@ -34,18 +34,21 @@ fn the_page_of_rules_is_current() {
         "<!-- Generated from crates/rules/src; run UPDATE=1 cargo test -p redis-conformance-rules to update \
                     it. -->\n# Rules\n\nEach finding has one of these ids. It is `observed` if \
                     the run proves it, and `predicted` if it is a risk. `redis-conformance \
-                    explain ID` adds the fix and an example.\n\nSuch an example shows what differs \
+                    explain ID` gives the reason, the fix and an example.\n\nSuch an example shows what differs \
                     from a StatefulSet of one Redis with `appendonly yes`, a claim of 1Gi at \
                     `/data` and a Service. With `sentinel.conf` there are three pods, each with a \
                     Sentinel that runs from a copy of that file. `null` removes a field.\n\nThese \
                     ids have no rule: `not-tested` (a Redis could not be tested), \
                     `connection-not-tested` (no run can try it), `survival` (a \
-                    cause from an older report), and for `--max-outage`, `--max-loss` and \
+                    failure without a known cause), and for `--max-outage`, `--max-loss` and \
                     `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
-                    `required-event-failed` and `required-event-not-tried`.\n"
+                    `required-event-failed` and `required-event-not-tried`.\n\n"
             .to_owned();
-    let rules = ids.into_iter().filter_map(CauseRule::with_id);
-    page.extend(rules.map(|rule| format!("\n## {}\n\n{}\n", rule.id, rule.explanation)));
+    page.extend(
+        ids.into_iter()
+            .filter_map(CauseRule::with_id)
+            .map(|rule| format!("* `{}`: {}\n", rule.id, crate::title(rule.id).expect("a title"))),
+    );
     redis_conformance_testing::same_as_file("docs/reference/rules.md", &page);
 }
 

@@ -13,12 +13,8 @@ fn the_page_of_commands_is_current() {
     let shared = shared_options(&program);
 
     let mut page = String::from("# Commands\n\n");
-    for command in visible_subcommands(&program) {
-        let _ =
-            writeln!(page, "- [`{0}`](#{0}): {1}", command.get_name(), text(command.get_about()));
-    }
     page.push_str(
-        "\n`redis-conformance COMMAND --help` shows the same as this page. See also: [exit \
+        "`redis-conformance COMMAND --help` adds details and examples. See also: [exit \
          codes](exit-codes.md).\n",
     );
     for command in visible_subcommands(&program) {
@@ -88,16 +84,6 @@ fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
         let _ = writeln!(markdown, "\n[Shared options](#shared-options): {}.", names.join(", "));
     }
 
-    let after_help = notes_and_examples(&command);
-    let (notes, examples) = after_help.split_once("Examples:\n").unwrap_or((&after_help, ""));
-    if !notes.is_empty() {
-        let _ = write!(markdown, "\n{}\n", notes.trim_end());
-    }
-    if !examples.is_empty() {
-        let lines: Vec<&str> = examples.lines().map(|line| line.trim_start_matches("  ")).collect();
-        let _ = write!(markdown, "\n```sh\n{}\n```\n", lines.join("\n"));
-    }
-
     for subcommand in visible_subcommands(&command) {
         markdown.push_str(&section(&format!("{level}#"), subcommand.clone(), shared));
     }
@@ -115,11 +101,7 @@ fn table(options: &[&Arg]) -> String {
 
 /// Formats an option as a row of a Markdown table, with its possible values and its default.
 fn row(option: &Arg) -> String {
-    let help = text(option.get_long_help().or(option.get_help()));
-    // A Markdown cell cannot hold a list, so the lists in the help text are left out.
-    let paragraphs: Vec<&str> =
-        help.split("\n\n").filter(|paragraph| !paragraph.starts_with("- ")).collect();
-    let mut meaning = paragraphs.join(" ").trim_end_matches('.').to_owned();
+    let mut meaning = text(option.get_help()).trim_end_matches('.').to_owned();
 
     let name = option.to_string();
     let takes_values = option.get_action().takes_values();

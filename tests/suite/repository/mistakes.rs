@@ -4,10 +4,8 @@ use super::Repository;
 use rstest::rstest;
 use serde_json::Value;
 
-const PAGE: &str = concat!(
-    include_str!("../../../docs/start/first-guarantee.md"),
-    include_str!("../../../docs/guarantees/mutate.md")
-);
+const PAGE: &str = include_str!("../../../docs/guarantees/mutate.md");
+const MANIFEST: &str = include_str!("../../../fixtures/baskets/k8s/redis.yaml");
 const CANNOT_FAIL: &str = "features/pods.feature";
 
 /// These files as the page has them.
@@ -20,23 +18,28 @@ fn files(names: &[&'static str]) -> Vec<(&'static str, &'static str)> {
     names.iter().map(|name| (*name, text(name))).collect()
 }
 
-/// The shop before its manifests are fixed.
-fn red_shop() -> Repository {
-    Repository::of(&files(&[
-        "k8s/redis.yaml",
-        "redis-conformance.yaml",
-        "features/baskets.feature",
-    ]))
+fn shop() -> Repository {
+    Repository::of(&[
+        ("k8s/redis.yaml", MANIFEST),
+        (
+            "redis-conformance.yaml",
+            include_str!("../../../fixtures/baskets/redis-conformance.yaml"),
+        ),
+        (
+            "features/baskets.feature",
+            include_str!("../../../fixtures/baskets/features/baskets.feature"),
+        ),
+    ])
 }
 
-fn shop() -> Repository {
-    let shop = red_shop();
-    shop.shell(
-        PAGE.lines()
-            .find_map(|line| line.strip_prefix("$ ").filter(|line| line.starts_with("sed ")))
-            .expect("the fix"),
-    )
-    .passes();
+/// A manifest that keeps neither guarantee.
+fn unfixed_manifest() -> String {
+    MANIFEST.replace(r#"noeviction, --appendonly, "yes", --appendfsync, always"#, "allkeys-lru")
+}
+
+fn red_shop() -> Repository {
+    let shop = shop();
+    shop.write(&[("k8s/redis.yaml", &unfixed_manifest())]);
     shop
 }
 
@@ -230,7 +233,7 @@ Then another Redis is master within 15 seconds
 #[case::own("shop: {features: f.feature, manifests: k8s, exempt: {SHOP-1: only a cache}}", "shop")]
 #[case::built_in("mcp: {exempt: {MCP-P5: only a cache}}", "mcp --guarantee MCP-P5 --format json")]
 fn an_exempt_guarantee_is_named_and_not_mutated(#[case] system: &str, #[case] arguments: &str) {
-    let shop = Repository::of(&files(&["k8s/redis.yaml"]));
+    let shop = Repository::of(&[("k8s/redis.yaml", &unfixed_manifest())]);
     let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen Redis is ready within 60 seconds\n";
     shop.write(&[
         ("redis-conformance.yaml", &format!("systems: {{{system}}}")),
