@@ -100,7 +100,7 @@ fn lines_to_run(results: &[ScenarioResult]) -> BTreeSet<ScenarioLine> {
     lines
 }
 
-fn without_risks(result: &ScenarioResult) -> ScenarioResult {
+pub(super) fn without_risks(result: &ScenarioResult) -> ScenarioResult {
     let is_more_than_a_risk = |finding: &Finding| {
         finding.basis != Basis::Predicted || finding.severity != Severity::Warning
     };

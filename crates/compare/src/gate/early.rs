@@ -5,6 +5,7 @@
 //! `check` has only after the change.
 
 use super::{
+    base_need::without_risks,
     lesser_loss::is_error_about_loss,
     results::SetResults,
     rules::{ScenarioKey, is_result_of},
@@ -73,7 +74,8 @@ impl EarlyResults {
     /// Records a result, and returns whether it completes a regression.
     pub(super) fn add(&mut self, side: Side, result: &ScenarioResult) -> bool {
         if side == Side::Change && self.confirms_prediction(result) {
-            self.confirmations.push(result.clone());
+            // Only the base could show which of its risks are new.
+            self.confirmations.push(without_risks(result));
             return true;
         }
 
