@@ -63,6 +63,23 @@ fn orders_that_were_acknowledged_without_redis_are_lost() {
 
 #[rstest]
 #[case::correct(UNCHANGED, UNCHANGED, 0, "ORD-1")]
+#[case::kept_values(
+    UNCHANGED,
+    (
+        "And clients keep sending PUT \"/orders/",
+        r#"And "ECHO orders" is sent to the master
+      And the answer is kept as "folder"
+      And clients keep sending PUT "/${folder}/"#
+    ),
+    0,
+    "ORD-1"
+)]
+#[case::no_restart(
+    UNCHANGED,
+    (r#"When the workload "orders" is restarted"#, ""),
+    0,
+    "without a restart of orders"
+)]
 #[case::a_bound_covers_the_application(
     SWALLOWS,
     ("no acknowledged writes", "at most 1 second of acknowledged writes"),
@@ -98,6 +115,17 @@ fn the_verdict_follows_the_requests(
     #[case] message: &str,
 ) {
     verify_plain(of_service, of_feature).is(code, &[message]);
+}
+
+#[test]
+#[ignore = "slow: calls a tool through a restart"]
+fn a_tool_is_called_and_read_back() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let features = checkout().join("fixtures/traffic/tools.feature");
+    let manifests = checkout().join("k8s/mcp/base");
+    let config = json!({"systems": {"orders": {"features": features, "manifests": manifests}}});
+    fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
+    verify(&folder, &[]).is(0, &["mcp-pdf-generator-server down"]);
 }
 
 /// Returns the system of a service with a real library. `bug` may be `correct`.
