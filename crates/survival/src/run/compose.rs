@@ -262,3 +262,27 @@ fn has_dynamic_address(service: &Object) -> bool {
     }
     service.compose_lifecycle().is_some_and(|lifecycle| lifecycle.wiring.address.is_none())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::has_dynamic_address;
+    use redis_conformance_manifest::ManifestSet;
+
+    #[rstest::rstest]
+    #[case::on_a_bridge("restart: always", true)]
+    #[case::on_the_host("network_mode: host", false)]
+    #[tokio::test]
+    async fn docker_chooses_no_address_on_the_network_of_the_host(
+        #[case] field: &str,
+        #[case] expected: bool,
+    ) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("compose.yaml");
+        let text = format!("services:\n  redis:\n    image: redis:7\n    {field}\n");
+        std::fs::write(&file, text).expect("a Compose file");
+
+        let set = ManifestSet::load(&file).await.expect("a set");
+        let service = set.of_kind("Deployment").next().expect("a service");
+        assert_eq!(has_dynamic_address(service), expected);
+    }
+}
