@@ -193,6 +193,41 @@ fn a_faulty_registry_leaves_the_verdict_open_and_says_why_once(
     is_not_tested(folder_with_pod(&format!("{host}/x/y:1")).path(), reason);
 }
 
+/// Answers the greeting of a SOCKS 5 client, and returns the name that it asks for.
+fn name_asked_of_socks(mut stream: &TcpStream) -> std::io::Result<String> {
+    let read_with_length = |mut stream: &TcpStream, header: &mut [u8]| {
+        stream.read_exact(header)?;
+        let mut content = vec![0; usize::from(header[header.len() - 1])];
+        stream.read_exact(&mut content).map(|()| content)
+    };
+    read_with_length(stream, &mut [0; 2])?;
+    stream.write_all(&[5, 0])?;
+    let name = read_with_length(stream, &mut [0; 5])?;
+    Ok(String::from_utf8_lossy(&name).into_owned())
+}
+
+#[test]
+fn a_socks_proxy_gets_the_name_of_the_registry() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let proxy = format!("socks5://{}", listener.local_addr().expect("an address"));
+    let (sender, names) = std::sync::mpsc::channel();
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            if sender.send(name_asked_of_socks(&stream).ok()).is_err() {
+                return;
+            }
+        }
+    });
+
+    let folder = folder_with_pod("registry.invalid/x/y:1");
+    let mut command = program(folder.path(), &["verify", "pod.yaml"]);
+    command.env("HTTPS_PROXY", proxy).env_remove("NO_PROXY").env_remove("no_proxy");
+    let Finished { code, output, .. } = command.finish();
+
+    assert_eq!(code, Some(4), "{output}");
+    assert_eq!(names.try_recv(), Ok(Some("registry.invalid".to_owned())));
+}
+
 /// Runs the script `$1` as a user with subordinate ids, who exists only in this mount namespace.
 /// The program's own folder may be closed to that user.
 const AS_USER: &str = r#"set -e

@@ -824,6 +824,24 @@ mod tests {
         assert_eq!(assumption.is_some_and(|it| it.explains_failure()), explains);
     }
 
+    #[rstest]
+    #[case("valkey/valkey:8.1", true)]
+    #[case("valkey/valkey:9", false)]
+    fn the_client_of_valkey_9_is_wrapped_only_for_an_older_image(
+        #[case] image: &str,
+        #[case] is_wrapped: bool,
+    ) {
+        let valkey = RedisServer {
+            server: "/usr/bin/valkey-server".into(),
+            product: "Valkey".into(),
+            version: "9.1.0".into(),
+            tools: [("redis-cli".to_owned(), "/usr/bin/valkey-cli".into())].into(),
+        };
+        let image =
+            Programs { redis: Ok(vec![valkey]), ..programs() }.image(image).expect("stands");
+        assert_eq!(image.programs.contains_key(entrypoint::REAL_CLI), is_wrapped);
+    }
+
     #[test]
     fn an_archive_is_not_run_as_a_program() {
         let refused =

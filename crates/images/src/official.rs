@@ -102,9 +102,14 @@ pub(super) fn valkey_stand_in(
     let tag = reference.tag.as_deref().unwrap_or_default();
     let mut image = redis_stand_in(redis, own_program, tag);
 
-    // The client of Valkey 9 has its own variable for the password, so this program wraps it.
-    let [_oldest, (newest_major, _newest_minor)] = reference.versions();
-    if newest_major >= 9
+    // The client of Valkey 9 has its own variable for the password, so this program wraps a client
+    // that differs from the image's in that.
+    let is_image_before_9 = is_before(tag, (9, 0));
+    let is_client_before_9 = !redis.is_fork() || is_before(&redis.version, (9, 0));
+    if is_image_before_9 {
+        add_marker(&mut image, entrypoint::BEFORE_VALKEY_9_MARKER);
+    }
+    if is_image_before_9 != is_client_before_9
         && let Some(real_cli) = image.programs.get("redis-cli").cloned()
     {
         image.programs.insert(entrypoint::REAL_CLI.to_owned(), real_cli);

@@ -21,7 +21,8 @@ pub fn for_url(url: &str, environment: impl Fn(&str) -> Option<String>) -> Optio
     }
 
     let variable = if is_https { "HTTPS_PROXY" } else { "HTTP_PROXY" };
-    read_variable(&environment, variable)
+    // Go leaves the name for a SOCKS proxy to resolve, and ureq does that only for `socks5h`.
+    Some(read_variable(&environment, variable)?.replacen("socks5://", "socks5h://", 1))
 }
 
 /// Reads a variable by its name in upper case, or else in lower case. An empty value is ignored.

@@ -41,7 +41,10 @@ pub(super) const BEFORE_7_MARKER: &str = "/usr/local/share/protected-mode-before
 /// command.
 pub(super) const VALKEY_MARKER: &str = "/usr/local/share/entrypoint-of-valkey";
 
-/// The path of the real `redis-cli` in the stand-in for Valkey 9.
+/// An image with this file imitates a Valkey before 9, whose client ignores `VALKEYCLI_AUTH`.
+pub(super) const BEFORE_VALKEY_9_MARKER: &str = "/usr/local/share/cli-before-valkey-9";
+
+/// The path of the real client in a stand-in for Valkey, if it differs from that of the image.
 pub(super) const REAL_CLI: &str = "/usr/local/share/cli-of-valkey";
 
 /// The number of nested `include` directives that are followed in a config file.
@@ -52,12 +55,14 @@ const EXIT_NOT_FOUND: u8 = 127;
 /// A shell's exit code for a program that cannot be executed.
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 
-/// Acts as the client of Valkey 9, which has its own variable for the password. Returns only if
-/// the real client cannot be started.
+/// Acts as the client of the Valkey image, which has its own variable for the password from version
+/// 9 on. Returns only if the real client cannot be started.
 pub(super) fn exec_valkey_cli(arguments: &[OsString]) -> ExitCode {
     let mut command = Command::new(REAL_CLI);
     command.arg0("valkey-cli").args(arguments);
-    if let Some(password) = env::var_os("VALKEYCLI_AUTH") {
+    if Path::new(BEFORE_VALKEY_9_MARKER).exists() {
+        command.env_remove("VALKEYCLI_AUTH");
+    } else if let Some(password) = env::var_os("VALKEYCLI_AUTH") {
         command.env("REDISCLI_AUTH", password);
     }
     let error = command.exec();
