@@ -123,9 +123,8 @@ fn a_shell_step(
     ];
     with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat())
         .is(exit, &[if exit == 0 { "nothing got worse" } else { REMEDY }]);
-    // The base's step runs on the changed manifests, and on the base only if the step is edited.
-    let runs = if exit == 0 { 1 } else { 2 };
-    assert_eq!(Some(written.read()), trace.map(|line| line.repeat(runs)));
+    // The base's step runs on both versions of the manifests.
+    assert_eq!(Some(written.read()), trace.map(|line| line.repeat(2)));
 }
 
 #[rstest]

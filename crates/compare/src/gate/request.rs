@@ -111,26 +111,30 @@ impl GateRequest<'_> {
 }
 
 #[cfg(test)]
-impl<'a> GateRequest<'a> {
-    /// A plain `gate` in the repository at `top`.
-    pub(super) fn sample(top: &'a Path) -> Self {
-        let trust = redis_conformance_base::trust::Trust::inherited();
-        Self {
-            selection: Selection { names: Vec::new(), ..Selection::for_name("", trust) },
-            config: None,
-            built_ins: BuiltIns::default(),
-            events: &[],
-            current_folder: top,
-            base: "main",
-            staged: false,
-            fail_fast: false,
-            strict: false,
-            room: RoomLimits::fixed(1),
-            runs_share_room: false,
-            trust_change: false,
-            variables: &[],
-            progress: |_| {},
-            check_config: |_| Ok(()),
+mod tests {
+    use super::*;
+
+    impl<'a> GateRequest<'a> {
+        /// A plain `gate` in the repository at `top`.
+        pub(in crate::gate) fn sample(top: &'a Path) -> Self {
+            let trust = redis_conformance_base::trust::Trust::inherited();
+            Self {
+                selection: Selection { names: Vec::new(), ..Selection::for_name("", trust) },
+                config: None,
+                built_ins: BuiltIns::default(),
+                events: &[],
+                current_folder: top,
+                base: "main",
+                staged: false,
+                fail_fast: false,
+                strict: false,
+                room: RoomLimits::fixed(1),
+                runs_share_room: false,
+                trust_change: false,
+                variables: &[],
+                progress: |_| {},
+                check_config: |_| Ok(()),
+            }
         }
     }
 }
