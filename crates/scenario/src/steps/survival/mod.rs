@@ -14,10 +14,7 @@ mod values;
 pub(crate) mod whole_run;
 pub mod workers;
 
-use crate::steps::{
-    Failure, StepResult, World, later_loss, traffic,
-    world::history::{ApplicationSource, Outages},
-};
+use crate::steps::{Failure, StepResult, World, later_loss, traffic};
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_evidence::Evidence;
@@ -50,10 +47,6 @@ pub(super) struct SurvivalState {
     pub(super) ledger: Ledger,
     /// The roles of the servers over time. Filled in when the scenario ends.
     pub(super) observed: Option<Observation>,
-    /// The periods in which clients could not write. Filled in when the scenario ends.
-    pub(super) outages: Outages,
-    /// The clients of applications, with their outages. Filled in when the scenario ends.
-    pub(super) applications: Vec<ApplicationSource>,
     /// The longest outage that a step has allowed the applications.
     pub(super) application_outage_limit: Option<Duration>,
     /// The objects that were applied last.

@@ -145,11 +145,11 @@ impl World {
             events: &logged_events(self),
             limit: limit.as_ref(),
             ledger: &self.engine.ledger,
-            outages: &self.engine.outages,
+            outages: &self.outages,
             comparison: self.engine.last_comparison.as_ref(),
             polled_roles: self.engine.observed.as_ref(),
         };
-        let history = records.history(&self.engine.applications)?;
+        let history = records.history(&self.application_outages)?;
         Some(History { contents: contents(self.fault_timeline.items()), ..history })
     }
 
@@ -233,13 +233,13 @@ fn contents(checks: Vec<Item>) -> Vec<Contents> {
 /// Keeps the outages for the history, and logs until when the run has skipped the delay of a probe.
 pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
     let faults = world.faults_unix_ns();
-    world.engine.outages = Outages::measure(world, run, &faults);
+    world.outages = Outages::measure(world, run, &faults);
     let observation = run.observation();
     for (client, record) in run.clients.applications().into_iter().zip(&observation.applications) {
         let outage = Outages::measure_by(world, run, &faults, |window| record.outage(window));
         let limit = world.engine.application_outage_limit;
         let source = ApplicationSource { client, outage: outage.longest(), limit };
-        world.engine.applications.push(source);
+        world.application_outages.push(source);
     }
 
     if let Some(due_ms) = run.observation().skipped_until_ms {

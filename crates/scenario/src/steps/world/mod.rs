@@ -42,6 +42,10 @@ pub struct World {
     pub(super) faults: FaultState,
     /// The survival engine, which writes data, injects faults and finds lost writes.
     pub(super) engine: SurvivalState,
+    /// The periods in which clients could not write. Filled in when the scenario ends.
+    outages: history::Outages,
+    /// The clients of applications, with their outages. Filled in when the scenario ends.
+    application_outages: Vec<history::ApplicationSource>,
     pub(super) applications: ApplicationState,
     /// Whether the remaining steps are only recommended, and the warnings so far.
     pub(super) recommendations: Recommendations,
@@ -77,6 +81,8 @@ impl World {
             fault_timeline: FaultLog::default(),
             faults: FaultState::default(),
             engine: SurvivalState::default(),
+            outages: history::Outages::default(),
+            application_outages: Vec::new(),
             applications: ApplicationState::default(),
             recommendations: Recommendations::default(),
             step_index: 0,
