@@ -332,7 +332,7 @@ pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
 
     // Without a line, an annotation is on its system, which may be a name or a folder.
     for CiAnnotation { place, .. } in &mut annotations {
-        if let Some(file) = compared.changes.redis_files.get(&normalize_path(&place.file))
+        if let Some(file) = compared.changes.main_files.get(&normalize_path(&place.file))
             && *place == Place::of_file(&*place.file)
         {
             *place = Place::of_file(file);

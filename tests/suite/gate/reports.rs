@@ -120,18 +120,21 @@ fn the_command_to_try_it_repeats_every_option() {
     );
 }
 
-#[test]
-fn the_annotation_of_a_system_names_a_file() {
+#[rstest]
+#[case::of_its_redis("Then the field \"/image\" of the Redis container is \"redis:7\"", "a/r.yaml")]
+#[case::the_config_file_if_it_cannot_be_read("", "redis-conformance.yaml")]
+fn the_annotation_of_a_system_names_a_file(#[case] check: &str, #[case] file: &str) {
     let config = "systems: {jobs: {features: jobs.feature, manifests: a}}\n";
-    let rule =
-        |id: u8| format!("@JOB-{id}\nRule: It is read {id}\nScenario: it\nGiven the manifests\n");
+    let rule = |id: u8| {
+        format!("@JOB-{id}\nRule: It is read {id}\nScenario: it\nGiven the manifests\n{check}\n")
+    };
     let [both, first] =
         [rule(1) + &rule(2), rule(1)].map(|rules| format!("Feature: Jobs\n{rules}"));
     let before =
         [("a/r.yaml", CLAIM), ("redis-conformance.yaml", config), ("jobs.feature", &*both)];
 
     let answer = between(&before, &[("jobs.feature", &first)], &["--format", "github"]);
-    answer.is(4, &[" file=a/r.yaml,"]);
+    answer.is(4, &[&format!(" file={file},")]);
     assert!(!answer.output.contains("file=jobs,"), "{}", answer.output);
 }
 

@@ -165,6 +165,11 @@ impl ChangeJudge<'_> {
         }
 
         let [old, new] = self.configs;
+        for system in new.systems.sources.keys() {
+            let config_file = self.request.config_file().to_owned();
+            changes.main_files.entry(system.into()).or_insert(config_file);
+        }
+
         let is_strict = false;
         let ids_that_block: Vec<&str> =
             changes.suggested_accept_entries(is_strict).into_iter().map(|(id, _path)| id).collect();
@@ -466,7 +471,7 @@ fn record_redis_file(set: &ComparedSet, changes: &mut Changes) {
     let Some(state) = set.states.iter().flatten().next_back() else { return };
     if let Some(redis) = Roles::of(&state.needed_objects).redis.first() {
         let file = redis.server.id.place.file.to_path_buf();
-        changes.redis_files.insert(normalize_path(set.name.as_ref()), file);
+        changes.main_files.insert(normalize_path(set.name.as_ref()), file);
     }
 }
 

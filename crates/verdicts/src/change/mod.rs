@@ -249,8 +249,8 @@ pub struct Changes {
     pub(crate) old_cause_indices: BTreeSet<usize>,
     /// The system, Redis and event of each result that loses writes made during the event.
     pub(crate) losing_in_flight: BTreeSet<[String; 3]>,
-    /// For each deployment or system, the file that defines its first Redis.
-    pub redis_files: BTreeMap<PathBuf, PathBuf>,
+    /// For each deployment or system, the file that defines its first Redis, or else the config file.
+    pub main_files: BTreeMap<PathBuf, PathBuf>,
     /// The tests that had not run when the gate ended early.
     pub not_run: Vec<NotRun>,
     /// The tests that could not have changed the answer, each with its deployment or system.
