@@ -2,25 +2,14 @@
 //! that are lost.
 
 use super::{
-    observation::{EventObservation, WriteOutcome, WriteStreak},
+    observation::{ApplicationRecord, EventObservation, WriteOutcome, WriteStreak},
     outage::{FaultOutage, outage_of},
 };
-use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The two clients do not write at the same moments. So a state of Redis is certain for a request
 /// only if it also held this long before and after it.
 const MARGIN_MS: u64 = 100;
-
-/// The requests of one client to an application.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct ApplicationRecord {
-    /// The name of the application's Service.
-    pub service: String,
-    pub writes: Vec<WriteStreak>,
-    /// Whether some requests still failed at the end, even if the very last one succeeded.
-    pub keeps_failing: bool,
-}
 
 impl ApplicationRecord {
     /// Returns the outage that ended in `window`; `None` if no request succeeded.

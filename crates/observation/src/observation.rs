@@ -10,7 +10,6 @@ use super::{
     view::{HealthProblem, HealthView, Member, RedisTopology},
 };
 use crate::{
-    application::ApplicationRecord,
     capacity::Capacity,
     events::{Event, FilledResource},
 };
@@ -464,6 +463,16 @@ pub struct ReadBack {
     pub lost: usize,
     /// The counts and the first difference, in one sentence.
     pub summary: String,
+}
+
+/// The requests of one client to an application.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ApplicationRecord {
+    /// The name of the application's Service.
+    pub service: String,
+    pub writes: Vec<WriteStreak>,
+    /// Whether some requests still failed at the end, even if the very last one succeeded.
+    pub keeps_failing: bool,
 }
 
 /// Consecutive writes with the same outcome from the same Redis.

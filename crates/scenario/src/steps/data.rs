@@ -16,8 +16,11 @@ use crate::steps::{
     manifests::claims::ClaimResize,
     redis::memory::PressureOutcome,
     stage::admission::admit_clients,
-    survival::{diagnose, recovered_run, unless_stalled},
-    traffic::{self, checks_writes_to_redis, has_writes_around},
+    survival::{
+        diagnose, recovered_run,
+        traffic::{self, checks_writes_to_redis, has_writes_around},
+        unless_stalled,
+    },
     words,
 };
 use cucumber::{given, then, when};
@@ -107,7 +110,7 @@ const MAX_RECORDED_WRITES: u64 = 100_000;
 const BULK_VALUE_BYTES: usize = 64;
 
 /// Returns the current time by the clock of the clients.
-pub(super) fn now_unix_ns() -> u64 {
+fn now_unix_ns() -> u64 {
     let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -6,7 +6,6 @@
 
 use crate::steps::{
     StepResult, World,
-    data::now_unix_ns,
     stage::live::container_in,
     words::{CheckSubject, Reading, StepCheck},
 };
@@ -22,6 +21,7 @@ use std::{
     ops::Range,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, SystemTime},
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
@@ -39,19 +39,20 @@ pub(super) struct FollowedLog {
     pub(super) bytes: Vec<u8>,
     /// Why the end of the log is missing. `None` if nothing is missing.
     pub(super) truncation_reason: Option<String>,
-    /// For each piece of the log, the Unix time at which it arrived and where in `bytes` it begins.
-    arrivals: Vec<(u64, usize)>,
+    /// For each piece of the log, when it arrived and where in `bytes` it begins.
+    arrivals: Vec<(SystemTime, usize)>,
 }
 
 impl FollowedLog {
-    fn append(&mut self, piece: &[u8], unix_ns: u64) {
-        self.arrivals.push((unix_ns, self.bytes.len()));
+    fn append(&mut self, piece: &[u8]) {
+        self.arrivals.push((SystemTime::now(), self.bytes.len()));
         self.bytes.extend_from_slice(piece);
     }
 
     /// Returns the text that arrived in this period.
     pub(super) fn text_during(&self, unix_ns: &Range<u64>) -> String {
-        let length_before = |time: u64| {
+        let length_before = |unix_ns: u64| {
+            let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(unix_ns);
             let next = self.arrivals.iter().find(|(arrived, _)| time <= *arrived);
             next.map_or(self.bytes.len(), |(_, start)| *start)
         };
@@ -203,7 +204,7 @@ async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sen
             Ok(_) if sender.borrow().bytes.len() >= MAX_LOG_BYTES => {
                 break "it has more than 16 MiB".to_owned();
             }
-            Ok(length) => sender.send_modify(|log| log.append(&buffer[..length], now_unix_ns())),
+            Ok(length) => sender.send_modify(|log| log.append(&buffer[..length])),
             Err(error) => break error.to_string(),
         }
     };

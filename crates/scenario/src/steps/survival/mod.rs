@@ -9,12 +9,13 @@ pub(super) mod deploy;
 pub(super) mod diagnose;
 pub(super) mod interventions;
 pub(crate) mod judge;
+pub(super) mod traffic;
 mod upgrade;
 mod values;
 pub(crate) mod whole_run;
 pub mod workers;
 
-use crate::steps::{Failure, StepResult, World, later_loss, traffic};
+use crate::steps::{Failure, StepResult, World, later_loss};
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
 use redis_conformance_evidence::Evidence;

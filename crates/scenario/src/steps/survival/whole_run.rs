@@ -7,8 +7,8 @@
 
 use crate::steps::{
     StepResult, World,
-    survival::{deploy, judge},
-    traffic, words,
+    survival::{deploy, judge, traffic},
+    words,
 };
 use cucumber::gherkin;
 use redis_conformance_base::assumption::Assumption;

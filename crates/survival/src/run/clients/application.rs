@@ -4,7 +4,7 @@ use super::{Comparisons, WritingClient, streaks::summarise};
 use crate::{Result, SurvivalError, run::SurvivalRun};
 use async_trait::async_trait;
 use redis_conformance_manifest::ObjectKey;
-use redis_conformance_observation::application::ApplicationRecord;
+use redis_conformance_observation::observation::ApplicationRecord;
 use redis_conformance_traffic::{
     Ledger, Progress,
     application::{NumberedRequest, ReadBack, ReadBackResult, Requesting, UnfitReadBack},
