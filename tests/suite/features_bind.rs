@@ -102,6 +102,8 @@ fn every_function_stands_behind_a_phrase_of_some_feature() {
         "tests/suite/servers",
         "tests/exclusive/reference",
         "tests/suite/vocabulary",
+        "fixtures/traffic/plain",
+        "fixtures/traffic/tools",
     ]
     .into_iter()
     .flat_map(|folder| {

@@ -121,7 +121,7 @@ fn the_verdict_follows_the_requests(
 #[ignore = "slow: calls a tool through a restart"]
 fn a_tool_is_called_and_read_back() {
     let folder = tempfile::tempdir().expect("a folder");
-    let features = checkout().join("fixtures/traffic/tools.feature");
+    let features = checkout().join("fixtures/traffic/tools");
     let manifests = checkout().join("k8s/mcp/base");
     let config = json!({"systems": {"orders": {"features": features, "manifests": manifests}}});
     fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
