@@ -72,7 +72,8 @@ pub(super) fn newer_part<'l>(
     if !is_same_pod || !old_log.contains(searched_text(check)?) {
         return None;
     }
-    log.strip_prefix(old_log.as_str())
+    // The text of an answer is trimmed.
+    log.trim_start().strip_prefix(old_log.trim())
 }
 
 /// Returns the log of a container, preceded by its log from before the last restart, if any.

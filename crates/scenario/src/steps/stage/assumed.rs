@@ -374,17 +374,21 @@ pub(crate) fn assumptions_for_applied(
 /// a tick that named one would read as if it had been tested.
 fn leaves_applications_idle(stage: &ScenarioStage) -> bool {
     use Property::{ChecksListener, MayWrite, Names, RunsDocString, RunsRunbook, SendsRequest};
+    let only_starts_or_stops = |step: &Step| Names(1, "workload").applies_to(step);
     let may_give_work = |step: &Step| {
         let is_active = [SendsRequest, MayWrite, ChecksListener, RunsRunbook, RunsDocString]
             .iter()
             .any(|property| property.applies_to(step));
-        let only_starts_or_stops = Names(1, "workload").applies_to(step);
-        is_active || (needs_applications(step) && !only_starts_or_stops)
+        is_active || (needs_applications(step) && !only_starts_or_stops(step))
     };
     let case = &stage.case;
-    !case.runs_applications()
+    let steps = &case.scenario.steps;
+    // The steps of a built-in system find their applications, and declare no work.
+    !case.is_built_in()
+        && !case.runs_applications()
         && !stage.has_own_code()
-        && !case.scenario.steps.iter().any(may_give_work)
+        && steps.iter().any(only_starts_or_stops)
+        && !steps.iter().any(may_give_work)
 }
 
 fn all_containers(objects: &[Object]) -> impl Iterator<Item = Container<'_>> {
