@@ -140,6 +140,10 @@ fn is_clean_event(event: &Survival) -> bool {
 /// the change lacks, such as a failover.
 pub(super) fn has_same_tests(set: &ComparedSet, job: &GateJob) -> bool {
     let [Some(old), Some(new)] = &set.states else { return false };
+    // A run makes up the missing objects, and the report names those that are new.
+    if old.missing_objects != new.missing_objects {
+        return false;
+    }
     if job.scenarios.is_some() {
         return scenarios_of(job, old) == scenarios_of(job, new);
     }
