@@ -185,7 +185,8 @@ fn depends_on_the_moment(set: &ComparedSet, set_results: &SetResults, regression
 }
 
 fn loses_a_part(result: &Survival) -> bool {
-    (1..result.acknowledged).contains(&result.lost) || result.lost_in_flight().is_some()
+    let loses_any = result.lost > 0 || result.lost_in_flight().is_some();
+    loses_any && result.lost < result.acknowledged
 }
 
 /// Whether the run has confirmed a cause that `check` finds only after the change. The files then
@@ -230,8 +231,9 @@ fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) 
 fn job_of_event(set_results: &SetResults, regression: &Change) -> Option<TimedJob> {
     let event = regression.event?;
     let mut events = vec![EventChoice::One(event)];
-    // An upgrade is compared with a rollout of the base.
-    if event == Event::Upgrade {
+    // An upgrade is compared with a rollout of the base, if that ran the first time.
+    let mut of_base = set_results.base.scenarios.iter().filter_map(|old| old.survival.as_deref());
+    if event == Event::Upgrade && of_base.any(|old| old.event == Event::Rollout) {
         events.push(EventChoice::One(Event::Rollout));
     }
 
@@ -328,8 +330,8 @@ mod tests {
         #[case] races: usize,
     ) {
         let kept = Survival::sample(Event::ContainerKilled, Fate::Keeps, None);
-        let losing =
-            Survival { lost, ..Survival::sample(Event::ContainerKilled, Fate::Loses, None) };
+        let losing = Survival::sample(Event::ContainerKilled, Fate::Loses, None);
+        let losing = Survival { lost, ..losing.losing_in_flight(None) };
         let after = Verdict::of_events([losing]);
         let mut report = Changes::default();
         report.add("", &Verdict::of_events([kept]), &after);
