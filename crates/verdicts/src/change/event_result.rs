@@ -84,6 +84,8 @@ pub(super) struct ComparedEvent {
     pub(super) is_inapplicable: bool,
     /// The subjects of its findings that rest on a guess.
     guessed_subjects: Vec<String>,
+    /// The subjects of its errors.
+    failing_subjects: Vec<String>,
     /// Becomes [`Change::question`]. The comparison with the base sets it.
     question: Option<OpenQuestion>,
 }
@@ -239,8 +241,9 @@ impl ComparedEvent {
             return turn;
         }
         // A connection that its client certainly uses fails with an error.
-        let is_guess = cut_off_clients.iter().any(|client| self.guessed_subjects.contains(client));
-        if is_guess && self.error_ids.is_empty() {
+        let has_client_in =
+            |subjects: &[String]| cut_off_clients.iter().any(|client| subjects.contains(client));
+        if has_client_in(&self.guessed_subjects) && !has_client_in(&self.failing_subjects) {
             self.question = Some(OpenQuestion::GuessedConnection);
             return Turn::Unknown;
         }
@@ -466,17 +469,19 @@ fn summarize(
         }),
         is_optional,
         is_inapplicable: is_optional && any_tried && cannot_run,
-        guessed_subjects: findings
-            .iter()
-            .filter(|finding| finding.assumes.is_some())
-            .map(|finding| finding.subject.clone())
-            .collect(),
+        guessed_subjects: subjects_where(&findings, |finding| finding.assumes.is_some()),
+        failing_subjects: subjects_where(&findings, |finding| finding.severity == Severity::Error),
         question: None,
     }
 }
 
 fn is_race(finding: &Finding) -> bool {
     rule_ids::RACES.contains(&finding.id.as_str())
+}
+
+fn subjects_where(findings: &[&Finding], condition: fn(&Finding) -> bool) -> Vec<String> {
+    let matching = findings.iter().filter(|finding| condition(finding));
+    matching.map(|finding| finding.subject.clone()).collect()
 }
 
 fn ids_with_severity(findings: &[&Finding], severity: Severity) -> Vec<String> {

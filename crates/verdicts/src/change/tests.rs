@@ -534,7 +534,11 @@ fn passing(is_in_part: bool) -> Verdict {
 #[rstest]
 #[case::a_guess(Some("This assumes that it uses this setting."), Exit::Undecided)]
 #[case::a_fact(None, Exit::Violated)]
-fn a_lost_connection_blocks_by_its_own_finding(#[case] assumes: Option<&str>, #[case] exit: Exit) {
+fn a_lost_connection_blocks_by_its_own_finding(
+    #[case] assumes: Option<&str>,
+    #[case] exit: Exit,
+    #[values(Severity::Warning, Severity::Error)] of_old_finding: Severity,
+) {
     let connecting = |result| {
         let mut survival = Survival::sample(Event::PodDeleted, Fate::Keeps, None);
         survival.details.connections.push(ConnectionAttempt {
@@ -548,7 +552,7 @@ fn a_lost_connection_blocks_by_its_own_finding(#[case] assumes: Option<&str>, #[
             result,
             reason: None,
         });
-        survival.with("snapshot-only", Severity::Warning, "It is old.")
+        survival.with("snapshot-only", of_old_finding, "It is old.")
     };
     let mut blocked =
         connecting(ConnectionOutcome::Faulty).with("client-blocked", Severity::Warning, "No way.");
