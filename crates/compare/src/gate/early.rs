@@ -5,7 +5,7 @@
 //! `check` has only after the change.
 
 use super::{
-    base_need::without_risks,
+    judge::accepted_reason,
     lesser_loss::is_error_about_loss,
     results::SetResults,
     rules::{ScenarioKey, is_result_of},
@@ -13,6 +13,7 @@ use super::{
     state::DeploymentState,
     version::Side,
 };
+use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::case::Case;
 use redis_conformance_verdicts::{
     Outcome, ScenarioResult,
@@ -47,11 +48,11 @@ struct AwaitedCase {
 
 impl EarlyResults {
     /// Awaits the scenarios of a set, except those of the Rules that the change edits.
-    pub(super) fn new(set: &ComparedSet) -> Self {
+    pub(super) fn new(set: &ComparedSet, configs: &[Config; 2]) -> Self {
         let mut early = Self {
             scenarios: BTreeMap::new(),
             fingerprints: [BTreeMap::new(), BTreeMap::new()],
-            predictions: confirmable_errors(set).cloned().collect(),
+            predictions: confirmable_errors(set, configs),
             confirmations: Vec::new(),
         };
         let Some(rules) = &set.rules else { return early };
@@ -74,8 +75,7 @@ impl EarlyResults {
     /// Records a result, and returns whether it completes a regression.
     pub(super) fn add(&mut self, side: Side, result: &ScenarioResult) -> bool {
         if side == Side::Change && self.confirms_prediction(result) {
-            // Only the base could show which of its risks are new.
-            self.confirmations.push(without_risks(result));
+            self.confirmations.push(self.with_only_predicted(result));
             return true;
         }
 
@@ -87,7 +87,21 @@ impl EarlyResults {
     fn confirms_prediction(&self, result: &ScenarioResult) -> bool {
         let mut proven = result.findings();
         proven.retain(|found| found.severity == Severity::Error && found.basis == Basis::Observed);
-        self.predictions.iter().any(|error| proven.iter().any(|found| found.has_cause_of(error)))
+        proven.iter().any(|found| self.is_predicted(found))
+    }
+
+    fn is_predicted(&self, found: &Finding) -> bool {
+        self.predictions.iter().any(|error| found.has_cause_of(error))
+    }
+
+    /// Only the base could show which of the other findings are new.
+    fn with_only_predicted(&self, result: &ScenarioResult) -> ScenarioResult {
+        let mut result = result.clone();
+        result.findings.retain(|found| self.is_predicted(found));
+        if let Some(event) = &mut result.survival {
+            event.details.findings.retain(|found| self.is_predicted(found));
+        }
+        result
     }
 
     /// Returns both results of each scenario that held before the change and is violated after it,
@@ -105,11 +119,14 @@ impl EarlyResults {
 
 /// Returns the new errors of `check` that block the change as soon as a run shows them. A loss does
 /// not, because the base may lose more, nor does a race.
-pub(super) fn confirmable_errors(set: &ComparedSet) -> impl Iterator<Item = &Finding> {
-    set.predictions.iter().filter(|finding| {
+pub(super) fn confirmable_errors(set: &ComparedSet, configs: &[Config; 2]) -> Vec<Finding> {
+    let mut errors = set.predictions.clone();
+    errors.retain(|finding| {
         let needs_base = is_error_about_loss(finding) || RACES.contains(&finding.id.as_str());
-        finding.severity == Severity::Error && !needs_base
-    })
+        let is_accepted = accepted_reason(configs, &finding.id, Some(&set.name)).is_some();
+        finding.severity == Severity::Error && !needs_base && !is_accepted
+    });
+    errors
 }
 
 impl AwaitedScenario {
@@ -155,4 +172,43 @@ fn is_clean_pass(result: &ScenarioResult) -> bool {
 /// a disruption do not count.
 fn is_violated(result: &ScenarioResult) -> bool {
     result.survival.is_none() && matches!(result.outcome, Outcome::Failed { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_plan::config_file::Acceptance;
+    use redis_conformance_verdicts::survival::{Event, Fate, Survival};
+
+    const NEW_ERROR: &str = "sentinel-quorum-unreachable";
+
+    /// Returns the findings with which an event blocks the change before the base has run.
+    fn confirmed_ids(configs: &[Config; 2]) -> Vec<String> {
+        let event = Survival::sample(Event::Failover, Fate::Keeps, None)
+            .with(NEW_ERROR, Severity::Error, "The change brings this.")
+            .with("out-of-memory", Severity::Error, "The base has this too.");
+        let predictions = vec![event.details.findings[0].clone()];
+        let set = ComparedSet { predictions, ..ComparedSet::default() };
+        let failed = Outcome::Failed { step: String::new(), message: String::new() };
+        let mut result = ScenarioResult::sample("GEN-1", failed);
+        result.survival = Some(Box::new(event));
+
+        let mut early = EarlyResults::new(&set, configs);
+        early.add(Side::Change, &result);
+        let results = early.regressions().change.scenarios;
+        results.iter().flat_map(ScenarioResult::findings).map(|finding| finding.id).collect()
+    }
+
+    #[test]
+    fn a_confirmation_has_only_the_predicted_error() {
+        assert_eq!(confirmed_ids(&[Config::default(), Config::default()]), [NEW_ERROR]);
+    }
+
+    #[test]
+    fn an_accepted_error_is_not_confirmed() {
+        let mut new = Config::default();
+        let (finding, reason) = (NEW_ERROR.to_owned(), "known".to_owned());
+        new.accept.push(Acceptance { finding, reason, path: None });
+        assert!(confirmed_ids(&[Config::default(), new]).is_empty());
+    }
 }

@@ -19,6 +19,7 @@ use super::{
     version::Side,
 };
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use redis_conformance_plan::config_file::Config;
 use redis_conformance_scenario::{problem::CommandError, selection::EventChoice};
 use redis_conformance_verdicts::{
     ScenarioResult,
@@ -142,13 +143,13 @@ impl SetProgress<'_> {
 
     /// Records the result of one scenario. Returns whether the results so far now show a regression
     /// of that scenario.
-    fn add_early(&mut self, early: &EarlyResult) -> bool {
+    fn add_early(&mut self, early: &EarlyResult, configs: &[Config; 2]) -> bool {
         if self.finished_jobs.contains_key(&early.kind) {
             return false;
         }
         self.early
             .entry(early.kind)
-            .or_insert_with(|| EarlyResults::new(self.set))
+            .or_insert_with(|| EarlyResults::new(self.set, configs))
             .add(early.side, &early.result)
     }
 
@@ -266,7 +267,7 @@ impl<'s> Schedule<'s> {
     /// Records the result of one scenario, and prints any new regression. Returns whether there is
     /// one.
     fn add_early_result(&mut self, early: &EarlyResult) -> bool {
-        let is_regression = self.sets[early.set_index].add_early(early);
+        let is_regression = self.sets[early.set_index].add_early(early, self.runs.configs);
         if !is_regression {
             return false;
         }
@@ -284,7 +285,8 @@ impl<'s> Schedule<'s> {
     fn take_next_round(&mut self) -> Vec<(usize, GateJob)> {
         let round = self.next_round;
         let set_to_confirm = self.sets.iter().position(|progress| {
-            progress.leader.is_none() && confirmable_errors(progress.set).next().is_some()
+            let errors = confirmable_errors(progress.set, self.runs.configs);
+            progress.leader.is_none() && !errors.is_empty()
         });
         self.next_round = match round {
             RoundKind::FileChecks if self.runs.request.fail_fast => RoundKind::Confirmation,
