@@ -83,7 +83,7 @@ impl CleanScenarios {
 /// Returns the scenarios with a result that is not clean, and the quickest ones that show each risk.
 fn lines_to_run(results: &[ScenarioResult]) -> BTreeSet<ScenarioLine> {
     let (mut clean, others): (Vec<&ScenarioResult>, Vec<&ScenarioResult>) =
-        results.iter().partition(|result| is_clean(&without_risks(result)));
+        results.iter().partition(|result| has_only_risks(result));
     let mut lines: BTreeSet<ScenarioLine> = others.iter().copied().map(line_of).collect();
     let mut shown: Vec<Finding> =
         others.iter().copied().flat_map(ScenarioResult::findings).collect();
@@ -100,7 +100,22 @@ fn lines_to_run(results: &[ScenarioResult]) -> BTreeSet<ScenarioLine> {
     lines
 }
 
-pub(super) fn without_risks(result: &ScenarioResult) -> ScenarioResult {
+/// Whether the upgrade shows more than risks that the results of the `change` have too.
+pub(super) fn needs_whole_base_for(upgrade: &RunResults, change: &RunResults) -> bool {
+    let shown = Vec::from_iter(change.scenarios.iter().flat_map(ScenarioResult::findings));
+    let is_shown = |risk: &Finding| shown.iter().any(|other| other.has_cause_of(risk));
+    let needs_base = |result: &ScenarioResult| {
+        !has_only_risks(result) || !result.findings().iter().all(is_shown)
+    };
+    upgrade.scenarios.iter().any(needs_base)
+}
+
+/// Whether the result is clean apart from risks.
+pub(super) fn has_only_risks(result: &ScenarioResult) -> bool {
+    is_clean(&without_risks(result))
+}
+
+fn without_risks(result: &ScenarioResult) -> ScenarioResult {
     let is_more_than_a_risk = |finding: &Finding| {
         finding.basis != Basis::Predicted || finding.severity != Severity::Warning
     };
@@ -314,6 +329,18 @@ mod tests {
         assert!(base.into_verdict().findings().is_empty());
         let clean = CleanScenarios::find(&ComparedSet::default(), &change).unwrap();
         assert_eq!(clean.lines.len(), 5);
+    }
+
+    #[test]
+    fn a_risk_of_the_upgrade_needs_no_base_if_an_event_has_it_too() {
+        let needs_base = |ending, of_change| {
+            let scenarios = vec![result(9, Some(Event::Upgrade), ending)];
+            let upgrade = RunResults { scenarios, ..RunResults::default() };
+            needs_whole_base_for(&upgrade, &run([of_change; 6]))
+        };
+        assert!(!needs_base(Ending::Risk, Ending::Risk));
+        assert!(needs_base(Ending::Risk, Ending::Clean));
+        assert!(needs_base(Ending::Lucky, Ending::Lucky));
     }
 
     #[test]

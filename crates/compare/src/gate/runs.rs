@@ -6,7 +6,9 @@
 
 use super::{
     admission::RunAdmission,
-    base_need::{CleanScenarios, has_failed, has_same_tests, is_clean},
+    base_need::{
+        CleanScenarios, has_failed, has_only_risks, has_same_tests, is_clean, needs_whole_base_for,
+    },
     blocked,
     digest::digest,
     jobs::{GateJob, JobKind},
@@ -198,7 +200,7 @@ impl JobRun<'_> {
 
         let run_upgrade = async {
             let upgrade = self.run_upgrade().await;
-            if upgrade.as_ref().is_ok_and(|results| !results.scenarios.iter().all(is_clean)) {
+            if upgrade.as_ref().is_ok_and(|results| !results.scenarios.iter().all(has_only_risks)) {
                 needs_whole_base.cancel();
             }
             upgrade
@@ -219,12 +221,12 @@ impl JobRun<'_> {
         };
         let ((upgrade, after), whole_base) = futures::join!(run_change, run_whole_base);
 
-        let before = match (whole_base, &after) {
-            (Some(before), _) => before,
-            (None, Ok(after)) if upgrade.is_ok() => {
-                Box::pin(self.run_needed_base(&after.results)).await
+        let before = match (whole_base, &after, &upgrade) {
+            (Some(before), ..) => before,
+            (None, Ok(after), Ok(upgrade)) => {
+                Box::pin(self.run_needed_base(&after.results, upgrade)).await
             }
-            (None, _) => Err(CommandError::interrupted()),
+            (None, ..) => Err(CommandError::interrupted()),
         };
         match (self.cache_and_combine(before, after), upgrade) {
             (Ok(results), Ok(upgrade)) => Ok(SetResults { upgrade, ..results }),
@@ -268,9 +270,15 @@ impl JobRun<'_> {
     }
 
     /// Runs the base for the results of the `change` that are not clean.
-    async fn run_needed_base(&self, change: &RunResults) -> Result<VersionVerdict, CommandError> {
+    async fn run_needed_base(
+        &self,
+        change: &RunResults,
+        upgrade: &RunResults,
+    ) -> Result<VersionVerdict, CommandError> {
         let base = &self.runs.versions[Side::Base];
-        if let Some(clean) = CleanScenarios::find(self.set, change) {
+        if !needs_whole_base_for(upgrade, change)
+            && let Some(clean) = CleanScenarios::find(self.set, change)
+        {
             let mut partial = VersionVerdict::default();
             if !clean.are_all {
                 partial = self.run_version(base, RunScope::Without(&clean)).await?;
