@@ -80,3 +80,33 @@ fn a_new_folder_that_builds_only_as_a_repaired_copy_fails() {
         [("k/kustomization.yaml", DEFINES_TWICE), ("k/r.yaml", CLAIM), ("k/login.yaml", LOGIN)];
     between(&[], &files, &[]).is(1, &["login"]);
 }
+
+#[rstest]
+#[case::a_copy(false, 1)]
+#[case::a_move(true, 0)]
+fn an_old_build_error_in_a_new_folder(#[case] is_moved: bool, #[case] exit: i32) {
+    let base: Files<'_> =
+        &[("k/kustomization.yaml", DEFINES_TWICE), ("k/r.yaml", CLAIM), ("k/login.yaml", LOGIN)];
+    let mut change =
+        vec![("n/kustomization.yaml", DEFINES_TWICE), ("n/r.yaml", CLAIM), ("n/login.yaml", LOGIN)];
+    if is_moved {
+        change.extend(base.iter().map(|(file, _text)| (*file, "")));
+    }
+    between(base, &change, &[]).is(exit, &[]);
+}
+
+#[rstest]
+#[case::equal("limits: {dev: {max-outage: 9m}, prod: {max-outage: 9m}}", 1)]
+#[case::of_one_overlay("limits: {prod: {max-outage: 9m}}", 0)]
+fn overlays_share_a_run_only_under_the_same_limits(#[case] config: &str, #[case] shared: usize) {
+    let base: Files<'_> = &[
+        ("redis-conformance.yaml", config),
+        ("k/kustomization.yaml", "resources: [r.yaml]\n"),
+        ("k/r.yaml", CLAIM),
+        ("dev/kustomization.yaml", "resources: [../k]\nnamespace: staging\n"),
+        ("prod/kustomization.yaml", "resources: [../k]\nnamespace: production\n"),
+    ];
+    let harmless = CLAIM.replace("'yes'", "'yes', --hz, '20'");
+    let report = between(base, &[("k/r.yaml", &harmless)], &["--format", "json"]).json();
+    assert_eq!(report["shared_runs"].as_array().map(Vec::len), Some(shared), "{report:#}");
+}

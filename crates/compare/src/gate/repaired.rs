@@ -31,14 +31,15 @@ pub(super) async fn refuse_new_build_errors(
     sets: &[ComparedSet],
     [base, change]: &[ComparedSide<'_>; 2],
 ) -> Result<(), CommandError> {
-    let repair_count = |rendered: &RenderedDeployment| rendered.subject.build_repairs().len();
-    let most_in_base = base.rendered.values().flatten().map(repair_count).max().unwrap_or(0);
-
     for set in sets.iter().filter(|set| set.gaps[Side::Base].is_empty()) {
         let [old, Some(new)] = &set.states else { continue };
         // A new set, such as an overlay or a system, may have its errors from an older one.
-        let old_count = old.as_ref().map_or(most_in_base, |old| repair_count(&old.rendered));
-        if repair_count(&new.rendered) <= old_count {
+        let old_errors = match old {
+            Some(old) => build_errors([&old.rendered], base.version),
+            None => build_errors(base.rendered.values().flatten(), base.version),
+        };
+        let new_errors = build_errors([&new.rendered], change.version);
+        if are_all_old(&new_errors, old_errors, &change.version.repository_top) {
             continue;
         }
 
@@ -51,6 +52,42 @@ pub(super) async fn refuse_new_build_errors(
         }
     }
     Ok(())
+}
+
+/// An error that was repaired in a copy.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct BuildError {
+    /// Relative to the top of the repository.
+    file: PathBuf,
+    line: u64,
+    is_tab: bool,
+}
+
+fn build_errors<'d>(
+    deployments: impl IntoIterator<Item = &'d RenderedDeployment>,
+    version: &VersionCheckout,
+) -> BTreeSet<BuildError> {
+    let mut errors = BTreeSet::new();
+    for repair in deployments.into_iter().flat_map(|rendered| rendered.subject.build_repairs()) {
+        let file = version.path_in_repository(&repair.place.file).unwrap_or_default();
+        errors.insert(BuildError { file, line: repair.place.line, is_tab: repair.is_for_tab() });
+    }
+    errors
+}
+
+/// Whether each `new` error has an `old` one of its own: of its kind, and in its file or in one that
+/// the change has moved. Lines may shift.
+fn are_all_old(new: &BTreeSet<BuildError>, old: BTreeSet<BuildError>, change_top: &Path) -> bool {
+    let mut unmatched = Vec::from_iter(old);
+    for error in new {
+        let is_its_origin = |old: &BuildError| {
+            let is_moved = !change_top.join(&old.file).exists();
+            old.is_tab == error.is_tab && (old.file == error.file || is_moved)
+        };
+        let Some(index) = unmatched.iter().position(is_its_origin) else { return false };
+        unmatched.remove(index);
+    }
+    true
 }
 
 /// Lets each repaired set count as a new deployment, and notes in the report that no upgrade was

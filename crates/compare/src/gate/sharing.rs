@@ -161,7 +161,10 @@ fn sharing_key(
         }
     }
     let predicted: Vec<&String> = set.predictions.iter().map(|finding| &finding.id).collect();
-    Some(digest((version_keys, cache_count, required_events, edited, predicted)))
+    // The limits decide how much of the base runs.
+    let workloads = old.redis_workloads.iter().chain(&new.redis_workloads);
+    let limits = Vec::from_iter(workloads.map(|redis| set.limits_for(redis)));
+    Some(digest((version_keys, cache_count, required_events, edited, predicted, limits)))
 }
 
 /// Returns the objects without those of the `fields` that none of them reads.

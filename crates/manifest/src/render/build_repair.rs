@@ -67,6 +67,11 @@ impl BuildRepair {
             .find_map(|parse_error| Self::for_tab_indent(&parse_error, root))
     }
 
+    /// Whether the error is a tab. Otherwise it is the clash of a generator.
+    pub fn is_for_tab(&self) -> bool {
+        matches!(self.edits[..], [Edit::Replace { .. }])
+    }
+
     /// Makes a generator replace the other object of the same name.
     fn for_generator_clash(
         kustomizations: &[Kustomization],
