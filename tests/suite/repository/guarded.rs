@@ -498,7 +498,7 @@ const MISSPELT: &str = "redis s/--appendonly/--apendonly/";
 
 #[rstest]
 #[case::harm(MISSPELT, "redis s/900/450/", 1, "holds → VIOLATED")]
-#[case::no_harm(MISSPELT, "redis s/900/800/", 0, "ran on a repaired copy")]
+#[case::no_harm(MISSPELT, "redis s/900/800/", 0, "misspelt-setting, so a repaired copy was")]
 #[case::no_repair("redis s/10/fast/", "redis s/900/450/", 4, "not tested: BLOCKED")]
 fn a_guarantee_that_the_base_blocks_still_guards_its_subject(
     #[case] base: &str,
