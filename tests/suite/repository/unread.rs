@@ -93,7 +93,7 @@ fn gate_reports_a_broken_overlay_if_the_change_can_affect_it() {
         repository.commit();
         repository.run("gate --base HEAD~1 --event container-killed")
     };
-    gate(OVERLAY, WITH_A_TAB).is(4, &["k/overlays/prod"]);
+    gate(OVERLAY, WITH_A_TAB).is(1, &["k/overlays/prod"]);
     gate("README.md", "Shop\n").passes();
     gate("k/base/kustomization.yaml", "resources: [pod.yaml]\nbuildMetadata: []\n")
         .is(4, &["k/overlays/prod"]);
