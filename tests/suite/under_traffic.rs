@@ -74,6 +74,12 @@ fn orders_that_were_acknowledged_without_redis_are_lost() {
     0,
     "ORD-1"
 )]
+#[case::slow_answers_are_no_outage(
+    ("        self.answer(201)", "        threading.Event().wait(0.9)\n        self.answer(201)"),
+    (r#"to the Service "orders""#, r#"to the Service "orders", 1 times a second"#),
+    0,
+    "ORD-1"
+)]
 #[case::no_restart(
     UNCHANGED,
     (r#"When the workload "orders" is restarted"#, ""),

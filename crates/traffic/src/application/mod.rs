@@ -9,6 +9,7 @@ mod sending;
 use crate::{ToolCallResult, TrafficError};
 use futures::future::BoxFuture;
 pub use reading::{Missing, ReadBack, ReadBackResult, UnfitReadBack};
+use redis_conformance_base::redact::Redactor;
 pub use sending::{Requesting, request_timeouts};
 use serde_json::Value;
 use std::{fmt, sync::Arc};
@@ -36,9 +37,19 @@ pub struct NumberedRequest {
     pub expected: Option<String>,
     /// Sends the request with a number, once.
     pub send: Arc<dyn Fn(u64) -> PendingResponse + Send + Sync>,
+    pub redactor: Redactor,
 }
 
 impl NumberedRequest {
+    /// Returns the response without secrets. A later cut could split one, which would hide it from
+    /// the redactor.
+    fn redacted(&self, response: Response) -> Response {
+        // Each answer may have a new token, so these are not added to the secrets of the run.
+        let of_answer = Redactor::default();
+        of_answer.learn_from_output(response.text.as_bytes());
+        Response { text: of_answer.text(&self.redactor.text(&response.text)), ..response }
+    }
+
     /// Whether the answer to the request with this number is a success with the expected text.
     fn is_confirmed_by(&self, response: &Response, number: u64) -> bool {
         let has_text = |expected: &String| mentions(&response.text, &numbered(expected, number));
@@ -127,9 +138,19 @@ mod tests {
     ) -> NumberedRequest {
         NumberedRequest {
             title: "PUT /orders/${n}".into(),
+            redactor: Redactor::default(),
             expected: expected.map(str::to_owned),
             send: Arc::new(move |number: u64| answer(number).map(Ok::<_, TrafficError>).boxed()),
         }
+    }
+
+    #[test]
+    fn a_long_secret_is_removed_before_the_answer_is_cut() {
+        let token = "x7Kq".repeat(100);
+        let request = answered_by(None, |_| std::future::ready(http(200, "")));
+        request.redactor.secret(token.as_bytes());
+        let shown = request.redacted(http(401, &format!("invalid: {token}"))).to_string();
+        assert!(!shown.contains("x7Kq"), "{shown}");
     }
 
     #[rstest::rstest]

@@ -209,7 +209,9 @@ impl Sender {
             },
         };
 
-        let fate = if self.request.is_confirmed_by(&response, number) {
+        let is_confirmed = self.request.is_confirmed_by(&response, number);
+        let response = self.request.redacted(response);
+        let fate = if is_confirmed {
             Fate::Acknowledged
         } else if response.status == ResponseStatus::NotSent {
             Fate::Refused { reason: response.to_string() }

@@ -91,12 +91,16 @@ fn fill_step(
 
     // The number of a request is filled in when it is sent.
     let mut values = values.clone();
+    let mut expectation_start = None;
     if Property::NumbersRequests.applies_to(step) {
         values.insert("n".into(), NUMBER_PLACEHOLDER.into());
+        expectation_start = step.value.find(", whose answer contains ");
     }
     let values = &values;
 
-    filled.value = fill(&step.value, values, Position::for_step_text(step))?;
+    let (action, expectation) = step.value.split_at(expectation_start.unwrap_or(step.value.len()));
+    filled.value = fill(action, values, Position::for_step_text(step))?;
+    filled.value.push_str(&fill(expectation, values, Position::Check)?);
     if let Some(text) = &mut filled.docstring {
         let position = if Property::RunsDocString.applies_to(step) {
             Position::ShellCommand

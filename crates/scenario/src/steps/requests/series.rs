@@ -18,6 +18,7 @@ use crate::steps::{
 };
 use cucumber::{gherkin, given};
 use futures::FutureExt as _;
+use redis_conformance_base::redact::Redactor;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::run::clients::RequestPlan;
 use redis_conformance_traffic::{
@@ -148,6 +149,7 @@ struct Template {
     text: String,
     expected: Option<String>,
     cookies: Cookies,
+    redactor: Redactor,
 }
 
 impl Template {
@@ -169,6 +171,7 @@ impl Template {
             text,
             expected: expectation.0,
             cookies: Cookies::for_scenario(world),
+            redactor: world.evidence().redactor().clone(),
         })
     }
 
@@ -178,12 +181,13 @@ impl Template {
             Action::Tool(name) => format!("the tool {name}"),
         };
         let expected = self.expected.clone();
+        let redactor = self.redactor.clone();
         let ServiceRoute { client, url, .. } = route;
 
         let sender = Arc::new(TemplateSender { template: self, client, url, limits });
         let send =
             move |number: u64| -> PendingResponse { Arc::clone(&sender).send(number).boxed() };
-        NumberedRequest { title, expected, send: Arc::new(send) }
+        NumberedRequest { title, expected, send: Arc::new(send), redactor }
     }
 }
 

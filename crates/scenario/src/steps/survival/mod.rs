@@ -25,7 +25,7 @@ use redis_conformance_plan::spec::declare;
 use redis_conformance_survival as survival;
 use redis_conformance_survival::{
     injectors,
-    run::{FaultInjector, SurvivalRun, event},
+    run::{FaultInjector, SurvivalRun, clients::WritingClient as _, event},
 };
 use redis_conformance_traffic::{Comparison, Ledger, Observation, json_lines};
 use redis_conformance_verdicts::survival::Survival;
@@ -204,6 +204,13 @@ async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
         return Ok(());
     }
 
+    if world.applications_under_traffic().iter().any(|client| !client.plan.only_reads) {
+        return Err(Failure::broken(
+            "the manifests promise nothing about requests to an application; write: Then no \
+             acknowledged writes are lost",
+        ));
+    }
+
     let run = world.engine.run.clone().ok_or_else(|| Failure::broken(NEEDS_WRITES))?;
     if run.observation().shards.iter().all(|shard| shard.acknowledged == 0) {
         return Err(Failure::broken(NEEDS_WRITES));
@@ -236,6 +243,11 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
     // Judging reads the writes back. An earlier step may have done that already.
     if run.observation().shards.iter().all(|shard| shard.read_back.is_none()) {
         judge::judge(world, &run).await?;
+    } else {
+        // An application may have restarted since.
+        for client in run.clients.applications() {
+            client.read_back(&run).await?;
+        }
     }
 
     let event_verdict = redis_conformance_observation::check::check(&run.observation());
@@ -246,7 +258,10 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
             Err(traffic::with_lost_request(world, &run, failure))
         }
         // All writes are kept. The report still mentions code that could delete keys in bulk later.
-        None => Box::pin(later_loss::qualify_deletions(world)).await,
+        None => {
+            traffic::qualify_unless_restarted(world);
+            Box::pin(later_loss::qualify_deletions(world)).await
+        }
     }
 }
 

@@ -173,12 +173,28 @@ impl ApplicationClient {
         let lost_unix_ns: BTreeSet<u64> = self
             .last_read_back()
             .map_or_default(|result| result.comparison.missed_unix_ns.iter().copied().collect());
+        let ledger = self.ledger();
+        let mut writes = summarise(&ledger.writes, &lost_unix_ns, |ns| run.at_ms(ns));
+        // At a low rate, each answer of a slow application would count as a wait.
+        let usual_ms = usual_latency_ms(&ledger);
+        for streak in &mut writes {
+            streak.waits.retain(|wait| wait.end - wait.start > 2 * usual_ms);
+        }
         ApplicationRecord {
             service: self.plan.service.clone(),
-            writes: summarise(&self.ledger().writes, &lost_unix_ns, |ns| run.at_ms(ns)),
+            writes,
             keeps_failing: self.keeps_failing.get(),
         }
     }
+}
+
+/// Returns the median time of the first successes. The first fault waits for at least ten.
+fn usual_latency_ms(ledger: &Ledger) -> u64 {
+    let first = ledger.writes.iter().filter(|write| write.is_acknowledged()).take(10);
+    let mut times_ns: Vec<u64> =
+        first.map(|write| write.answered_unix_ns.saturating_sub(write.sent_unix_ns)).collect();
+    times_ns.sort_unstable();
+    times_ns.get(times_ns.len() / 2).map_or(0, |time_ns| time_ns / 1_000_000)
 }
 
 /// Gives the observation one record for each client of an application, in their order.

@@ -50,7 +50,14 @@ async fn tenants_keep_registering_at_a_server(world: &mut World) -> StepResult {
     let plan = RequestPlan {
         service: server.to_string(),
         workloads: vec![server.workload.clone()],
-        request: numbered_call(&agent, &server, ToolPurpose::Register, backend, usual_answer)?,
+        request: numbered_call(
+            world,
+            &agent,
+            &server,
+            ToolPurpose::Register,
+            backend,
+            usual_answer,
+        )?,
         per_second: TOOL_CALLS_PER_SECOND,
         only_reads: false,
         timeout: world.stage.default_timeout(),
@@ -58,7 +65,7 @@ async fn tenants_keep_registering_at_a_server(world: &mut World) -> StepResult {
     let client = Box::pin(traffic::keep_sending(world, plan)).await?;
 
     let no_backend = PlaceholderValues::unreachable(server.kind, FIRST_TENANT);
-    let mut read = numbered_call(&agent, &server, ToolPurpose::Call, no_backend, None)?;
+    let mut read = numbered_call(world, &agent, &server, ToolPurpose::Call, no_backend, None)?;
     if let ExpectedAnswer::Containing(marker) = first.expected {
         read.expected = Some(marker);
     }
@@ -68,6 +75,7 @@ async fn tenants_keep_registering_at_a_server(world: &mut World) -> StepResult {
 /// Returns a call of the tool for the tenant with a number. An answer with more warnings than
 /// `usual_answer` is no success.
 fn numbered_call(
+    world: &World,
     agent: &Arc<Client>,
     server: &TenantServer,
     purpose: ToolPurpose,
@@ -90,7 +98,8 @@ fn numbered_call(
             result.map(|result| to_response(result, usual_answer.as_ref()))
         })
     };
-    Ok(NumberedRequest { title, expected: None, send: Arc::new(send) })
+    let redactor = world.evidence().redactor().clone();
+    Ok(NumberedRequest { title, expected: None, send: Arc::new(send), redactor })
 }
 
 fn to_response(result: ToolCallResult, usual_answer: Option<&Value>) -> Response {
