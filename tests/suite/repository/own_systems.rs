@@ -317,10 +317,6 @@ spec: {containers: [{name: web, image: 'redis:7.0', command: [sleep, '600']}]}
     "Helm would delete Service"
 )]
 #[case::a_job_of_each_upgrade(&[SERVICE, HOOK_JOB], "a hook that Helm runs at each upgrade")]
-#[case::a_job_with_the_image_of_an_application(
-    &[SERVICE, MIGRATION],
-    "a hook that Helm runs at each upgrade"
-)]
 fn a_variant_does_not_pass_if_helm_would_do_more(#[case] template: &[&str], #[case] words: &str) {
     let repository = shop(
         &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),
@@ -328,6 +324,18 @@ fn a_variant_does_not_pass_if_helm_would_do_more(#[case] template: &[&str], #[ca
     );
     repository.write(&[("chart/templates/more.yaml", &template.concat())]);
     repository.run("verify shop --guarantee SHOP-1 --format json").is(4, &[words]);
+}
+
+#[test]
+fn the_upgrade_hook_of_an_application_leaves_a_check_of_data_open() {
+    let repository = shop(
+        &format!("{CHART}, variants: {{few: {{set: clients=100}}}}"),
+        "Given Redis runs\nWhen the variant \"few\" is applied\nAnd \"DBSIZE\" is sent to Redis\nThen the answer is 0",
+    );
+    repository.write(&[("chart/templates/more.yaml", &format!("{SERVICE}{MIGRATION}"))]);
+    repository
+        .run("verify shop --guarantee SHOP-1 --format json")
+        .is(4, &["a hook that Helm runs at each upgrade"]);
 }
 
 #[test]

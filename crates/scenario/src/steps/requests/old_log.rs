@@ -8,6 +8,7 @@ use crate::steps::{
     stage::live::container_in,
     words::{CheckComparison, CheckSubject, Reading, StepCheck},
 };
+use cucumber::gherkin::StepType;
 use redis_conformance_manifest::json::text;
 use redis_conformance_plan::spec::Property;
 use redis_conformance_target::{ContainerRef, Target, TargetError, status::ContainerStatus};
@@ -17,18 +18,40 @@ use std::collections::BTreeMap;
 pub(super) const ONLY_BEFORE_THE_FAULT: &str = "it had this text already before the first fault; \
      name a text that follows the fault, or check the log before it";
 
-/// The log of each container before the first fault, with the UID of its pod. `None` until then.
+/// The log of each container before the first fault. `None` until then.
 #[derive(Default)]
-struct OldLogs(Option<BTreeMap<ContainerRef, (String, String)>>);
+struct OldLogs(Option<BTreeMap<ContainerRef, OldLog>>);
 
-/// Saves the logs if the current step is the first fault, and a later step searches a log.
+struct OldLog {
+    pod_uid: String,
+    /// The run before the last restart, and the current one.
+    runs: [String; 2],
+}
+
+impl OldLog {
+    /// Returns what a later `log` of the container has added. After a restart it begins with the
+    /// run that was current.
+    fn added_in<'l>(&self, log: &'l str) -> Option<&'l str> {
+        // The text of an answer is trimmed.
+        let log = log.trim_start();
+        let [_, current] = &self.runs;
+        log.strip_prefix(self.runs.concat().trim()).or_else(|| log.strip_prefix(current.trim()))
+    }
+}
+
+/// Saves the logs if the current step is the first that may be a fault, as a procedure may, and a
+/// later step searches a log.
 pub(in crate::steps) async fn save(world: &mut World) -> StepResult {
-    let mut steps = world.stage.case.scenario.steps.iter().skip(world.step_index);
-    let is_fault = steps.next().is_some_and(|step| Property::InjectsFault.applies_to(step));
+    let mut steps = world.stage.case.scenario.steps.with_roles().skip(world.step_index);
+    let is_fault = steps.next().is_some_and(|(step, role)| {
+        let is_procedure =
+            Property::RunsDocString.applies_to(step) || Property::RunsRunbook.applies_to(step);
+        Property::InjectsFault.applies_to(step) || (is_procedure && role == StepType::When)
+    });
     if !is_fault || world.state.get::<OldLogs>().0.is_some() {
         return Ok(());
     }
-    let mut checks = steps.filter_map(|step| StepCheck::from_step_text(&step.value));
+    let mut checks = steps.filter_map(|(step, _)| StepCheck::from_step_text(&step.value));
     if !checks.any(|check| searched_text(&check).is_some()) {
         return Ok(());
     }
@@ -38,12 +61,13 @@ pub(in crate::steps) async fn save(world: &mut World) -> StepResult {
     for pod in target.list("Pod", None).await? {
         for status in ContainerStatus::long_running(&pod).filter(ContainerStatus::is_running) {
             let container = container_in(&pod, status.name);
-            let log = match container_log(target.as_ref(), &container).await {
+            let runs = match logs_of_runs(target.as_ref(), &container).await {
                 // The pod was deleted since it was listed.
                 Err(TargetError::Missing(_)) => continue,
-                log => log?,
+                runs => runs?,
             };
-            logs.insert(container, (text(&pod, "/metadata/uid").to_owned(), log));
+            let pod_uid = text(&pod, "/metadata/uid").to_owned();
+            logs.insert(container, OldLog { pod_uid, runs });
         }
     }
     world.state.get_mut::<OldLogs>().0 = Some(logs);
@@ -67,13 +91,13 @@ pub(super) fn newer_part<'l>(
     uid: Option<&str>,
     log: &'l str,
 ) -> Option<&'l str> {
-    let (old_uid, old_log) = world.state.get::<OldLogs>().0.as_ref()?.get(container)?;
-    let is_same_pod = uid.is_none_or(|uid| uid == old_uid);
-    if !is_same_pod || !old_log.contains(searched_text(check)?) {
+    let old = world.state.get::<OldLogs>().0.as_ref()?.get(container)?;
+    let is_same_pod = uid.is_none_or(|uid| uid == old.pod_uid);
+    let searched = searched_text(check)?;
+    if !is_same_pod || !old.runs.iter().any(|run| run.contains(searched)) {
         return None;
     }
-    // The text of an answer is trimmed.
-    log.trim_start().strip_prefix(old_log.trim())
+    old.added_in(log)
 }
 
 /// Returns the log of a container, preceded by its log from before the last restart, if any.
@@ -81,6 +105,14 @@ pub(super) async fn container_log(
     target: &dyn Target,
     container: &ContainerRef,
 ) -> Result<String, TargetError> {
+    Ok(logs_of_runs(target, container).await?.concat())
+}
+
+/// Returns the log from before the last restart, which may be empty, and the current one.
+async fn logs_of_runs(
+    target: &dyn Target,
+    container: &ContainerRef,
+) -> Result<[String; 2], TargetError> {
     // The values for the flag of `Target::logs` that asks for the previous run.
     const PREVIOUS_RUN: bool = true;
     const CURRENT_RUN: bool = false;
@@ -91,5 +123,20 @@ pub(super) async fn container_log(
         result => result?,
     };
     let current = target.logs(container, CURRENT_RUN).await?;
-    Ok(String::from_utf8_lossy(&[previous, current].concat()).into_owned())
+    Ok([previous, current].map(|log| String::from_utf8_lossy(&log).into_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::no_new_line("crashed\nconnected", Some(""))]
+    #[case::no_restart("crashed\nconnected\nlost\n", Some("\nlost\n"))]
+    #[case::one_restart("connected\nlost\nstarting\n", Some("\nlost\nstarting\n"))]
+    #[case::two_restarts("starting\nstarting\n", None)]
+    fn the_old_runs_are_left_out_of_a_later_log(#[case] log: &str, #[case] added: Option<&str>) {
+        let runs = ["crashed\n", "connected\n"].map(str::to_owned);
+        assert_eq!(OldLog { pod_uid: String::new(), runs }.added_in(log), added);
+    }
 }

@@ -41,7 +41,13 @@ pub(super) async fn require_nothing_to_delete(
 /// unless a step runs it.
 pub(super) fn record_upgrade_hooks(stage: &mut ScenarioStage, variant: &ManifestSet) {
     let excluded = stage.case.excluded_workloads(variant);
-    let mut objects = deciding_objects(stage, variant, Clients::All);
+    // The hook of an application, such as a migration, changes data and no settings.
+    let steps = &stage.case.scenario.steps;
+    let is_about_data = [Property::RecordsWrites, Property::SendsRequest, Property::MayWrite]
+        .into_iter()
+        .any(|property| steps.any_has(property));
+    let clients = if is_about_data { Clients::All } else { Clients::WithRedisImage };
+    let mut objects = deciding_objects(stage, variant, clients);
     objects.retain(|object| !excluded.contains(&object.key()));
 
     for job in objects {
