@@ -39,20 +39,21 @@ impl OldLog {
     }
 }
 
-/// Saves the logs if the current step is the first that may be a fault, as a procedure may, and a
-/// later step searches a log.
-pub(in crate::steps) async fn save(world: &mut World) -> StepResult {
+/// Whether the current step may be a fault, as a procedure may, and a later step searches a log.
+fn is_at_fault_before_search(world: &World) -> bool {
     let mut steps = world.stage.case.scenario.steps.with_roles().skip(world.step_index);
     let is_fault = steps.next().is_some_and(|(step, role)| {
         let is_procedure =
             Property::RunsDocString.applies_to(step) || Property::RunsRunbook.applies_to(step);
         Property::InjectsFault.applies_to(step) || (is_procedure && role == StepType::When)
     });
-    if !is_fault || world.state.get::<OldLogs>().0.is_some() {
-        return Ok(());
-    }
     let mut checks = steps.filter_map(|(step, _)| StepCheck::from_step_text(&step.value));
-    if !checks.any(|check| searched_text(&check).is_some()) {
+    is_fault && checks.any(|check| searched_text(&check).is_some())
+}
+
+/// Saves the logs before the first fault, if a later step searches one.
+pub(in crate::steps) async fn save(world: &mut World) -> StepResult {
+    if world.state.get::<OldLogs>().0.is_some() || !is_at_fault_before_search(world) {
         return Ok(());
     }
     let Some(target) = world.stage.existing_target().cloned() else { return Ok(()) };
