@@ -30,7 +30,7 @@ pub(super) const PROGRAM: &str = "/usr/local/bin/redis-conformance";
 pub(super) const NOBODY_UID: i64 = 65534;
 /// How long a new namespace may take to get its service account and CA certificate. That usually
 /// takes a second, but a controller manager that has just exited must restart and be elected first.
-pub(super) const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(90);
+const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a helper pod may take to be scheduled, started and seen by a controller.
 pub(super) const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The waiting reasons with which a kubelet reports that it cannot get an image.

@@ -1,7 +1,7 @@
 //! Fits our containers to a cluster that gives each namespace its own range of user IDs, as
 //! OpenShift does. The containers of the manifests keep their users.
 
-use super::{cluster::Cluster, error::cluster_failure, helper_pod::NAMESPACE_SETUP_TIMEOUT};
+use super::{cluster::Cluster, error::cluster_failure};
 use kube::ResourceExt as _;
 use redis_conformance_base::wait::{Look, Until};
 use redis_conformance_images::CLIENT_IMAGE;
@@ -14,6 +14,8 @@ use std::time::Duration;
 const RANGE_ANNOTATION: &str = "openshift.io/sa.scc.uid-range";
 /// A cluster that serves this API annotates every namespace, shortly after its creation.
 const OPENSHIFT_API: &str = "security.openshift.io/v1";
+/// How long that may take.
+const RANGE_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Where a container, or the spec of a pod, names its user.
 pub(super) const RUN_AS_USER: &str = "/securityContext/runAsUser";
@@ -24,7 +26,7 @@ impl Cluster {
         if !self.is_existing() {
             return Ok(None);
         }
-        Until::within(NAMESPACE_SETUP_TIMEOUT)
+        Until::within(RANGE_TIMEOUT)
             .every(POLL_INTERVAL)
             .met(format!("namespace {namespace} to have its users"), || self.poll_user(namespace))
             .await
