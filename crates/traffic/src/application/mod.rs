@@ -43,11 +43,14 @@ pub struct NumberedRequest {
 impl NumberedRequest {
     /// Returns the response without secrets. A later cut could split one, which would hide it from
     /// the redactor.
-    fn redacted(&self, response: Response) -> Response {
+    fn redacted(&self, response: &Response) -> Response {
         // Each answer may have a new token, so these are not added to the secrets of the run.
         let of_answer = Redactor::default();
         of_answer.learn_from_output(response.text.as_bytes());
-        Response { text: of_answer.text(&self.redactor.text(&response.text)), ..response }
+        Response {
+            text: of_answer.text(&self.redactor.text(&response.text)),
+            status: response.status,
+        }
     }
 
     /// Whether the answer to the request with this number is a success with the expected text.
@@ -149,7 +152,7 @@ mod tests {
         let token = "x7Kq".repeat(100);
         let request = answered_by(None, |_| std::future::ready(http(200, "")));
         request.redactor.secret(token.as_bytes());
-        let shown = request.redacted(http(401, &format!("invalid: {token}"))).to_string();
+        let shown = request.redacted(&http(401, &format!("invalid: {token}"))).to_string();
         assert!(!shown.contains("x7Kq"), "{shown}");
     }
 

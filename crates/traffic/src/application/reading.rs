@@ -76,7 +76,7 @@ impl ReadBack {
         })
         .await?;
         if !read.is_confirmed_by(&response, write.number) {
-            let missing = Missing { write: write.clone(), response: read.redacted(response) };
+            let missing = Missing { write: write.clone(), response: read.redacted(&response) };
             return Ok(Err(UnfitReadBack::FindsNothing(Box::new(missing))));
         }
 
@@ -84,7 +84,7 @@ impl ReadBack {
         let is_silent =
             matches!(response.status, ResponseStatus::NoAnswer | ResponseStatus::NotSent);
         if is_silent || read.is_confirmed_by(&response, NEVER_SENT) {
-            let response = read.redacted(response);
+            let response = read.redacted(&response);
             return Ok(Err(UnfitReadBack::MissesNothing { number: NEVER_SENT, response }));
         }
         Ok(Ok(Self { absent: response }))
@@ -180,7 +180,7 @@ impl<'a> Reader<'a> {
             return true;
         }
         if !self.says_missing(&response) {
-            let response = self.read.redacted(response);
+            let response = self.read.redacted(&response);
             self.last_failure = Some(Missing { write: open.write.clone(), response });
             self.open.push_back(open);
             return false;
@@ -189,7 +189,7 @@ impl<'a> Reader<'a> {
         let first_missed = *open.first_missed.get_or_insert(now);
         let quiet_time = if self.kept == 0 { QUIET_TIME_IF_EMPTY } else { QUIET_TIME };
         if first_missed.max(self.last_found) + quiet_time <= now {
-            let response = self.read.redacted(response);
+            let response = self.read.redacted(&response);
             self.lost.push(Missing { write: open.write.clone(), response });
         } else {
             self.open.push_back(open);

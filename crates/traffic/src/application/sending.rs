@@ -210,7 +210,7 @@ impl Sender {
         };
 
         let is_confirmed = self.request.is_confirmed_by(&response, number);
-        let response = self.request.redacted(response);
+        let response = self.request.redacted(&response);
         let fate = if is_confirmed {
             Fate::Acknowledged
         } else if response.status == ResponseStatus::NotSent {
