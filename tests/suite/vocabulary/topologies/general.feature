@@ -170,6 +170,35 @@ Feature: Each general step on each topology
       And no acknowledged writes are lost
       And at most 100 ms of acknowledged writes are lost
 
+    Scenario: requests go on during a pause
+      Given Redis runs
+      And clients keep sending PUT "/notes/${n}" to the Service "notes:8080"
+        """
+        note-${n}
+        """
+        | Authorization | Bearer word-of-a-client |
+      And each is read back by GET "/notes/${n}", whose answer contains "note-${n}"
+      When the master is frozen
+      And the fault lasts for 200 ms
+      And the fault is healed
+      Then the outage lasts at most 30 seconds
+      And no acknowledged writes are lost
+
+    Scenario: a tool that stores nothing reads nothing back
+      single, replicas, sentinels, cluster, compose: could not show a loss
+
+      Given Redis runs
+      And clients keep calling the tool "sum" at "/mcp" of the Service "calculator:8000"
+        """
+        {"numbers": [${n}]}
+        """
+      And each is read back by the tool "sum" at "/mcp", whose answer contains "${n}"
+        """
+        {"numbers": [${n}]}
+        """
+      When the master is frozen
+      Then no acknowledged writes are lost
+
     Scenario: the master stays
       single, compose: there is no replica
 
