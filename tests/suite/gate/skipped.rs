@@ -96,9 +96,9 @@ fn an_old_build_error_in_a_new_folder(#[case] is_moved: bool, #[case] exit: i32)
 }
 
 #[rstest]
-#[case::equal("limits: {dev: {max-outage: 9m}, prod: {max-outage: 9m}}", 1)]
-#[case::of_one_overlay("limits: {prod: {max-outage: 9m}}", 0)]
-fn overlays_share_a_run_only_under_the_same_limits(#[case] config: &str, #[case] shared: usize) {
+#[case::equal("limits: {dev: {max-outage: 9m}, prod: {max-outage: 9m}}", "prod")]
+#[case::of_one_overlay("limits: {prod: {max-outage: 9m}}", "k")]
+fn overlays_share_a_run_only_under_the_same_limits(#[case] config: &str, #[case] follower: &str) {
     let base: Files<'_> = &[
         ("redis-conformance.yaml", config),
         ("k/kustomization.yaml", "resources: [r.yaml]\n"),
@@ -108,5 +108,6 @@ fn overlays_share_a_run_only_under_the_same_limits(#[case] config: &str, #[case]
     ];
     let harmless = CLAIM.replace("'yes'", "'yes', --hz, '20'");
     let report = between(base, &[("k/r.yaml", &harmless)], &["--format", "json"]).json();
-    assert_eq!(report["shared_runs"].as_array().map(Vec::len), Some(shared), "{report:#}");
+    let shared = json!([{"system": "dev", "shared_by": [follower]}]);
+    assert_eq!(report["shared_runs"], shared, "{report:#}");
 }
