@@ -51,8 +51,8 @@ fn with_fail_fast_an_event_that_confirms_a_new_error_ends_the_gate() {
     let sound = fs::read_to_string(file).expect("a fixture");
     let unreachable = sound.replace("$lead 6379 2", "$lead 6379 4");
     let shop = history(&[("a/r.yaml", &sound)], &[("a/r.yaml", &unreachable)]);
-    let answer = gate(shop.path(), &["--base", "main", "--fail-fast"]);
-    answer.is(1, &["sentinel-quorum-unreachable", "the gate ended early"]);
+    let answer = gate(shop.path(), &["--base", "main", "--fail-fast", "--event", "failover"]);
+    answer.is(1, &["sentinel-quorum-unreachable", "Not run, because of --fail-fast"]);
     assert!(!answer.output.contains("repeating"), "{}", answer.output);
 }
 
