@@ -374,7 +374,7 @@ impl Screen for Progress {
                     Purpose::Mutants => ", under mutants",
                 };
                 let scenarios = plural(self.scenario_names.len(), "scenario");
-                let line = format!("run {run_id}: {scenarios}{variant}, up to {jobs} pods at once");
+                let line = format!("run {run_id}: {scenarios}{variant}, up to {jobs} jobs at once");
                 lines.push(self.style.paint(Paint::Quiet, line));
             }
             Event::ScenarioStarted { index } => {
@@ -720,7 +720,7 @@ mod tests {
         show(receiver, Progress::new(Style::PLAIN, Instant::now()), &mut out).await;
         assert_eq!(
             String::from_utf8_lossy(&out),
-            "run r1: 2 scenarios, up to 2 pods at once\n[1/2] ✓ MCP-P5  a scenario 0.12 s\n[2/2] ✗ MCP-P5  a \
+            "run r1: 2 scenarios, up to 2 jobs at once\n[1/2] ✓ MCP-P5  a scenario 0.12 s\n[2/2] ✗ MCP-P5  a \
              scenario 0.12 s: lost 3 of 9\n"
         );
     }
