@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
 
             let mut has_answered = false;
             for (open, response) in batch.into_iter().zip(join_all(reads).await) {
-                has_answered |= self.record(open, response?);
+                has_answered |= self.record(open, &response?);
             }
             if !has_answered {
                 break;
@@ -172,15 +172,15 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns whether the response says something about the write.
-    fn record(&mut self, mut open: OpenWrite<'a>, response: Response) -> bool {
+    fn record(&mut self, mut open: OpenWrite<'a>, response: &Response) -> bool {
         let now = Instant::now();
-        if self.read.is_confirmed_by(&response, open.write.number) {
+        if self.read.is_confirmed_by(response, open.write.number) {
             self.kept += 1;
             self.last_found = now;
             return true;
         }
-        if !self.says_missing(&response) {
-            let response = self.read.redacted(&response);
+        if !self.says_missing(response) {
+            let response = self.read.redacted(response);
             self.last_failure = Some(Missing { write: open.write.clone(), response });
             self.open.push_back(open);
             return false;
@@ -189,7 +189,7 @@ impl<'a> Reader<'a> {
         let first_missed = *open.first_missed.get_or_insert(now);
         let quiet_time = if self.kept == 0 { QUIET_TIME_IF_EMPTY } else { QUIET_TIME };
         if first_missed.max(self.last_found) + quiet_time <= now {
-            let response = self.read.redacted(&response);
+            let response = self.read.redacted(response);
             self.lost.push(Missing { write: open.write.clone(), response });
         } else {
             self.open.push_back(open);
