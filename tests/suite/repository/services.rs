@@ -284,7 +284,8 @@ fn an_edit_of_a_file_that_an_application_mounts_takes_its_verdicts_away(
     #[case] check: &str,
     #[case] code: i32,
 ) {
-    let web = "  web: {image: busybox, command: [sh, -c, 'cat /a.txt; sleep 99'], stop_grace_period: 1s, volumes: ['./a.txt:/a.txt']}\n";
+    // After a procedure, only a newer line of the log counts.
+    let web = "  web: {image: busybox, command: [sh, -c, 'while cat /a.txt; do sleep 0.2; done'], stop_grace_period: 1s, volumes: ['./a.txt:/a.txt']}\n";
     let steps = format!(
         "When the document's commands are run\n\"\"\"\necho new >\"$REPOSITORY_ROOT/a.txt\"\n\"\"\"\n{check}"
     );
