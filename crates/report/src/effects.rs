@@ -68,7 +68,7 @@ pub(super) fn application(Application { name, writes, outage, limit }: &Applicat
         None => "is never down".to_owned(),
     };
     let limit = limit.map_or_default(|limit| format!(" (limit: {})", brief_duration(limit)));
-    let loss = match writes.lost_before + writes.lost.iter().sum::<u32>() {
+    let loss = match writes.lost_count() {
         _ if !writes.compared => "was not read back".to_owned(),
         0 => "loses no acknowledged request".to_owned(),
         lost => format!("loses {}", plural(lost as usize, "acknowledged request")),

@@ -66,9 +66,8 @@ impl History {
     /// Whether Redis or an application has lost acknowledged writes.
     #[must_use]
     pub fn has_loss(&self) -> bool {
-        let mut of_applications = self.applications.iter().map(|application| &application.writes);
         self.loss.is_some()
-            || of_applications.any(|writes| writes.lost_before > 0 || !writes.lost.is_empty())
+            || self.applications.iter().any(|application| application.writes.lost_count() > 0)
     }
 
     /// Returns the time of the first fault, or the start of the history if there is none.
@@ -159,6 +158,14 @@ pub struct Writes {
     pub went_on: Vec<Span>,
     /// Whether the data was read back and compared. If not, it is unknown what was lost.
     pub compared: bool,
+}
+
+impl Writes {
+    /// Returns the number of lost writes, with those from before the history begins.
+    #[must_use]
+    pub fn lost_count(&self) -> u32 {
+        self.lost_before + self.lost.iter().sum::<u32>()
+    }
 }
 
 /// One server and its states over time.

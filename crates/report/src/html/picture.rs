@@ -362,7 +362,7 @@ fn write_histograms(writes: &Writes, scale: Scale) -> Vec<WriteHistogram> {
         &active_periods,
     )];
 
-    if peak(&writes.lost) > 0 || writes.lost_before > 0 {
+    if writes.lost_count() > 0 {
         let text =
             format!("{} of them lost{}", total(&writes.lost), before_note(writes.lost_before));
         histograms.push(histogram("lost", &writes.lost, text, &active_periods));
