@@ -23,6 +23,8 @@ use tempfile::TempDir;
 
 const REDIS: &str = include_str!("../ci/bench/redis.yaml");
 const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
+/// The arguments that the team's program passes to `cargo_test`, separated by spaces.
+const ARGUMENTS: &str = "TEAM_ARGUMENTS";
 const SHARD: &str = "REDIS_CONFORMANCE_SHARD";
 const SYSTEM: &str = "systems: {shop: {features: shop.feature, manifests: k8s}}\n";
 const FEATURE: &str = r#"Feature: Shop
@@ -80,10 +82,13 @@ fn main() -> ExitCode {
         .file_name()
         .is_some_and(|name| name.as_encoded_bytes().starts_with(b"team-"))
     {
-        return own_code::steps().cargo_test(&[]);
+        let arguments = env::var(ARGUMENTS).unwrap_or_default();
+        let arguments: Vec<&str> = arguments.split_whitespace().collect();
+        return own_code::steps().cargo_test(&arguments);
     }
     let trials = trials![
         guarantees_and_events_are_listed_without_a_run,
+        a_named_system_is_held_to_its_limits,
         a_filter_runs_only_its_test,
         the_flags_and_variables_of_libtest_are_taken,
         each_test_is_listed_in_exactly_one_shard,
@@ -167,6 +172,20 @@ fn guarantees_and_events_are_listed_without_a_run() {
     let list = expect(&mut team.test(&["--list", "local::"]), 0, &names);
     assert_eq!(list.matches(": test").count(), 4 + 8 + 1, "{list}");
     assert!(!team.0.path().join(".redis-conformance").exists());
+}
+
+fn a_named_system_is_held_to_its_limits() {
+    let team = Team::new(&format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted]}}}}"), REDIS);
+    let event = "local::k8s::pod-deleted: test";
+    expect(team.test(&["--list"]).env(ARGUMENTS, "shop"), 0, &["local::shop::SHOP-1: test", event]);
+    let list = expect(team.test(&["--list"]).env(ARGUMENTS, "shop --no-config-limits"), 0, &[]);
+    assert!(!list.contains(event), "{list}");
+
+    expect(
+        team.test(&["local::shop::SHOP-1"]).env(ARGUMENTS, "shop --manifests k8s"),
+        101,
+        &["The run on local FAILED", "the limits of k8s"],
+    );
 }
 
 fn the_events_of_a_system_get_its_values() {

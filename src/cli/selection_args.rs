@@ -293,9 +293,20 @@ impl SelectionArgs {
         Self { is_configured: true, ..self.with_names(names) }
     }
 
-    /// Returns the path of `--manifests`, if limits cover it. No events run beside such a system.
-    pub(super) fn limited_manifests_of_flag(&self, config: &Config) -> Option<&PathBuf> {
-        self.manifests.last().filter(|_| have_limits(&self.manifests, config))
+    /// Returns the manifests of a selected system, if limits cover them and no events run beside
+    /// it. That is so with `--manifests` and `--from`.
+    pub(super) fn limited_path_without_events<'a>(
+        &'a self,
+        config: &'a Config,
+    ) -> Option<&'a PathBuf> {
+        if self.old.is_none() || !self.manifests.is_empty() {
+            return self.manifests.last().filter(|_| have_limits(&self.manifests, config));
+        }
+
+        let systems = config.systems.sources.keys();
+        systems
+            .filter(|system| self.names.is_empty() || self.names.contains(system))
+            .find_map(|system| limited_manifests(system, config))
     }
 
     /// Returns a copy that selects all systems and paths of the config file, if nothing was named.
@@ -310,7 +321,7 @@ impl SelectionArgs {
         configured.or_current_folder(config)
     }
 
-    fn names_nothing(&self) -> bool {
+    pub(super) fn names_nothing(&self) -> bool {
         self.names.is_empty() && self.manifests.is_empty()
     }
 

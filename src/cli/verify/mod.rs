@@ -226,9 +226,9 @@ impl VerifyArgs {
     /// Returns the selection to test: the paths and systems that the user has named (`self.what`),
     /// completed with defaults and with the flags that only `verify` has.
     fn selection_args(&self, config: &Config) -> SelectionArgs {
-        let mut selection = if self.is_cargo_test() {
+        let mut selection = if self.is_cargo_test() && self.what.names_nothing() {
             self.what.or_configured(config)
-        } else if self.tests_limits_beside_systems() {
+        } else if self.holds_systems_to_limits() && self.from.is_none() {
             self.what.with_limited_paths(config)
         } else {
             self.what.or_current_folder(config)
@@ -260,11 +260,11 @@ impl VerifyArgs {
         selection
     }
 
-    /// Whether a run of systems also runs the events that the limits of the config file are about.
-    /// `--guarantee` and `--from` ask for something else, and another program says what it wants.
-    fn tests_limits_beside_systems(&self) -> bool {
-        let is_narrowed = self.from.is_some() || !self.what.selection().guarantees.is_empty();
-        self.request.is_none() && self.limits.follows_config() && !is_narrowed
+    /// Whether a run of systems passes only if their manifests meet the limits of the config file.
+    /// `--guarantee` asks for something else, and a comparison or a fixture says what it wants.
+    fn holds_systems_to_limits(&self) -> bool {
+        let is_for_user = self.request.is_none() || self.is_cargo_test();
+        is_for_user && self.limits.follows_config() && self.what.selection().guarantees.is_empty()
     }
 
     /// Returns the selection, and adds the applications that the config file lets run beside Redis.

@@ -440,9 +440,9 @@ impl<'a> Verification<'a> {
     /// Returns the reason if the user asked for a measurement that the run did not make.
     fn why_unmeasured(&self, run_report: &RunReport, selected: &SelectedCases) -> Option<String> {
         let VerifySettings { flags, selection_args, split, config, .. } = &self.settings;
-        let limited_path = flags.what.limited_manifests_of_flag(config);
+        let limited_path = selection_args.limited_path_without_events(config);
         let requirements = RunRequirements {
-            limited_path: limited_path.filter(|_| flags.tests_limits_beside_systems()).cloned(),
+            limited_path: limited_path.filter(|_| flags.holds_systems_to_limits()).cloned(),
             limit_flag: flags.limits.given().next().map(|(flag, _)| flag),
             named_events: Event::ALL
                 .iter()

@@ -82,6 +82,15 @@ fn the_limits_are_tested_beside_the_systems(
     repository.run(command).is(exit, &["SHOP-1"]);
 }
 
+#[test]
+fn the_upgrade_of_a_system_does_not_pass_over_its_limits() {
+    let config = format!("{SYSTEM}limits: {{k8s: {{require: [container-killed]}}}}\n");
+    shop_with(CONFIG, &config)
+        .run("verify shop --from k8s")
+        .on_one_line()
+        .is(4, &["the limits of k8s", "--no-config-limits"]);
+}
+
 #[rstest]
 #[case::the_same_limit("15s")]
 #[ignore = "slow: runs an event three times on both sides of a change"]
