@@ -89,6 +89,7 @@ fn main() -> ExitCode {
     let trials = trials![
         guarantees_and_events_are_listed_without_a_run,
         a_named_system_is_held_to_its_limits,
+        a_named_system_is_held_to_its_use,
         a_filter_runs_only_its_test,
         the_flags_and_variables_of_libtest_are_taken,
         each_test_is_listed_in_exactly_one_shard,
@@ -185,6 +186,21 @@ fn a_named_system_is_held_to_its_limits() {
         team.test(&["local::shop::SHOP-1"]).env(ARGUMENTS, "shop --manifests k8s"),
         101,
         &["The run on local FAILED", "the limits of k8s"],
+    );
+}
+
+fn a_named_system_is_held_to_its_use() {
+    let team = Team::new(
+        &format!("{SYSTEM}uses: {{redis: store}}"),
+        &REDIS.replace(CLAIM, "emptyDir: {}"),
+    );
+    let feature = "Feature: Shop\n@SHOP-1\nRule: A\nScenario: the image\nGiven the manifests\n\
+                   Then the field \"/image\" of the Redis container matches \"redis*\"\n";
+    fs::write(team.0.path().join("shop.feature"), feature).expect("written");
+    expect(
+        team.test(&["local::"]).env(ARGUMENTS, "shop"),
+        101,
+        &["SHOP-1 ... ok", "The run on local FAILED", "data-on-temporary-volume"],
     );
 }
 

@@ -61,7 +61,7 @@ impl VerifyArgs {
         run_report.verdict.exemptions =
             self.exemptions(&verification.session.subjects, &verification.settings.config);
         verification.add_connections(&mut run_report, &selected.connections, &connection_results);
-        verification.add_predictions_and_advice(&mut run_report, &selected.cases);
+        verification.add_predictions_and_advice(&mut run_report, &selected);
         run_report.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
         run_report.unmeasured = verification.why_unmeasured(&run_report, &selected);
         // The stages above take any argument in `limited_by` as a sign that the user left scenarios
@@ -390,16 +390,17 @@ impl<'a> Verification<'a> {
     /// Adds to the report the faults in the manifests that no scenario has reported. Then applies
     /// the suggested fix of each finding to the manifests in memory, to see what else it would
     /// break.
-    fn add_predictions_and_advice(&self, run_report: &mut RunReport, cases: &[Case]) {
-        // `cargo test` has a test for each guarantee, so a finding outside them has no test to
-        // appear in.
-        if self.settings.flags.is_comparison() || self.settings.flags.is_cargo_test() {
+    fn add_predictions_and_advice(&self, run_report: &mut RunReport, selected: &SelectedCases) {
+        if self.settings.flags.is_comparison() {
             return;
         }
+        let cases = selected.cases.as_slice();
         let session = &self.session;
         let mut deployments = Vec::new();
         for subject in &session.subjects.all {
-            if cases_of(subject, cases).next().is_none() {
+            // A filter of `cargo test` asks only for the tests that it names.
+            let is_filtered = selected.tests.narrowed_systems.contains(&subject.system.name);
+            if is_filtered || cases_of(subject, cases).next().is_none() {
                 continue;
             }
             // Generic cases are those that run on any manifests, unlike a system's own features.
