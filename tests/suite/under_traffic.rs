@@ -52,6 +52,16 @@ fn verify_plain(of_service: (&str, &str), of_feature: (&str, &str)) -> Finished 
 }
 
 const SWALLOWS: (&str, &str) = ("return self.answer(503)", "pass");
+const REQUIRES_LOGIN: &str = r#"    def parse_request(self):
+        if super().parse_request() and self.headers["Cookie"] == "id=1":
+            return True
+        self.send_response(200 if self.path == "/login" else 401)
+        self.send_header("Set-Cookie", "id=1" if self.path == "/login" else "id=0")
+        self.send_header("Content-Length", "0")
+        self.send_header("Connection", "close")
+        self.end_headers()
+
+    def do_PUT(self):"#;
 const READ_BACK: &str =
     r#"And each is read back by GET "/orders/${n}", whose answer contains "tea-${n}""#;
 
@@ -70,6 +80,17 @@ fn orders_that_were_acknowledged_without_redis_are_lost() {
         r#"And "ECHO orders" is sent to the master
       And the answer is kept as "folder"
       And clients keep sending PUT "/${folder}/"#
+    ),
+    0,
+    "ORD-1"
+)]
+#[case::cookies(
+    ("    def do_PUT(self):", REQUIRES_LOGIN),
+    (
+        "And clients keep sending",
+        r#"And the client keeps cookies
+      And GET "/login" is sent to the Service "orders"
+      And clients keep sending"#
     ),
     0,
     "ORD-1"

@@ -29,7 +29,7 @@ declare!(the_client_keeps_cookies: OnlyReads);
 /// table replaces them.
 #[given(expr = "the client keeps cookies")]
 async fn the_client_keeps_cookies(world: &mut World) -> StepResult {
-    Cookies::for_scenario(world).jar().sends_cookies = true;
+    Cookies::for_scenario(world).start_sending();
     Ok(())
 }
 
@@ -40,6 +40,10 @@ pub(super) struct Cookies(Arc<Mutex<CookieJar>>);
 impl Cookies {
     pub(super) fn for_scenario(world: &World) -> Self {
         world.state.get::<Self>().clone()
+    }
+
+    pub(super) fn start_sending(&self) {
+        self.jar().sends_cookies = true;
     }
 
     fn jar(&self) -> MutexGuard<'_, CookieJar> {

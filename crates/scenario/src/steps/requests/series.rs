@@ -6,7 +6,7 @@ use super::{
     ServiceRoute,
     answer::{AnswerKind, AnswerSource},
     body,
-    cookies::Cookies,
+    cookies::{Cookies, OutgoingRequest},
     form, prepare_route, read_headers_and_register_secrets,
     send::record_requested_workloads,
     tool_arguments,
@@ -174,6 +174,27 @@ impl Template {
         })
     }
 
+    fn numbered_headers(&self, number: u64) -> Vec<(String, String)> {
+        self.headers.iter().map(|(name, value)| (name.clone(), numbered(value, number))).collect()
+    }
+
+    /// Returns the request with this number, and with the cookies that the scenario has by now.
+    fn http_request(
+        &self,
+        method: &str,
+        url: String,
+        number: u64,
+        limits: Limits,
+    ) -> OutgoingRequest {
+        self.cookies.add_to(&HttpRequest {
+            method: method.to_owned(),
+            url,
+            headers: self.numbered_headers(number),
+            body: numbered(&self.text, number).into(),
+            limits,
+        })
+    }
+
     fn sent_by(self, route: ServiceRoute, limits: Limits) -> NumberedRequest {
         let title = match &self.action {
             Action::Http(method) => format!("{method} {}", self.path),
@@ -199,20 +220,14 @@ struct TemplateSender {
 
 impl TemplateSender {
     async fn send(self: Arc<Self>, number: u64) -> Result<Response, TrafficError> {
-        let Template { action, headers, text, .. } = &self.template;
         let url = numbered(&self.url, number);
-        let text = numbered(text, number);
-        let headers: Vec<(String, String)> =
-            headers.iter().map(|(name, value)| (name.clone(), numbered(value, number))).collect();
-
-        match action {
+        match &self.template.action {
             Action::Http(method) => {
-                let method = method.clone();
-                let limits = self.limits;
-                self.send_http(&HttpRequest { method, url, headers, body: text.into(), limits })
-                    .await
+                self.send_http(self.template.http_request(method, url, number, self.limits)).await
             }
             Action::Tool(name) => {
+                let text = numbered(&self.template.text, number);
+                let headers = self.template.numbered_headers(number);
                 let endpoint = McpEndpoint { url, headers: headers.into_iter().collect() };
                 let arguments =
                     tool_arguments(name, &text).map_err(|failure| TrafficError::Agent {
@@ -224,9 +239,7 @@ impl TemplateSender {
         }
     }
 
-    async fn send_http(&self, request: &HttpRequest) -> Result<Response, TrafficError> {
-        let cookies = &self.template.cookies;
-        let outgoing = cookies.add_to(request);
+    async fn send_http(&self, outgoing: OutgoingRequest) -> Result<Response, TrafficError> {
         let answer = match self.client.http_in_series(&outgoing.request).await? {
             Ok(answer) => answer,
             Err(text) if was_not_sent(&text) => {
@@ -234,11 +247,48 @@ impl TemplateSender {
             }
             Err(text) => return Ok(Response { status: ResponseStatus::NoAnswer, text }),
         };
-        cookies.store(outgoing, &answer);
+        self.template.cookies.store(outgoing, &answer);
 
         let status = ResponseStatus::Http(answer.status);
         let source = AnswerSource { title: String::new(), place: None, kind: AnswerKind::Other };
         let decoded = body::to_answer(&source, answer);
         Ok(Response { status, text: decoded.incomplete_reason.unwrap_or(decoded.text) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_traffic::HttpAnswer;
+
+    #[test]
+    fn each_request_has_its_number_and_the_latest_cookie() {
+        let cookies = Cookies::default();
+        cookies.start_sending();
+        let template = Template {
+            action: Action::Http("PUT".into()),
+            path: "/orders".into(),
+            headers: vec![("Order".into(), "${n}".into())],
+            text: String::new(),
+            expected: None,
+            cookies: cookies.clone(),
+            redactor: Redactor::default(),
+        };
+        let request = |number: u64| {
+            template.http_request(
+                "PUT",
+                "http://shop:80/orders".into(),
+                number,
+                request_timeouts(1),
+            )
+        };
+
+        for number in [1, 2] {
+            let headers = vec![("set-cookie".into(), format!("id={number}"))];
+            cookies.store(request(number), &HttpAnswer { status: 201, headers, body: Vec::new() });
+        }
+        let expected = [("Order", "3"), ("Cookie", "id=2")];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(request(3).request.headers, expected);
     }
 }
