@@ -95,6 +95,15 @@ fn orders_that_were_acknowledged_without_redis_are_lost() {
     0,
     "ORD-1"
 )]
+#[case::the_whole_cluster_restarts(
+    UNCHANGED,
+    (
+        "Redis refuses connections for 3 seconds\n      Then the outage lasts at most 15 seconds",
+        "the whole cluster is stopped and started\n      Then Redis is ready within 60 seconds"
+    ),
+    0,
+    "ORD-1"
+)]
 #[case::slow_answers_are_no_outage(
     ("        self.answer(201)", "        threading.Event().wait(0.9)\n        self.answer(201)"),
     (r#"to the Service "orders""#, r#"to the Service "orders", 1 times a second"#),

@@ -1,7 +1,7 @@
 //! Steps about nodes that are drained, lost or restarted.
 
 use crate::steps::{
-    Failure, StepResult, World, faults::inject_fault, redis::sentinels,
+    Failure, StepResult, World, client_pods, faults::inject_fault, redis::sentinels,
     stage::workload::RedisUnderTest, words,
 };
 use cucumber::{then, when};
@@ -174,7 +174,7 @@ async fn the_whole_cluster_is_restarted(world: &mut World) -> StepResult {
     world.inject_with(Some(Event::PodForceDeleted), restart_cluster).await?;
     // The client pod, from which steps send their requests, was stopped too, so forget it.
     world.data.client = None;
-    Ok(())
+    Box::pin(client_pods::replace_all(world)).await
 }
 
 /// Restarts everything, and waits until the master's old process is gone.

@@ -155,7 +155,7 @@ async fn a_request_is_sent(
 ) -> StepResult {
     form::require_method(&method)?;
     let headers = read_headers_and_register_secrets(world, step)?;
-    let ServiceRoute { client, url, workloads, place } =
+    let ServiceRoute { client, url, workloads, place, .. } =
         prepare_route(world, &service, &path).await?;
 
     let source = AnswerSource {
@@ -184,7 +184,7 @@ async fn a_tool_is_called(
 ) -> StepResult {
     let arguments = tool_arguments(&name, body(step))?;
     let headers = read_headers_and_register_secrets(world, step)?.into_iter().collect();
-    let ServiceRoute { client, url, workloads, place } =
+    let ServiceRoute { client, url, workloads, place, .. } =
         prepare_route(world, &service, &path).await?;
 
     let source = AnswerSource {
@@ -465,6 +465,7 @@ pub(super) fn last_answers(world: &World) -> StepResult<Vec<RecordedAnswer>> {
 struct ServiceRoute {
     /// A client pod in the namespace of the Service.
     client: Arc<Client>,
+    namespace: String,
     url: String,
     /// The workloads behind the Service.
     workloads: Vec<ObjectKey>,
@@ -503,6 +504,7 @@ async fn prepare_route(
     let client = client_in(world, &key.namespace).await?;
     Ok(ServiceRoute {
         client,
+        namespace: key.namespace.clone(),
         url: format!("http://{}:{port}{path}", key.name),
         workloads: backends.iter().map(|workload| workload.object.key()).collect(),
         place: first_backend.object.place.clone(),

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::steps::{
     StepResult, World,
+    client_pods::LastingClient,
     traffic::{self, TOOL_CALLS_PER_SECOND},
     words::{Expectation, Rate, unescaped},
 };
@@ -22,7 +23,7 @@ use redis_conformance_base::redact::Redactor;
 use redis_conformance_plan::spec::declare;
 use redis_conformance_survival::run::clients::RequestPlan;
 use redis_conformance_traffic::{
-    Client, HttpRequest, Limits, McpEndpoint, TrafficError,
+    HttpRequest, Limits, McpEndpoint, TrafficError,
     application::{
         NumberedRequest, PendingResponse, Response, ResponseStatus, numbered, request_timeouts,
     },
@@ -110,7 +111,7 @@ async fn keep_sending(
     let plan = RequestPlan {
         service,
         workloads: route.workloads.clone(),
-        request: template.sent_by(route, request_timeouts(per_second)),
+        request: template.sent_by(world, route, request_timeouts(per_second)),
         per_second,
         only_reads,
         timeout: world.stage.default_timeout(),
@@ -121,7 +122,7 @@ async fn keep_sending(
 async fn read_back_by(world: &mut World, template: Template) -> StepResult {
     let client = world.applications_under_traffic().pop().ok_or_else(form::nothing_to_read_back)?;
     let route = Box::pin(prepare_route(world, &client.plan.service, &template.path)).await?;
-    let read = template.sent_by(route, request_timeouts(HTTP_REQUESTS_PER_SECOND));
+    let read = template.sent_by(world, route, request_timeouts(HTTP_REQUESTS_PER_SECOND));
     traffic::read_back_by(&client, read).await
 }
 
@@ -195,15 +196,16 @@ impl Template {
         })
     }
 
-    fn sent_by(self, route: ServiceRoute, limits: Limits) -> NumberedRequest {
+    fn sent_by(self, world: &mut World, route: ServiceRoute, limits: Limits) -> NumberedRequest {
         let title = match &self.action {
             Action::Http(method) => format!("{method} {}", self.path),
             Action::Tool(name) => format!("the tool {name}"),
         };
         let expected = self.expected.clone();
         let redactor = self.redactor.clone();
-        let ServiceRoute { client, url, .. } = route;
+        let ServiceRoute { client, namespace, url, .. } = route;
 
+        let client = LastingClient::new(world, namespace, client);
         let sender = Arc::new(TemplateSender { template: self, client, url, limits });
         let send =
             move |number: u64| -> PendingResponse { Arc::clone(&sender).send(number).boxed() };
@@ -213,7 +215,7 @@ impl Template {
 
 struct TemplateSender {
     template: Template,
-    client: Arc<Client>,
+    client: LastingClient,
     url: String,
     limits: Limits,
 }
@@ -234,13 +236,14 @@ impl TemplateSender {
                         doing: format!("call {number}"),
                         reason: failure.to_string(),
                     })?;
-                Ok(self.client.call_tool_at(&endpoint, name, arguments).await?.into())
+                Ok(self.client.current().call_tool_at(&endpoint, name, arguments).await?.into())
             }
         }
     }
 
     async fn send_http(&self, outgoing: OutgoingRequest) -> Result<Response, TrafficError> {
-        let answer = match self.client.http_in_series(&outgoing.request).await? {
+        let client = self.client.current();
+        let answer = match client.http_in_series(&outgoing.request).await? {
             Ok(answer) => answer,
             Err(text) if was_not_sent(&text) => {
                 return Ok(Response { status: ResponseStatus::NotSent, text });
