@@ -66,6 +66,29 @@ const READ_BACK: &str =
     r#"And each is read back by GET "/orders/${n}", whose answer contains "tea-${n}""#;
 
 #[test]
+fn a_tick_names_only_the_application_that_got_requests() {
+    let orders = changed("traffic/plain/k8s/orders.yaml", UNCHANGED);
+    let (deployment, _) = orders.split_once("---").expect("several objects");
+    let idle = deployment.replace("orders", "workers");
+    let feature = r#"Feature: Orders
+      @ORD-1
+      Rule: An unknown order is not found
+        Scenario: it is asked for
+          Given Redis runs
+          And the workload "workers" is ready
+          When GET "/orders/1" is sent to the Service "orders"
+          Then the answer has status 404"#;
+    let manifests = [("orders.yaml", orders), ("workers.yaml", idle)];
+    let folder = system(Path::new("./orders.py"), feature, &manifests);
+    write_script(&folder.path().join("orders.py"), &changed("traffic/plain/orders.py", UNCHANGED));
+
+    let answer = verify(&folder, &[]);
+    answer.is(0, &["with a program in place of registry.example/orders:1"]);
+    let idle_caveat = "with a program in place of registry.example/workers:1";
+    assert!(!answer.output.contains(idle_caveat), "{}", answer.output);
+}
+
+#[test]
 fn orders_that_were_acknowledged_without_redis_are_lost() {
     verify_plain(SWALLOWS, UNCHANGED)
         .is(1, &["while Redis was away", "got status 201", "got status 404", "is not stored"]);

@@ -58,7 +58,9 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
     Box::pin(fault_caveats::qualify_pass(world)).await?;
     let of_network = assumed::network_assumptions(&world.stage, ProposedVerdict::Pass).await?;
     world.stage.assumptions.extend(of_network);
-    let qualifiers = assumed::check_pass_against_assumptions(&world.stage)?;
+    let mut qualifiers = assumed::check_pass_against_assumptions(&world.stage)?;
+    let requested_workloads = world.fault_timeline.requested_workloads();
+    assumed::remove_idle_programs(&world.stage, &requested_workloads, &mut qualifiers);
     Ok(QualifiedPass { qualifiers, crash })
 }
 

@@ -34,6 +34,7 @@ use redis_conformance_plan::spec::Property;
 use redis_conformance_rules::push_new;
 use redis_conformance_survival::run::peers;
 use redis_conformance_target::Applied;
+use std::collections::BTreeSet;
 
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.
 #[derive(Debug, Default)]
@@ -373,22 +374,51 @@ pub(crate) fn assumptions_for_applied(
 /// Whether the steps at most start and stop applications. None gets a request or any work then, and
 /// a tick that named one would read as if it had been tested.
 fn leaves_applications_idle(stage: &ScenarioStage) -> bool {
-    use Property::{ChecksListener, MayWrite, Names, RunsDocString, RunsRunbook, SendsRequest};
-    let only_starts_or_stops = |step: &Step| Names(1, "workload").applies_to(step);
-    let may_give_work = |step: &Step| {
-        let is_active = [SendsRequest, MayWrite, ChecksListener, RunsRunbook, RunsDocString]
-            .iter()
-            .any(|property| property.applies_to(step));
-        is_active || (needs_applications(step) && !only_starts_or_stops(step))
-    };
-    let case = &stage.case;
-    let steps = &case.scenario.steps;
-    // The steps of a built-in system find their applications, and declare no work.
-    !case.is_built_in()
-        && !case.runs_applications()
-        && !stage.has_own_code()
+    let steps = &stage.case.scenario.steps;
+    steps_declare_all_work(stage)
         && steps.iter().any(only_starts_or_stops)
         && !steps.iter().any(may_give_work)
+}
+
+/// Removes the qualifiers that name the program of an application which got no request, if requests
+/// to Services are all the work that the steps give.
+pub(crate) fn remove_idle_programs(
+    stage: &ScenarioStage,
+    requested_workloads: &BTreeSet<ObjectKey>,
+    qualifiers: &mut Vec<Assumption>,
+) {
+    let Ok(manifests) = stage.set() else { return };
+    let mut work = stage.case.scenario.steps.iter().filter(|step| may_give_work(step));
+    let has_only_requests = work.all(|step| Property::Names(3, "Service").applies_to(step));
+    if requested_workloads.is_empty() || !has_only_requests || !steps_declare_all_work(stage) {
+        return;
+    }
+
+    let requested_images: BTreeSet<&str> = all_containers(&manifests.objects)
+        .filter(|container| requested_workloads.contains(&container.workload.object.key()))
+        .map(|container| text(container.json, "/image"))
+        .collect();
+    qualifiers.retain(|qualifier| {
+        qualifier.kind != AssumptionKind::OwnProgram
+            || requested_images.contains(qualifier.subject.as_str())
+    });
+}
+
+/// The steps of a built-in system find their applications, and declare no work.
+fn steps_declare_all_work(stage: &ScenarioStage) -> bool {
+    !stage.case.is_built_in() && !stage.case.runs_applications() && !stage.has_own_code()
+}
+
+fn only_starts_or_stops(step: &Step) -> bool {
+    Property::Names(1, "workload").applies_to(step)
+}
+
+fn may_give_work(step: &Step) -> bool {
+    use Property::{ChecksListener, MayWrite, RunsDocString, RunsRunbook, SendsRequest};
+    let is_active = [SendsRequest, MayWrite, ChecksListener, RunsRunbook, RunsDocString]
+        .iter()
+        .any(|property| property.applies_to(step));
+    is_active || (needs_applications(step) && !only_starts_or_stops(step))
 }
 
 fn all_containers(objects: &[Object]) -> impl Iterator<Item = Container<'_>> {
