@@ -12,7 +12,7 @@ use crate::{
     survival,
 };
 use maud::{Html, html};
-use redis_conformance_base::assumption::AssumptionKind;
+use redis_conformance_base::assumption::{AssumptionKind, VerdictEffect};
 use redis_conformance_manifest::{GitRevision, LoadOptions, RenderedChart, sources};
 use redis_conformance_plan::spec::System;
 use redis_conformance_verdicts::{Ending, Exit, Verdict};
@@ -198,7 +198,9 @@ fn stand_in_lines(verdict: &Verdict) -> Vec<String> {
     // An image may have records of several kinds. The one that names the version says most.
     for kind in [OtherVersion, OwnProgram, StandIn, Invented] {
         for assumption in assumed.iter().filter(|assumption| assumption.kind == kind) {
-            if subjects.insert(&assumption.subject) {
+            // The others are guesses about production, which the verdicts that rest on them name.
+            let is_stand_in = kind != Invented || assumption.effect == VerdictEffect::None;
+            if is_stand_in && subjects.insert(&assumption.subject) {
                 lines.push(assumption.text.clone());
             }
         }

@@ -159,7 +159,7 @@ fn clamp_replicas(world: &mut World, object: &mut Object) {
 
     // An assumption records this difference between the test and production for the report.
     let text = format!("{} was scaled from {replicas} to {clamped}", object.key());
-    let assumption = Assumption::harmless(AssumptionKind::Invented, object.report_name(), text);
+    let assumption = Assumption::harmless(AssumptionKind::Ignored, "`replicas`", text);
     assumed::announce(&mut world.stage, assumption);
 }
 
