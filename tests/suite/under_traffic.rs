@@ -229,6 +229,7 @@ fn a_correct_service_holds_and_its_log_confirms_the_outage(
     let measured = seconds("until_ms") - seconds("from_ms");
     let evidence = folder.path().join(scenario["evidence"].as_str().expect("a folder"));
     let logged = longest_gap_in_log(&evidence);
+    println!("{program}: measured {measured:.2} s, logged {logged:.2} s");
     assert!((measured - logged).abs() <= 0.5, "measured {measured} s, logged {logged} s");
 }
 
