@@ -10,11 +10,13 @@ use super::{ServicePort, environment::Variable, mounted::MountedFile};
 use crate::{
     ClusterHost, Container, Object, ObjectIndex, ObjectKey, Place, json::list, object::index,
 };
+use regex::Regex;
 use serde_json::Value;
 use settings::ContainerSetting;
 use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
+    sync::OnceLock,
 };
 
 /// One way in which a container names a Service of Redis.
@@ -52,6 +54,8 @@ pub(super) struct RedisServices {
     ranked: HashMap<String, HashMap<String, RankedService>>,
     /// The names of the Services of all namespaces.
     names: HashSet<String>,
+    /// Matches any of the names. Built on first use; `None` if there are too many for one pattern.
+    pattern: OnceLock<Option<Regex>>,
 }
 
 struct RankedService {
@@ -74,6 +78,24 @@ impl RedisServices {
     /// Whether any word of the text is the name of one of the Services.
     fn are_named_in(&self, text: &str) -> bool {
         words(&text.to_ascii_lowercase()).any(|word| self.names.contains(word))
+    }
+
+    /// Whether the text contains one of the names, if only within a word. This is much faster than
+    /// splitting a long text into words.
+    fn may_be_named_in(&self, text: &str) -> bool {
+        let pattern = self.pattern.get_or_init(|| {
+            let names: Vec<String> = self.names.iter().map(|name| regex::escape(name)).collect();
+            Regex::new(&format!("(?i-u){}", names.join("|"))).ok()
+        });
+        pattern.as_ref().is_none_or(|pattern| pattern.is_match(text))
+    }
+
+    /// Returns the lines of a file that name one of the Services.
+    fn lines_with_name(&self, file: &MountedFile) -> Vec<ContainerSetting> {
+        if self.names.is_empty() || !self.may_be_named_in(&file.content) {
+            return Vec::new();
+        }
+        settings::lines(file, |line| self.may_be_named_in(line) && self.are_named_in(line))
     }
 
     /// Returns the first Service that a host [`leads_to`], for a client in `client_namespace`.
@@ -103,18 +125,17 @@ pub(super) fn addresses(
     files: &[MountedFile],
     services: &RedisServices,
 ) -> Vec<Address> {
+    let file_lines: Vec<ContainerSetting> =
+        files.iter().flat_map(|file| services.lines_with_name(file)).collect();
     // Most containers name no Service, and reading their settings would take most of the time.
-    if !texts(container, environment, files).any(|text| services.are_named_in(text)) {
+    if file_lines.is_empty()
+        && !texts(container, environment, &[]).any(|text| services.are_named_in(text))
+    {
         return Vec::new();
     }
 
     let namespace = container.workload.object.namespace();
     let settings = settings::read(container, environment, files);
-    let file_lines: Vec<ContainerSetting> = files
-        .iter()
-        .filter(|file| services.are_named_in(&file.content))
-        .flat_map(settings::lines)
-        .collect();
 
     let mut distinct: Vec<Address> = Vec::new();
     for setting in settings.iter().chain(&file_lines) {
@@ -319,6 +340,29 @@ mod tests {
         let service =
             ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
         assert_eq!(RedisServices::new([service].into_iter()).find(host, from).is_some(), leads);
+    }
+
+    #[test]
+    fn only_the_lines_that_name_a_service_are_read() {
+        let key = ObjectKey {
+            kind: "Service".to_owned(),
+            namespace: "a".to_owned(),
+            name: "redis".to_owned(),
+        };
+        let service =
+            ServicePort { key, port: 6379, headless: false, pointer: String::new(), tls: false };
+        let services = RedisServices::new([service].into_iter());
+        let file = MountedFile {
+            path: "/web/index.php".to_owned(),
+            content: "start();\nuse Predis;\nconnect('Redis:6379');\nredis-cli\n".to_owned(),
+            place: Place::of_file("index.php"),
+            source: None,
+        };
+
+        let lines = services.lines_with_name(&file);
+        let numbers: Vec<u64> = lines.iter().map(|it| it.place.line - file.place.line).collect();
+        assert_eq!(numbers, [3]);
+        assert!(services.pattern.get().is_some_and(Option::is_some));
     }
 
     #[rstest]

@@ -118,17 +118,18 @@ pub(crate) fn for_container(
     read(container, &index.environment(container), &index.mounted_files(container))
 }
 
-/// Returns each line of a file as a setting without a name, so that a file of any format can be
-/// searched for addresses. It leaves out the scrape targets of Prometheus.
-pub(super) fn lines(file: &MountedFile) -> impl Iterator<Item = ContainerSetting> {
+/// Returns each wanted line of a file as a setting without a name, so that a file of any format can
+/// be searched for addresses. It leaves out the scrape targets of Prometheus.
+pub(super) fn lines(file: &MountedFile, is_wanted: impl Fn(&str) -> bool) -> Vec<ContainerSetting> {
     let skipped_lines = scrape_target_lines(&file.content);
     file.content
         .lines()
         .zip(1..)
-        .filter(move |(_, line_number)| !skipped_lines.contains(line_number))
-        .map(move |(text, line_number)| {
+        .filter(|(text, line_number)| is_wanted(text) && !skipped_lines.contains(line_number))
+        .map(|(text, line_number)| {
             ContainerSetting::in_file("", split_at_tags(text), file, line_number)
         })
+        .collect()
 }
 
 fn scrape_target_lines(text: &str) -> Vec<u64> {
@@ -281,6 +282,11 @@ fn file_settings(
     let mut settings = Vec::new();
     for file in files {
         let name = file_name(&file.path);
+        // Source code has no entries, and is left out before anything reads it as a whole.
+        if !is_config_file(name) && file.content.trim().contains('\n') {
+            continue;
+        }
+
         let is_named = direct_values.iter().any(|value| refers_to_file(value, &file.path));
         // A Compose service often mounts its whole source tree. Files such as `compose.yaml` or
         // `.env.example` then appear in the container, although the application does not read them.
@@ -353,18 +359,17 @@ pub(crate) struct ConfigEntry {
     line: u64,
 }
 
-/// Returns the entries of a config file. Any other file of one line is a single entry, whose key is
-/// the file name.
+fn is_config_file(name: &str) -> bool {
+    CONFIG_FILE_ENDINGS.iter().any(|ending| name.ends_with(ending))
+}
+
+/// Returns the entries of a config file. Any other file is a single entry, whose key is the file
+/// name.
 fn file_entries(name: &str, content: &str) -> Vec<ConfigEntry> {
-    if CONFIG_FILE_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
+    if is_config_file(name) {
         return entries(content);
     }
-
-    let value = content.trim();
-    if value.contains('\n') {
-        return Vec::new();
-    }
-    vec![ConfigEntry { key: name.to_owned(), value: value.to_owned(), line: 0 }]
+    vec![ConfigEntry { key: name.to_owned(), value: content.trim().to_owned(), line: 0 }]
 }
 
 /// Returns each `key: value` and `key=value` of a text. This one loose reader serves YAML, JSON,
