@@ -75,6 +75,15 @@ fn both_sides_are_read_from_a_repaired_copy(
 }
 
 #[test]
+fn a_build_error_in_place_of_another_is_new() {
+    let secrets = format!("{LOGIN}---\n{}", LOGIN.replace("login", "queue"));
+    let base: Files<'_> =
+        &[("k/kustomization.yaml", DEFINES_TWICE), ("k/r.yaml", CLAIM), ("k/login.yaml", &secrets)];
+    let swapped = DEFINES_TWICE.replace("name: login", "name: queue");
+    between(base, &[("k/kustomization.yaml", &swapped)], &[]).is(1, &["queue"]);
+}
+
+#[test]
 fn a_new_folder_that_builds_only_as_a_repaired_copy_fails() {
     let files =
         [("k/kustomization.yaml", DEFINES_TWICE), ("k/r.yaml", CLAIM), ("k/login.yaml", LOGIN)];

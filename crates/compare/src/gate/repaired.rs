@@ -60,7 +60,7 @@ struct BuildError {
     /// Relative to the top of the repository.
     file: PathBuf,
     line: u64,
-    is_tab: bool,
+    subject: String,
 }
 
 fn build_errors<'d>(
@@ -70,19 +70,20 @@ fn build_errors<'d>(
     let mut errors = BTreeSet::new();
     for repair in deployments.into_iter().flat_map(|rendered| rendered.subject.build_repairs()) {
         let file = version.path_in_repository(&repair.place.file).unwrap_or_default();
-        errors.insert(BuildError { file, line: repair.place.line, is_tab: repair.is_for_tab() });
+        let subject = repair.subject.clone();
+        errors.insert(BuildError { file, line: repair.place.line, subject });
     }
     errors
 }
 
-/// Whether each `new` error has an `old` one of its own: of its kind, and in its file or in one that
-/// the change has moved. Lines may shift.
+/// Whether each `new` error has an `old` one of its own: with its subject, and in its file or in one
+/// that the change has moved. Lines may shift.
 fn are_all_old(new: &BTreeSet<BuildError>, old: BTreeSet<BuildError>, change_top: &Path) -> bool {
     let mut unmatched = Vec::from_iter(old);
     for error in new {
         let is_its_origin = |old: &BuildError| {
             let is_moved = !change_top.join(&old.file).exists();
-            old.is_tab == error.is_tab && (old.file == error.file || is_moved)
+            old.subject == error.subject && (old.file == error.file || is_moved)
         };
         let Some(index) = unmatched.iter().position(is_its_origin) else { return false };
         unmatched.remove(index);

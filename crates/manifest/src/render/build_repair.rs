@@ -39,6 +39,9 @@ pub struct BuildRepair {
     /// The build error.
     pub error: String,
     pub place: Place,
+    /// Tells the error from others in its file, even if lines shift: the kind and name of the
+    /// generated object, or the key of the line with the tab.
+    pub subject: String,
     pub edits: Vec<Edit>,
     /// Describes the edits in one sentence.
     pub change: String,
@@ -65,11 +68,6 @@ impl BuildRepair {
         referenced_files(&kustomizations, root)
             .filter_map(|(file, text)| ManifestSet::parse(&text, file).err())
             .find_map(|parse_error| Self::for_tab_indent(&parse_error, root))
-    }
-
-    /// Whether the error is a tab. Otherwise it is the clash of a generator.
-    pub fn is_for_tab(&self) -> bool {
-        matches!(self.edits[..], [Edit::Replace { .. }])
     }
 
     /// Makes a generator replace the other object of the same name.
@@ -108,6 +106,7 @@ impl BuildRepair {
         Some(Self {
             error: ManifestError::Kustomize { path: path.to_owned(), words }.to_string(),
             place: object.place_of(generator_pointer),
+            subject: format!("{} {name}", clash.kind),
             edits,
             change,
             risk: Some(risk),
@@ -137,6 +136,7 @@ impl BuildRepair {
         Some(Self {
             error: error.to_string(),
             place: place.clone(),
+            subject: line.split([':', '=']).next().unwrap_or_default().trim().to_owned(),
             edits: vec![Edit::replace(place, "", old_indent, " ".repeat(width))],
             change: format!("Indent the line by {width} spaces."),
             risk: is_about_data.then_some(DATA_RISK),
