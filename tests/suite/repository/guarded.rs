@@ -484,6 +484,7 @@ fn an_interrupted_gate_reports_what_it_has() {
 
 #[rstest]
 #[case::its_field("redis s/900/800/", 4, "the change edits what it checks")]
+#[case::its_own_step("feature s,args/5,args/3,", 4, "the change edits what it checks")]
 #[case::another_field("redis s/64mb/32mb/", 0, "not tested, as before: JOB-2")]
 fn a_scenario_without_a_verdict_still_guards_its_subject(
     #[case] change: &str,

@@ -286,6 +286,12 @@ impl RuleVersions {
         self.old.index_of_result(result).is_some_and(|index| self.futures[index].is_replaced)
     }
 
+    /// Whether the result is that of a scenario that only the change has in this wording.
+    pub(super) fn is_of_new_or_edited(&self, result: &ScenarioResult) -> bool {
+        let key = ScenarioKey::of_result(result);
+        self.new_or_edited().any(|scenario| scenario.key() == key)
+    }
+
     /// Whether the result is that of a scenario that another system has after the change.
     fn is_of_moved(&self, result: &ScenarioResult) -> bool {
         let index = self.old.index_of_result(result);

@@ -1,5 +1,5 @@
 //! Finds the scenarios that `gate` could run neither before nor after a change, although the change
-//! edits what they check. Such an edit is unguarded.
+//! edits them or what they check. Such an edit is unguarded.
 //!
 //! A scenario counts only if it could run with a tool, with other wording, or without a fault that
 //! blocks it. A scenario that the target cannot run at all does not block the change.
@@ -62,13 +62,26 @@ pub(super) fn find_results<'r>(
     let mut unguarded = Vec::new();
     for result in after {
         let Some(case) = cases.get(&ScenarioKey::of_result(result)) else { continue };
-        let unchecked = left_unchecked(case, result);
-        if unchecked.iter().any(|part| part.fingerprints(old, case) != part.fingerprints(new, case))
-        {
+        let is_edited_itself = can_be_made_to_run(case, result)
+            && set.rules.as_ref().is_some_and(|rules| rules.is_of_new_or_edited(result));
+        let is_edited =
+            |part: &CheckedPart| part.fingerprints(old, case) != part.fingerprints(new, case);
+        if is_edited_itself || left_unchecked(case, result).iter().any(is_edited) {
             unguarded.push(result);
         }
     }
     unguarded
+}
+
+/// Whether the scenario has no verdict, for a reason that the team can remove.
+fn can_be_made_to_run(case: &Case, result: &ScenarioResult) -> bool {
+    match &result.outcome {
+        Outcome::Unsupported { .. } => {
+            result.shortfall() == Some(Shortfall::Suppliable) && !tests_upgrade(case)
+        }
+        Outcome::Skipped { .. } | Outcome::Broken { .. } => true,
+        Outcome::Passed | Outcome::Failed { .. } => false,
+    }
 }
 
 /// Returns the parts that the scenario should have checked, if it could not run. `case` is the
