@@ -85,3 +85,23 @@ fn the_advice_does_not_deny_the_value_that_the_change_edits() {
     answer.is(1, &["--> c/values.yaml:1"]);
     assert!(!answer.output.contains("seems to have no value"), "{}", answer.output);
 }
+
+#[rstest]
+#[case::only_at_upgrades("post-upgrade")]
+#[case::also_at_the_installation("'post-install,post-upgrade'")]
+#[ignore = "slow: an upgrade and a rollback for each case"]
+fn an_unchanged_hook_runs_at_the_upgrade(#[case] phases: &str) {
+    let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/repositories/helm-hook/after/chart");
+    let read = |name: &str| fs::read_to_string(format!("{chart}/{name}")).expect("a fixture");
+    let redis = read("templates/redis.yaml");
+    let hook = read("templates/hook.yaml").replace("post-upgrade", phases);
+    let before = [
+        ("c/Chart.yaml", "{apiVersion: v2, name: jobs, version: 1.0.0}\n"),
+        ("c/values.yaml", "persistence: {enabled: true}\n"),
+        ("c/templates/redis.yaml", &*redis),
+        ("c/templates/hook.yaml", &*hook),
+    ];
+    let larger = redis.replace("64mb", "96mb");
+    let shop = super::history(&before, &[("c/templates/redis.yaml", &*larger)]);
+    gate(shop.path(), &["--base", "main", "--event", "upgrade"]).is(1, &["LOSES"]);
+}
