@@ -198,7 +198,7 @@ pub(super) struct WaitProgress {
     pub(super) probes_tried_ms: u64,
     /// The probes that Redis did not refuse, each by the uid of its pod, its container and its field.
     pub(super) admitted_probes: BTreeSet<(String, String, &'static str)>,
-    /// Whether a pod cannot become ready, because Redis keeps refusing its probe.
+    /// Whether a pod cannot become ready, because Redis or a Sentinel keeps refusing its probe.
     pub(super) has_refused_probe: bool,
     /// The end of the wait, if a scenario sets it.
     pub(super) fixed_deadline_ms: Option<u64>,

@@ -1,5 +1,5 @@
-//! Finds a probe that fails because Redis refuses its login, so that a run need not wait until the
-//! kubelet gives up.
+//! Finds a probe that fails because Redis refuses its login, or because a Sentinel can never reach
+//! its quorum, so that a run need not wait until the kubelet gives up.
 //!
 //! A probe often hides the reply, as in `redis-cli ping | grep PONG`. So the run executes it, and
 //! asks Redis whether it has refused a login meanwhile.
@@ -39,7 +39,7 @@ pub(super) async fn try_blocking_probes(
         return Ok(());
     }
     progress.probes_tried_ms = view.at_ms;
-    progress.has_refused_probe = false;
+    progress.has_refused_probe = has_hopeless_quorum_probe(run, progress, view);
     let is_past_margin = view.at_ms > progress.last_milestone_ms + run.timeouts.margin_ms;
 
     for (member, _) in view.redis().filter(|(member, _)| !member.ready && !member.terminating) {
@@ -58,6 +58,44 @@ pub(super) async fn try_blocking_probes(
         }
     }
     Ok(())
+}
+
+/// Whether a Sentinel is not ready because its probe asks for a quorum above the number of all
+/// Sentinels in the manifests.
+fn has_hopeless_quorum_probe(
+    run: &SurvivalRun,
+    progress: &WaitProgress,
+    view: &HealthView,
+) -> bool {
+    let declared: Option<u64> =
+        run.plan.roles.sentinels.iter().map(|sentinel| sentinel.server.replicas).sum();
+    let Some(declared) = declared else { return false };
+
+    for (member, monitor) in view.monitors() {
+        if monitor.quorum <= declared || member.ready || member.terminating {
+            continue;
+        }
+
+        let pod = run.deployment.pod(member);
+        let status = ContainerStatus::for_container(&pod.json, &member.container);
+        let field = if status.started { "readinessProbe" } else { "startupProbe" };
+        let Some(container) = container_spec(&pod.json, &member.container) else { continue };
+        let Ok(probe) = Probe::deserialize(&container[field]) else { continue };
+
+        let since_ms = progress.last_milestone_ms + run.timeouts.margin_ms;
+        if !status.ready && has_asked_for_quorum(&probe, view.at_ms.saturating_sub(since_ms)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether the probe runs `SENTINEL CKQUORUM`, and the kubelet has begun it within `waited_ms`.
+fn has_asked_for_quorum(probe: &Probe, waited_ms: u64) -> bool {
+    let first_attempt_s =
+        probes::field_or(probe.initial_delay_seconds, 0) + probes::period_seconds(probe);
+    let command = probes::exec_command(probe).join(" ").to_lowercase();
+    command.contains("ckquorum") && waited_ms > first_attempt_s * 1000
 }
 
 /// Finds out whether Redis refuses the probe in this field of its container, and records that.
@@ -111,4 +149,25 @@ async fn attempt(run: &SurvivalRun, member: &Member, probe: &Probe) -> Result<Pr
     let are_others_silent =
         later.is_some_and(|later| later.refused_logins() == after.refused_logins());
     Ok(if code.is_some() && are_others_silent { ProbeLogin::Refused } else { ProbeLogin::Unknown })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[rstest::rstest]
+    #[case::after_its_first_attempt("redis-cli SENTINEL CKQUORUM main", 32_000, true)]
+    #[case::within_its_initial_delay("redis-cli SENTINEL CKQUORUM main", 20_000, false)]
+    #[case::another_command("redis-cli ping", 32_000, false)]
+    fn only_a_quorum_probe_that_has_run_ends_the_wait(
+        #[case] script: &str,
+        #[case] waited_ms: u64,
+        #[case] ends: bool,
+    ) {
+        let exec = json!({ "command": ["sh", "-c", script] });
+        let spec = json!({ "exec": exec, "initialDelaySeconds": 30, "periodSeconds": 1 });
+        let probe = Probe::deserialize(&spec).expect("a probe");
+        assert_eq!(has_asked_for_quorum(&probe, waited_ms), ends);
+    }
 }
