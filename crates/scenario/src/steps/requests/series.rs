@@ -36,17 +36,18 @@ const HTTP_REQUESTS_PER_SECOND: u32 = 20;
 declare!(clients_keep_sending: NumbersRequests, SendsHttpRequest, RecordsWrites, NeedsApplications, Names(3, "Service"));
 /// Sends 20 requests a second until a step checks the outage or the loss. `${n}` counts them. A
 /// success is an acknowledged write.
-#[given(expr = "clients keep sending {word} {string} to the Service {string}{rate}")]
+#[given(expr = "clients keep sending {word} {string} to the Service {string}{expectation}{rate}")]
 async fn clients_keep_sending(
     world: &mut World,
     step: &gherkin::Step,
     method: String,
     path: String,
     service: String,
+    expectation: Expectation,
     rate: Rate,
 ) -> StepResult {
     let per_second = rate.0.unwrap_or(HTTP_REQUESTS_PER_SECOND);
-    let request = Template::new(world, step, Action::http(method)?, &path, Expectation(None))?;
+    let request = Template::new(world, step, Action::http(method)?, &path, expectation)?;
     keep_sending(world, request, service, per_second).await
 }
 
