@@ -30,7 +30,7 @@ spec:
   nodeSelector: { kubernetes.io/hostname: rack-7 }
   containers:
   - name: dispatcher
-    image: agentsmith-dispatcher
+    image: agentsmith-dispatcher:1.0
     env: [{ name: REDIS_URL, valueFrom: { secretKeyRef: { name: agentsmith-secrets, key: redis-url } } }]
 ---
 { apiVersion: v1, kind: Service, metadata: { name: dispatcher, namespace: agentsmith }, spec: { selector: { app: dispatcher }, ports: [{ port: 8080 }] } }
@@ -288,17 +288,17 @@ fn an_exemption_alone_passes_nothing(
     verify_with_exemption(entry, "--guarantee BUS-9").is(expected, &[words]);
 }
 
-const DISPATCHER: &str = "image: agentsmith-dispatcher";
+const DISPATCHER: &str = "image: agentsmith-dispatcher:1.0";
 
 #[rstest::rstest]
 #[case(
     DISPATCHER,
-    "image: agentsmith-dispatcher\n    command: [dotnet, Bus.dll]",
+    "image: agentsmith-dispatcher:1.0\n    command: [dotnet, Bus.dll]",
     "has its own `command`"
 )]
 #[case(
     DISPATCHER,
-    "image: agentsmith-dispatcher\n    readinessProbe: { httpGet: { path: /up, port: 8080 } }",
+    "image: agentsmith-dispatcher:1.0\n    readinessProbe: { httpGet: { path: /up, port: 8080 } }",
     "has a probe of /up"
 )]
 #[case("port: 8080", "port: 8081", "listens on port 8081")]

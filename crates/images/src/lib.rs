@@ -450,7 +450,7 @@ impl Programs {
     }
 
     /// Whether the image has the name of one of our example servers, but another registry or tag.
-    /// The example then runs only if the image cannot be pulled.
+    /// Such an image is the user's own, and the example never runs in its place.
     pub fn resembles_example_server(&self, image: &str) -> bool {
         self.has_example_name(image) && !self.is_provided_by_us(&ImageRef::parse(image))
     }
@@ -493,12 +493,10 @@ impl Programs {
         };
 
         // A stand-in may run if the registry could not be asked, as without a network. If the
-        // registry refused the image, as for a mistyped tag, a stand-in would hide that mistake, so
-        // only an example server may run. If Docker failed, it may still have the real image, and
-        // nothing may run in its place.
+        // registry refused the image, as for a mistyped tag, a stand-in would hide that mistake. If
+        // Docker failed, it may still have the real image, and nothing may run in its place.
         let registry_was_unavailable = failure.unasked;
-        let may_fall_back = !failure.is_docker_error
-            && (registry_was_unavailable || self.resembles_example_server(image));
+        let may_fall_back = !failure.is_docker_error && registry_was_unavailable;
         if !may_fall_back {
             return Err(image_unavailable(image, failure.reason));
         }
@@ -563,7 +561,9 @@ impl Programs {
             return Ok(shell::build_stand_in(reference));
         }
 
-        if let Some((server, arguments)) = self.example_server(repository) {
+        if let Some((server, arguments)) = self.example_server(repository)
+            && self.is_provided_by_us(reference)
+        {
             return Ok(Image {
                 fixture: Some(server.name),
                 ..single_program_image(server.program, &self.own_program, arguments)
@@ -697,8 +697,9 @@ mod tests {
     #[rstest::rstest]
     #[case("mcp-postgres-server:1.0", false)]
     #[case("mcp-postgres-server:2.3", true)]
+    #[case("mcp-postgres-server", true)]
     #[case("registry.example/mcp-postgres-server:1.0", true)]
-    fn an_image_that_only_shares_the_name_of_an_example_is_looked_for_first(
+    fn an_example_does_not_replace_an_image_that_only_shares_its_name(
         #[case] image: &str,
         #[case] expected: bool,
     ) {
@@ -709,6 +710,7 @@ mod tests {
             ),
             (expected, !expected)
         );
+        assert_eq!(programs().image(image).is_err(), expected);
     }
 
     #[test]

@@ -23,8 +23,8 @@ pub struct ExampleServer {
     /// The repository of the image that it replaces. The text that a `*` matches becomes the
     /// server's argument.
     pub repository: &'static str,
-    /// Whether it always replaces the image, whatever the registry and tag. Otherwise that is
-    /// certain only for `REPOSITORY:1.0` on Docker Hub, which is never pulled.
+    /// Whether it replaces the image whatever the registry and tag. Otherwise it replaces only
+    /// `REPOSITORY:1.0` on Docker Hub, which is never pulled.
     pub replaces_any_tag: bool,
     /// Runs the server with its command-line arguments.
     pub serve: fn(Vec<String>) -> LocalBoxFuture<'static, anyhow::Result<()>>,
