@@ -457,12 +457,20 @@ done"#;
 fn a_tick_that_proves_less_is_named(#[case] change: &str, #[case] is_named: bool) {
     let base = r#"redis 's/labels: {app: jobs/&, tier: queue/'; echo 'Feature: Jobs' >redis.feature
 append @JOB-2 'Rule: Restart' 'Scenario: it is deleted' 'Given Redis runs' 'And clients have written keys' \
-"When the document's commands are run" '"""' 'kubectl delete pod -l tier=queue' '"""' 'Then no acknowledged writes are lost'"#;
+"When the document's commands are run" '"""' 'for pod in $(kubectl get pod -l tier=queue -o name); do kubectl delete $pod; done' '"""' 'Then no acknowledged writes are lost'"#;
     let answer = gate(base, change, "--guarantee JOB-2 --format markdown");
     answer.passes();
     let says_so =
         answer.output.contains("JOB-2 in depot proved less after the change: nothing restarted");
     assert_eq!((says_so, answer.stdout.contains('✅')), (is_named, !is_named), "{}", answer.output);
+}
+
+#[test]
+fn a_change_after_which_the_only_fault_matches_no_pod_does_not_pass() {
+    let base = r#"redis 's/labels: {app: jobs/&, tier: queue/'; echo 'Feature: Jobs' >redis.feature
+append @JOB-2 'Rule: Restart' 'Scenario: it is deleted' 'Given Redis runs' 'And clients have written keys' \
+"When the document's commands are run" '"""' 'kubectl delete pod -l tier=queue' '"""' 'Then no acknowledged writes are lost'"#;
+    gate(base, "redis 's/tier: queue/tier: store/'", "--guarantee JOB-2").is(4, &["JOB-2"]);
 }
 
 #[test]

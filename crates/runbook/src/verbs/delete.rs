@@ -22,6 +22,8 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
 
     let has_kind_and_name = args.positional.len() >= 2;
     if existing.is_empty() && not_found.is_empty() && !has_kind_and_name {
+        call.container_effects.has_missed_pods =
+            args.positional.iter().any(|kind| matches!(kind.as_str(), "po" | "pod" | "pods"));
         call.print_line("No resources found").await?;
     }
     if force {

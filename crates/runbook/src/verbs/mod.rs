@@ -60,6 +60,8 @@ pub struct ContainerEffects {
     pub started: Vec<ContainerRef>,
     /// The Compose services in whose containers the call ran a command.
     pub entered: Vec<ObjectKey>,
+    /// The call was to delete pods, and its selector matched none.
+    pub has_missed_pods: bool,
 }
 
 /// A call of a built-in tool in progress: its target, the caller's context, and its streams.

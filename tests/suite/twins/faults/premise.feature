@@ -14,9 +14,6 @@ Feature: A step that restarts nothing
         | the variant "forgetful" is applied |
         | the command "true" is run in Redis |
 
-  @PREMISE-2
-  Rule: nothing restarted
-
     Scenario: nothing is lost
       Given Redis runs from the variant "forgetful"
       And clients have written keys
@@ -29,6 +26,15 @@ Feature: A step that restarts nothing
       When a procedure deletes no pod
       And "GET basket" is sent to Redis
       Then the answer is "tea"
+
+  @PREMISE-2
+  Rule: nothing restarted
+
+    Scenario: a procedure that is no fault loses nothing
+      Given Redis runs from the variant "forgetful"
+      And clients have written keys
+      When a procedure runs "kubectl exec redis-0 -- redis-cli PING"
+      Then no acknowledged writes are lost
 
   @PREMISE-3
   Rule: Redis did not restart again

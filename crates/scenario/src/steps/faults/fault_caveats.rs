@@ -32,7 +32,8 @@ pub(in crate::steps) fn add_caveat(world: &mut World, summary: &str, reason: imp
     ));
 }
 
-/// Adds all caveats that apply to a scenario whose steps have passed.
+/// Adds all caveats that apply to a scenario whose steps have passed. Skips the scenario if its only
+/// fault was a deletion that matched no pod.
 pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     Box::pin(retried::qualify_pass(world)).await?;
     qualify_same_node(world)?;
@@ -50,6 +51,10 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
         let first_step = 0;
         if world.fault_timeline.has_hit_anything_since(first_step) {
             qualify_spared_pods(world).await?;
+        } else if world.premises.has_missed_pods && !world.premises.data_was_deleted {
+            return Err(Failure::skipped(
+                "`kubectl delete` matched no pod, and nothing restarted; correct its selector",
+            ));
         } else {
             qualify_unless_redis_was_hit(world, first_step);
         }

@@ -490,6 +490,7 @@ fn require_named_workloads_may_start(stage: &ScenarioStage, command: &[String]) 
 async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
     for call in calls {
         world.stage.record_also_applied(&call.applied);
+        world.premises.has_missed_pods |= call.container_effects.has_missed_pods;
     }
     if calls.iter().any(|call| !call.container_effects.stopped.is_empty()) {
         world.stage.assumptions.mark_topic(VerdictTopic::Stop);

@@ -83,6 +83,8 @@ pub(crate) struct PremiseState {
     pub(in crate::steps) files_were_deleted: bool,
     /// A block of commands has `FLUSHALL` or `FLUSHDB`, which Redis may have refused.
     pub(in crate::steps) commands_may_flush: bool,
+    /// A block of commands was to delete pods, and its selector matched none.
+    pub(in crate::steps) has_missed_pods: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::steps) allows_loss: bool,
     /// Whether the user's own code has opened a connection or called `kubectl`; `None` if the
