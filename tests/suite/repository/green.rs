@@ -139,6 +139,22 @@ fn a_system_tries_the_connections_by_itself() {
     repository.run("verify shop").is(0, &["all 2 guarantees hold"]);
 }
 
+#[test]
+fn a_system_names_a_password_that_it_could_not_test() {
+    let redis = REDIS.replace("[--appendonly,", "[--requirepass, made-up-4711, --appendonly,");
+    let variables = "value: 'redis://redis'}, \
+        {name: REDIS_PASSWORD, valueFrom: {secretKeyRef: {name: shop, key: password}}";
+    Repository::of(&[
+        ("k8s/redis.yaml", &redis),
+        ("k8s/shop.yaml", &shop("default", variables)),
+        ("shop.feature", &format!("Feature: Shop\n@SHOP-1\nRule: A\n{READS}\n")),
+        ("redis-conformance.yaml", SYSTEM),
+    ])
+    .run("verify shop")
+    .on_one_line()
+    .is(0, &["its password was not tested"]);
+}
+
 #[rstest]
 #[case("--shard 1/2", 1)]
 #[case("--shard 2/2", 0)]

@@ -7,7 +7,7 @@ use crate::steps::{
     Failure, StepResult, World, caveat, recommendations, survival::recovered_run, words,
 };
 use cucumber::{given, then};
-use redis_conformance_manifest::{ObjectIndex, applications::AppConnection};
+use redis_conformance_manifest::{ObjectIndex, RemarkKind, applications::AppConnection};
 use redis_conformance_observation::{
     observation::{ConnectionAttempt, ConnectionOutcome},
     result::Severity,
@@ -76,6 +76,15 @@ fn check_required_were_tried(
         if attempt.is_required && attempt.result == ConnectionOutcome::NotTried {
             let reason = attempt.reason.as_deref().unwrap_or("the files do not show its address");
             findings.push(Finding::connection_not_tested(&connections[attempt.connection], reason));
+        }
+        if attempt.result == ConnectionOutcome::Works
+            && let Some(reason) = &attempt.reason
+        {
+            let ConnectionAttempt { setting, address, .. } = attempt;
+            let clients = attempt.clients.join(", ");
+            let text =
+                format!("{setting} of {clients} reaches {address}, with a part unknown: {reason}");
+            world.stage.case.subject.remark(RemarkKind::Deviation.remark(text));
         }
     }
     let Some(first) = findings.first() else { return Ok(()) };
