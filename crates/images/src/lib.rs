@@ -449,17 +449,6 @@ impl Programs {
             || shell::is_shell(&reference)
     }
 
-    /// Whether the image has the name of one of our example servers, but another registry or tag.
-    /// Such an image is the user's own, and the example never runs in its place.
-    pub fn resembles_example_server(&self, image: &str) -> bool {
-        self.has_example_name(image) && !self.is_provided_by_us(&ImageRef::parse(image))
-    }
-
-    /// Whether the image has the name of one of our example servers.
-    fn has_example_name(&self, image: &str) -> bool {
-        self.example_server(ImageRef::parse(image).short_repository()).is_some()
-    }
-
     /// Whether this program itself provides the image: as the test client, as the container of
     /// `--target docker`, or as an example server. No registry has such an image.
     fn is_provided_by_us(&self, image: &ImageRef) -> bool {
@@ -703,13 +692,7 @@ mod tests {
         #[case] image: &str,
         #[case] expected: bool,
     ) {
-        assert_eq!(
-            (
-                programs().resembles_example_server(image),
-                programs().is_provided_by_us(&ImageRef::parse(image))
-            ),
-            (expected, !expected)
-        );
+        assert_eq!(programs().is_provided_by_us(&ImageRef::parse(image)), !expected);
         assert_eq!(programs().image(image).is_err(), expected);
     }
 

@@ -140,23 +140,14 @@ impl Cluster {
         };
         let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
 
-        if let Some(server) = fixture {
-            // The user's own image may have the name of one of our example servers, with another
-            // registry or tag. If Docker can get that image, it runs instead of our example.
-            if self.programs.resembles_example_server(image) {
-                let imported = self.import_image(image, /* stand_in */ None).await?;
-                if imported.is_ok() {
-                    return Ok(without_fixture(imported));
-                }
-            }
-
-            // An example server is a program of this machine, and nodes run only Linux programs.
-            if !cfg!(target_os = "linux") {
-                return Ok(Err(format!(
-                    "{server} is an example, and example servers run on a cluster only if this \
-                     machine runs Linux; use `--target docker`"
-                )));
-            }
+        // An example server is a program of this machine, and nodes run only Linux programs.
+        if let Some(server) = fixture
+            && !cfg!(target_os = "linux")
+        {
+            return Ok(Err(format!(
+                "{server} is an example, and example servers run on a cluster only if this \
+                 machine runs Linux; use `--target docker`"
+            )));
         }
 
         let is_pinned = stand_in.is_none() && ImageRef::parse(image).digest.is_some();
