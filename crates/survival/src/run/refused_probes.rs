@@ -67,9 +67,8 @@ fn has_hopeless_quorum_probe(
     progress: &WaitProgress,
     view: &HealthView,
 ) -> bool {
-    let declared: Option<u64> =
-        run.plan.roles.sentinels.iter().map(|sentinel| sentinel.server.replicas).sum();
-    let Some(declared) = declared else { return false };
+    let replicas = run.plan.roles.sentinels.iter().map(|sentinel| sentinel.server.replicas);
+    let Some(declared) = sentinel_count(replicas) else { return false };
 
     for (member, monitor) in view.monitors() {
         if monitor.quorum <= declared || member.ready || member.terminating {
@@ -88,6 +87,12 @@ fn has_hopeless_quorum_probe(
         }
     }
     false
+}
+
+/// Adds up the replicas of the Sentinel containers. Without any, the number is unknown, because the
+/// container of Redis may start a Sentinel too.
+fn sentinel_count(replicas: impl Iterator<Item = Option<u64>>) -> Option<u64> {
+    replicas.sum::<Option<u64>>().filter(|count| *count > 0)
 }
 
 /// Whether the probe runs `SENTINEL CKQUORUM`, and the kubelet has begun it within `waited_ms`.
@@ -155,6 +160,13 @@ async fn attempt(run: &SurvivalRun, member: &Member, probe: &Probe) -> Result<Pr
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn sentinels_without_a_container_of_their_own_are_not_counted_as_none() {
+        assert_eq!(sentinel_count(std::iter::empty()), None);
+        assert_eq!(sentinel_count([Some(2), None].into_iter()), None);
+        assert_eq!(sentinel_count([Some(2), Some(1)].into_iter()), Some(3));
+    }
 
     #[rstest::rstest]
     #[case::after_its_first_attempt("redis-cli SENTINEL CKQUORUM main", 32_000, true)]
