@@ -38,6 +38,7 @@ wordings! {
     Ready: ["Ready to accept", "ready to accept"], ["first-start"];
     DataLoaded: ["DB loaded from"], ["start-with-snapshot", "start-with-append-only"];
     SnapshotLoaded: ["DB loaded from disk"], ["start-with-snapshot"];
+    NoKeysLoaded: ["keys loaded: 0,"], ["full-sync"];
     AppendOnlyCreated: ["Creating AOF base file"], ["first-start-append-only"];
     // Redis denies a command while it replays its append-only file. Only some versions have this
     // bug, so no situation is listed.

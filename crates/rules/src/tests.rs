@@ -511,6 +511,32 @@ fn a_temporary_volume_explains_a_loss_only_if_its_pod_went(
 }
 
 #[rstest]
+#[case::it_loaded_no_keys(0, "", "persistence-off")]
+#[case::it_loaded_keys(300, "", "empty-master-wipes-replicas")]
+#[case::it_caught_up(0, "Successful partial resynchronization", "empty-master-wipes-replicas")]
+fn a_restarted_replica_is_wiped_only_if_it_had_keys(
+    #[case] keys: u64,
+    #[case] answer: &str,
+    #[case] id: &str,
+) {
+    let loaded = format!("Done loading RDB, keys loaded: {keys}, keys expired: 0.");
+    let lines = [
+        loaded.as_str(),
+        "Trying a partial resynchronization (request 57cc6b84:2292).",
+        answer,
+        "Full resync from primary: 310c9020:2291",
+        "Done loading RDB, keys loaded: 0, keys expired: 0.",
+        "PRIMARY <-> REPLICA sync: Finished with success",
+    ];
+    let changes = json!({
+        "/shards/0/persistence/snapshots": false,
+        "/before/view/members/0/state/redis/replication_id": "57cc6b84",
+        "/logs/2": {"pod": "c", "container": "redis", "lines": lines},
+    });
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[LOST])), [id]);
+}
+
+#[rstest]
 #[case::wiped(PASSWORD, 0, "b", "empty-master-wipes-replicas")]
 #[case::it_kept_data(PASSWORD, 5, "b", "cause-unknown")]
 #[case::in_a_new_pod(PASSWORD, 0, "gone", "cause-unknown")]

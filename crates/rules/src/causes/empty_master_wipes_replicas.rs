@@ -186,15 +186,25 @@ fn has_started_as_master(context: &SymptomContext<'_>, master: &Member) -> bool 
 fn find_resync_line<'a>(context: &SymptomContext<'a>, old_master: &Member) -> Option<&'a str> {
     let old_id = &old_master.redis()?.replication_id;
     for log in context.observation.logs.iter().filter(|log| log.pod != old_master.pod) {
-        let since_old_id = log.lines.iter().skip_while(|line| !line.contains(old_id));
-        let last_resync = since_old_id.filter(|line| Logged::FullResync.is_in(line)).last();
-        if let Some(line) = last_resync
-            && !line.contains(old_id)
-        {
-            return Some(line.as_str());
+        let Some(index) = log.lines.iter().rposition(|line| Logged::FullResync.is_in(line)) else {
+            continue;
+        };
+        let (earlier, resync) = (&log.lines[..index], &log.lines[index]);
+        let knew_old_id = earlier.iter().any(|line| line.contains(old_id));
+        if knew_old_id && !resync.contains(old_id) && !is_still_empty(earlier) {
+            return Some(resync.as_str());
         }
     }
     None
+}
+
+/// Whether a replica has loaded a snapshot without keys, and has not synced with a master.
+///
+/// Even with `save ""`, a replica stores the snapshot of its first sync. After a restart that gives
+/// it the old replication id, but none of the later writes.
+fn is_still_empty(lines: &[String]) -> bool {
+    let has_logged = |logged: Logged| lines.iter().any(|line| logged.is_in(line));
+    has_logged(Logged::NoKeysLoaded) && !has_logged(Logged::InSync)
 }
 
 /// Predicts the wipe from the manifests alone, for a Redis with Sentinels and without persistence.
