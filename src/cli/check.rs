@@ -33,6 +33,7 @@ use redis_conformance_verdicts::{
     excerpt::Excerpts,
     finding::{Basis, Finding, Severity},
     outlook::Outlook,
+    redaction::redact_texts,
 };
 use std::{
     collections::BTreeSet,
@@ -402,7 +403,7 @@ impl Checker<'_> {
                 finding.severity = Severity::Warning;
                 finding.accepted = Some(waiver.reason.clone());
             }
-            finding.edit_text(|text| redactor.message(text));
+            redact_texts(redactor, &mut finding);
             finding.basis = Basis::Predicted;
 
             let needs_excerpt = self.quotes_hints || !finding.is_hint;

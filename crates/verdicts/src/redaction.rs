@@ -62,7 +62,8 @@ mod tests {
         survival.details.rollback = Some(Rollback { lost: 0, failure: Some(secret.into()) });
         survival.details.stalled = Some(secret.into());
         survival.details.findings[0].evidence.push(secret.into());
-        survival.details.findings[0].fix = Some(Fix::advice(secret.into(), true));
+        survival.details.findings[0].fix =
+            Some(Fix { steps: vec![secret.into()], ..Fix::advice(secret.into(), true) });
         let mut result = ScenarioResult {
             retried: Some(secret.into()),
             qualifiers: vec![Assumption::harmless(AssumptionKind::Added, secret, secret)],

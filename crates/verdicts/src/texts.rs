@@ -80,7 +80,10 @@ impl Finding {
         texts.extend(&mut self.reason);
         texts.extend(&mut self.assumes);
         texts.extend(&mut self.evidence);
-        texts.extend(self.fix.as_mut().map(|fix| &mut fix.text));
+        if let Some(fix) = &mut self.fix {
+            texts.push(&mut fix.text);
+            texts.extend(&mut fix.steps);
+        }
         if !has_fixed_title {
             texts.extend(&mut self.title);
         }

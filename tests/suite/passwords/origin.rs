@@ -2,7 +2,7 @@
 //! or length. Each has `planted` in it, or is the PIN.
 
 use super::{assert_finds_nothing, shell};
-use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format};
+use redis_conformance_report::{CHANGE_FORMATS, FORMATS, Format, PREDICTED_FORMATS};
 use redis_conformance_testing::Finished;
 use rstest::rstest;
 use std::fs;
@@ -247,6 +247,19 @@ fn a_finding_quotes_no_private_value(#[case] command: String) {
     let printed = shop.run_without_leaks(&command, 1);
     assert_has(&printed, &["local.conf:2", "maxmemroy"]);
     assert!(!printed.contains(PIN), "{printed}");
+}
+
+#[test]
+fn the_fix_of_a_prediction_names_no_private_value() {
+    let compose = format!(
+        "{REDIS}    command: redis-server --appendonly yes --dir /${{SHELL_WORD}}
+    volumes: ['data:/data']
+volumes: {{data: {{}}}}
+"
+    );
+    let shop = Shop::of(&[("compose.yaml", &compose)]);
+    let printed = shop.run_without_leaks(&with_reports("check . -v", PREDICTED_FORMATS), 1);
+    assert_has(&printed, &["Mount this volume at /[redacted]."]);
 }
 
 #[test]

@@ -30,6 +30,7 @@ use redis_conformance_verdicts::{
 use std::collections::BTreeSet;
 
 /// Gives each set of events that needs a run its new errors, and its new warnings about lost data.
+/// Redacts them, and the predicted losses of every set.
 pub(super) fn compare(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>; 2]) {
     let configs = sides.each_ref().map(|side| side.config.clone());
     for set in sets.iter_mut().filter(|set| set.rules.is_none() && set.needs_run()) {
@@ -47,6 +48,13 @@ pub(super) fn compare(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>; 2]) {
             }
         }
         set.predictions = findings;
+    }
+
+    for set in sets.iter_mut().filter(|set| !set.losses.is_empty()) {
+        let redactor = redactor_for(sides, &[set]);
+        for loss in &mut set.losses {
+            redact_texts(&redactor, &mut loss.finding);
+        }
     }
 }
 
