@@ -49,6 +49,14 @@ impl EventObservation {
         Some((usual, times))
     }
 
+    /// Whether the client of Redis wrote to every shard, and none of its writes is lost.
+    pub fn has_redis_kept_its_writes(&self) -> bool {
+        let mut writes = self.shards.iter().flat_map(|shard| &shard.writes);
+        !self.shards.is_empty()
+            && self.shards.iter().all(|shard| !shard.writes.is_empty())
+            && !writes.any(|streak| matches!(streak.outcome, WriteOutcome::Lost))
+    }
+
     fn certain_conduct(&self, at_ms: u64) -> Option<RedisConduct> {
         let conduct = self.conduct(at_ms)?;
         let around = [at_ms.saturating_sub(MARGIN_MS), at_ms + MARGIN_MS];
@@ -114,6 +122,22 @@ mod tests {
         let observation = EventObservation { shards, ..EventObservation::default() };
         let conduct = observation.conduct_of_redis(lost_ms);
         assert_eq!(conduct.map(|(conduct, times)| (conduct, times.len())), expected);
+    }
+
+    #[test]
+    fn an_outage_too_short_to_explain_a_loss_still_shows_that_redis_kept_its_writes() {
+        let observe = |writes| {
+            let shards = vec![ShardRecord { writes, ..ShardRecord::default() }];
+            EventObservation { shards, ..EventObservation::default() }
+        };
+        let short_restart = observe(vec![
+            streak(0, 1000, WriteOutcome::Acknowledged),
+            streak(1100, 3000, WriteOutcome::Acknowledged),
+        ]);
+        assert_eq!(short_restart.conduct_of_redis(&[1050]), None);
+        assert!(short_restart.has_redis_kept_its_writes());
+        assert!(!observe(writes()).has_redis_kept_its_writes());
+        assert!(!observe(Vec::new()).has_redis_kept_its_writes());
     }
 
     #[test]

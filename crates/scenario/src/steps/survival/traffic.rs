@@ -208,16 +208,18 @@ pub(in crate::steps) fn with_lost_request(
         };
         let failure = match conduct {
             Some(RedisConduct::Away) => of_application(format!(
-                "{service} acknowledged {} writes while Redis was away, and they are lost",
-                typical_ms.len()
+                "{service} acknowledged writes while Redis was away, and they are lost"
             ))
-            .explained(&total),
+            .explained(&format!("{total}, {} of them from that time", typical_ms.len())),
             Some(RedisConduct::Kept) => {
                 of_application(format!("{total}, but Redis kept its writes of that time"))
             }
             Some(RedisConduct::Lost) => {
                 let title = format!("{total}, as Redis lost its writes of that time");
                 failure.titled(&total).titled(&title).explained(&title)
+            }
+            None if run.observation().has_redis_kept_its_writes() => {
+                of_application(format!("{total}, but Redis kept its own writes"))
             }
             None => failure.titled(&total).explained(&total),
         };
