@@ -529,7 +529,8 @@ fn a_base_that_never_starts_hides_no_new_error_of_check(
 ) {
     let base = format!("{MISSPELT}; echo 'uses: {{jobs: store}}' >redis-conformance.yaml");
     let change = "redis 's/64mb/&, --maxmemory-policy, allkeys-lru/'";
-    gate(&base, change, arguments).is(exit, &[words, "new error in k8s: A full Redis evicts"]);
+    gate(&base, change, arguments)
+        .is(exit, &[words, "predict a new error in k8s: A full Redis evicts"]);
 }
 
 #[test]

@@ -133,14 +133,14 @@ fn is_loss_at_each_restart(finding: &Finding, set: &ComparedSet) -> bool {
     finding.id == OLD_DATA_NOT_PERSISTENT && redis_pairs(set).iter().any(stays_temporary)
 }
 
-/// Prints the new errors before anything runs.
+/// Prints the new errors before anything runs. A run may refute one, or make a warning of it.
 pub(super) fn announce(judge: &ChangeJudge<'_>) {
     for set in judge.sets {
         for error in set.predictions.iter().filter(|finding| is_error(finding)) {
             if accepted_reason(judge.configs, &error.id, Some(&set.name)).is_none() {
                 let place = error.place.as_ref().map(|place| format!(" ({place})"));
                 (judge.request.progress)(&format!(
-                    "new error in {}: {}{}",
+                    "the files predict a new error in {}: {}{}",
                     set.name,
                     error.title(),
                     place.unwrap_or_default()
