@@ -71,8 +71,8 @@ impl Files {
 
     /// Returns the files for the next container, which shares only volumes with this one.
     #[must_use]
-    pub fn for_next_machine(self) -> Self {
-        Self { may_have_others: false, ..self }
+    pub fn for_next_machine(&self) -> Self {
+        Self { may_have_others: false, ..self.clone() }
     }
 
     /// Returns the paths of the files that match an absolute pattern, in alphabetical order.

@@ -12,7 +12,7 @@ use redis_conformance_shell::{
     Entry, Files, Machine, Text, Word, has_unresolved_part, mark_unresolved, normalize_path,
     resolve_path,
 };
-use std::{collections::BTreeMap, path::Path};
+use std::{borrow::Cow, collections::BTreeMap, path::Path};
 
 /// Variables that the kubelet, the shell or the image sets.
 pub(crate) const PREDEFINED_VARIABLES: &[&str] = &[
@@ -49,10 +49,18 @@ const CONFIG_FOLDERS: [&str; 4] =
 const DATA_FOLDER: &str = "/data";
 
 /// One container as its scripts find it. The default is a container of which nothing is known.
-#[derive(Default)]
+///
+/// It holds all that a walk can ask for, so equal machines give equal walks.
+#[derive(Default, PartialEq, Eq)]
 pub(super) struct ContainerMachine<'m> {
-    container: Option<&'m Container<'m>>,
-    mounted: &'m [MountedFile],
+    /// Where the container is in its workload.
+    pointer: String,
+    initial_directory: Option<String>,
+    has_busybox_shell: Option<bool>,
+    starts_first: bool,
+    /// Whether no value is a stand-in for a variable that Compose lacks.
+    has_only_real_values: bool,
+    mounted: Cow<'m, [MountedFile]>,
     /// The deepest comes first.
     mounts: Vec<Mount>,
     /// A value that only the running container knows is unresolved.
@@ -66,6 +74,7 @@ pub(super) struct ContainerMachine<'m> {
     pub(super) has_other_entrypoint: bool,
 }
 
+#[derive(Clone, PartialEq, Eq)]
 struct Mount {
     path: String,
     /// The path by which all containers of the pod know the mounted folder.
@@ -78,7 +87,7 @@ struct Mount {
 impl<'m> ContainerMachine<'m> {
     pub(super) fn new(
         index: &ObjectIndex<'_>,
-        container: &'m Container<'m>,
+        container: &Container<'_>,
         mounted: &'m [MountedFile],
         variables: BTreeMap<String, String>,
     ) -> Self {
@@ -98,14 +107,36 @@ impl<'m> ContainerMachine<'m> {
         mounts.reverse();
 
         let has_plain_image = has_plain_image(container);
+        let compose = container.workload.object.compose();
         Self {
-            container: Some(container),
-            mounted,
+            pointer: container.pointer.clone(),
+            initial_directory: initial_directory(container).map(str::to_owned),
+            has_busybox_shell: has_busybox_shell(container),
+            starts_first: starts_first(container),
+            has_only_real_values: !compose.is_some_and(|it| it.variables.may_be_lacking()),
+            mounted: Cow::Borrowed(mounted),
             mounts,
             variables,
             has_all_variables: has_plain_image && environment::has_all_sources(index, container),
             has_plain_image,
             has_other_entrypoint: false,
+        }
+    }
+
+    /// Returns a copy that borrows nothing.
+    pub(super) fn detached(&self) -> ContainerMachine<'static> {
+        ContainerMachine {
+            pointer: self.pointer.clone(),
+            initial_directory: self.initial_directory.clone(),
+            mounted: Cow::Owned(self.mounted.to_vec()),
+            mounts: self.mounts.clone(),
+            variables: self.variables.clone(),
+            has_busybox_shell: self.has_busybox_shell,
+            starts_first: self.starts_first,
+            has_only_real_values: self.has_only_real_values,
+            has_all_variables: self.has_all_variables,
+            has_plain_image: self.has_plain_image,
+            has_other_entrypoint: self.has_other_entrypoint,
         }
     }
 
@@ -163,6 +194,20 @@ fn initial_directory<'c>(container: &Container<'c>) -> Option<&'c str> {
     }
 }
 
+/// Whether the container's `sh` is that of BusyBox. `None` if only its image knows.
+fn has_busybox_shell(container: &Container<'_>) -> Option<bool> {
+    let image = container.image();
+    // A digest alone does not show the distribution.
+    let has_only_digest = image.tag.is_none() && image.digest.is_some();
+    if image.is_busybox_or_alpine() {
+        Some(true)
+    } else if !image.is_official() || has_only_digest {
+        None
+    } else {
+        Some(image.tag.is_some_and(|tag| tag.contains("alpine")))
+    }
+}
+
 impl Machine for ContainerMachine<'_> {
     fn variable(&self, name: &str) -> Option<String> {
         let may_be_set = !self.has_all_variables
@@ -173,9 +218,7 @@ impl Machine for ContainerMachine<'_> {
     }
 
     fn directory(&self) -> String {
-        self.container
-            .and_then(initial_directory)
-            .map_or_else(|| mark_unresolved("PWD"), Into::into)
+        self.initial_directory.clone().unwrap_or_else(|| mark_unresolved("PWD"))
     }
 
     fn entry(&self, path: &str) -> Entry {
@@ -208,33 +251,23 @@ impl Machine for ContainerMachine<'_> {
 
     /// An init container with an image of its own may be there to render the configuration.
     fn folders_open_to_programs(&self) -> Vec<&str> {
-        let may_render = self.container.is_some_and(starts_first) && !self.has_plain_image;
+        let may_render = self.starts_first && !self.has_plain_image;
         self.writable_mounts().filter(|_| may_render).collect()
     }
 
     fn shared_path(&self, path: &str) -> String {
         match self.mount_of(path) {
             Some((mount, rest)) => normalize_path(&format!("{}/{rest}", mount.shared_path)),
-            None => format!("{}{path}", self.container.map_or("", |container| &container.pointer)),
+            None => format!("{}{path}", self.pointer),
         }
     }
 
     fn has_busybox_shell(&self) -> Option<bool> {
-        let image = self.container?.image();
-        // A digest alone does not show the distribution.
-        let has_only_digest = image.tag.is_none() && image.digest.is_some();
-        if image.is_busybox_or_alpine() {
-            Some(true)
-        } else if !image.is_official() || has_only_digest {
-            None
-        } else {
-            Some(image.tag.is_some_and(|tag| tag.contains("alpine")))
-        }
+        self.has_busybox_shell
     }
 
     fn has_stand_ins(&self) -> bool {
-        let Some(container) = self.container else { return true };
-        container.workload.object.compose().is_some_and(|it| it.variables.may_be_lacking())
+        !self.has_only_real_values
     }
 
     fn starts_server(&self, words: &[Word]) -> bool {
@@ -254,7 +287,7 @@ impl ContainerDisk<'_> {
     /// Returns the working directory, which may have unresolved parts. The unknown image of a
     /// server is probably built on that of Redis, and starts where that does.
     pub(super) fn working_directory(&self) -> String {
-        self.below(self.machine.container.and_then(initial_directory).unwrap_or(DATA_FOLDER))
+        self.below(self.machine.initial_directory.as_deref().unwrap_or(DATA_FOLDER))
     }
 
     fn below(&self, initial_directory: &str) -> String {

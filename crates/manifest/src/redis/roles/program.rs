@@ -215,7 +215,7 @@ pub(super) fn read_start(
     let incomplete_reason = why_incomplete(container, &walk, guard);
     let is_too_long = walk.0.exceeded.is_some() && walk.missing_script().is_none();
     let mut launches = walk.launches();
-    *written = files_after(container, &machine, walk, start_command.is_configured_by_image);
+    *written = files_after(container, &machine, &walk, start_command.is_configured_by_image);
     if !starts_first(container) {
         // Its failure keeps no other container from starting.
         written.failed_write = failed_write_before;
@@ -274,7 +274,7 @@ pub(super) fn read_start(
 fn files_after(
     container: &Container<'_>,
     machine: &ContainerMachine<'_>,
-    walk: ScriptWalk,
+    walk: &ScriptWalk,
     is_configured_by_image: bool,
 ) -> Files {
     let runs_entry_point = is_configured_by_image || walk.0.commands.is_empty();
@@ -288,7 +288,7 @@ fn files_after(
     let place = container.workload.object.place_of(&container.pointer);
     let words = [program.as_str()].into_iter().chain(machine.writable_mounts());
     let words = words.map(|word| (word.to_owned(), place.clone())).collect();
-    ScriptWalk::new(machine, words, walk.0.files).0.files.for_next_machine()
+    ScriptWalk::new(machine, words, walk.0.files.clone()).0.files.for_next_machine()
 }
 
 /// Returns why the start could not be read to its end, or `None` if it was.

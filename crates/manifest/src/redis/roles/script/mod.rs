@@ -4,6 +4,8 @@
 //! `echo` is a log message if its output goes to the container's log, and is left out. It has an
 //! effect if its output goes to a file, a variable or another command.
 
+mod recent;
+
 use super::{
     disk::ContainerMachine,
     launch::{
@@ -12,18 +14,21 @@ use super::{
     },
 };
 use crate::Place;
+use recent::RecentWalks;
 use redis_conformance_base::products;
 use redis_conformance_shell::{
     Command, Files, KeyDeletion, Output, RedisCliCall, Runs, Text, Walk, Word, file_name,
-    has_words, walk, without_marks,
+    has_words, without_marks,
 };
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 /// Programs whose only effect is their output.
 const PRINTERS: &[&str] = &["echo", "printf", "cat", "hostname", "date", "logger", ":"];
 
+static RECENT_WALKS: RecentWalks = RecentWalks::new();
+
 /// The walk of one command of a container, such as its start or a probe.
-pub(super) struct ScriptWalk(pub(super) Walk);
+pub(super) struct ScriptWalk(pub(super) Arc<Walk>);
 
 impl ScriptWalk {
     pub(super) fn new(
@@ -33,7 +38,7 @@ impl ScriptWalk {
     ) -> Self {
         let words =
             words.into_iter().map(|(text, place)| Word { text, location: location_of(&place) });
-        Self(walk(machine, words.collect(), files))
+        Self(RECENT_WALKS.walk(machine, words.collect(), files))
     }
 
     /// Walks a command with no file and with all variables unknown.
@@ -229,8 +234,8 @@ pub struct ServerCommand {
 /// read, and all variables are unknown.
 pub fn server_commands(script: &str) -> Vec<ServerCommand> {
     let mut found = Vec::new();
-    for command in ScriptWalk::without_container(["sh", "-c", script]).0.commands {
-        let Some(launch) = ServerLaunch::from_command(&command) else { continue };
+    for command in &ScriptWalk::without_container(["sh", "-c", script]).0.commands {
+        let Some(launch) = ServerLaunch::from_command(command) else { continue };
         let (Some(first), Some(last)) = (command.spans.first(), command.spans.last()) else {
             continue;
         };
