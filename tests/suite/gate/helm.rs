@@ -83,7 +83,7 @@ fn the_advice_does_not_deny_the_value_that_the_change_edits() {
     let answer =
         super::gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]).on_one_line();
     answer.is(1, &["--> c/values.yaml:1"]);
-    assert!(!answer.output.contains("seems to have no value"), "{}", answer.output);
+    assert!(!answer.output.contains("found no value"), "{}", answer.output);
 }
 
 #[rstest]

@@ -53,8 +53,9 @@ const MAX_GUESSES: usize = 16;
 /// values or the time.
 const CONFIRMATION_RENDERINGS: usize = 8;
 
-const NO_VALUE: &str = " The chart seems to have no value that changes only this: patch its \
-                        output, or change its template.";
+const NO_VALUE: &str = " The search found no value of the chart that changes only this: look for \
+                        a broader one, such as for the container's arguments or volumes, or \
+                        patch the chart's output.";
 const NOT_SEARCHED: &str = " No value of the chart was tried for this: look for one, or patch the \
                             chart's output.";
 const OUT_OF_TIME: &str = " The search for the chart's values ran out of time.";
