@@ -398,3 +398,25 @@ fn a_folder_that_cannot_be_read_is_named(
         ))
         .is(code, &[words]);
 }
+
+/// Returns a repository that is a chart, whose Redis the value `enabled` turns on.
+fn chart_at_the_root(values: &str) -> Repository {
+    let template = ["{{ if .Values.enabled }}\n", REDIS, "{{ end }}\n"].concat();
+    Repository::of(&[
+        ("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n"),
+        ("values.yaml", values),
+        ("templates/redis.yaml", &template),
+        ("templates/web.yaml", WEB),
+    ])
+}
+
+#[test]
+fn values_that_turn_redis_off_get_no_advice_to_add_values() {
+    let repository = chart_at_the_root("enabled: false\n");
+    repository.run("check .").is(4, &["add --values FILE"]);
+
+    repository.write(&[("values-small.yaml", "enabled: false\n")]);
+    let answer = repository.run("check . --values values-small.yaml");
+    assert!(!answer.output.contains("add --values"), "{}", answer.output);
+    answer.is(4, &["renders none with these values"]);
+}

@@ -275,10 +275,15 @@ fn describe_turned_off_charts(
         }
 
         if !turned_on.contains(&candidate.normalized_path()) && candidate.may_have_redis(options) {
-            messages.push(format!(
-                "{} mentions a Redis and renders none; if values turn it on, add --values FILE",
-                deployment.name
-            ));
+            let has_values = !options.charts.values.is_empty()
+                || candidate.chart_of_values(options.root()).is_some();
+            let advice = if has_values {
+                " with these values; to test one, turn it on in them"
+            } else {
+                "; if values turn it on, add --values FILE"
+            };
+            let name = &deployment.name;
+            messages.push(format!("{name} mentions a Redis and renders none{advice}"));
         }
     }
     messages
