@@ -420,3 +420,12 @@ fn values_that_turn_redis_off_get_no_advice_to_add_values() {
     assert!(!answer.output.contains("add --values"), "{}", answer.output);
     answer.is(4, &["renders none with these values"]);
 }
+
+#[test]
+fn evidence_in_the_folder_of_a_chart_is_no_part_of_the_chart() {
+    let repository = chart_at_the_root("enabled: true\n");
+    let above_the_limit_of_helm = "a".repeat(6 << 20);
+    repository.write(&[(".redis-conformance/evidence/redis.log", &above_the_limit_of_helm)]);
+    let output = repository.run("check .").output;
+    assert!(output.contains("1 Redis"), "{output}");
+}

@@ -535,6 +535,10 @@ impl Chart {
         if self.is_without_defaults || self.is_placeholder() {
             return false;
         }
+        // Helm would load the evidence of our runs, and refuses a chart with a file above 5 MiB.
+        if self.folder().is_some_and(|folder| folder.join(".redis-conformance").exists()) {
+            return false;
+        }
         if self.files.iter().any(|(name, content)| rewritten(name, content, revision).is_some()) {
             return false;
         }
@@ -589,8 +593,9 @@ impl Chart {
         let folder = absolute(folder)?;
         for entry in fs::read_dir(&folder)? {
             let name = entry?.file_name();
-            let is_left_out =
-                [".git", "templates", "values.yaml"].iter().any(|left_out| name == *left_out);
+            let is_left_out = [".git", ".redis-conformance", "templates", "values.yaml"]
+                .iter()
+                .any(|left_out| name == *left_out);
             if !is_left_out && !copy.join(&name).exists() {
                 symlink(folder.join(&name), copy.join(name))?;
             }
