@@ -4,7 +4,10 @@
 //! `fix` edits the manifests to remove findings, and tests the manifests again.
 
 use super::{Format, Paint, Style, diagnostic, json, style::plural, survival};
-use redis_conformance_verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
+use redis_conformance_base::redact::Redactor;
+use redis_conformance_verdicts::{
+    Ending, Exit, Reported, Verdict, finding::Basis, redaction::redact_texts,
+};
 use std::{fmt::Write as _, path::PathBuf};
 
 /// The changes that `fix` tried, and the results before and after.
@@ -22,6 +25,28 @@ pub struct FixReport {
     pub results: [(Verdict, Ending); 2],
     /// The files that were changed on disk.
     pub written: Vec<PathBuf>,
+}
+
+impl FixReport {
+    /// Redacts the texts that the search itself has written. The diffs and the results of `verify`
+    /// are redacted already.
+    #[must_use]
+    pub fn redacted(mut self, redactor: &Redactor) -> Self {
+        let mut texts: Vec<&mut String> = Vec::new();
+        for fix in &mut self.fixes {
+            // The finding for a build error comes from no run.
+            redact_texts(redactor, &mut fix.finding.finding);
+            texts.extend(&mut fix.migration);
+            texts.extend(&mut fix.preparations);
+        }
+        texts.extend(self.reasons_not_fixed.iter_mut().map(|dropped| &mut dropped.reason));
+        texts.extend(self.results.iter_mut().map(|(_, ending)| &mut ending.reason));
+
+        for text in texts {
+            *text = redactor.message(text);
+        }
+        self
+    }
 }
 
 /// A change that removed its finding and made nothing worse.
@@ -195,5 +220,42 @@ fn describe_written_files(fix_report: &FixReport) -> String {
         "No file was changed; add --write.".into()
     } else {
         format!("Wrote {}.", plural(fix_report.written.len(), "file"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_verdicts::finding::Finding;
+
+    #[test]
+    fn steps_and_reasons_are_redacted() {
+        let secret = "hunter22";
+        let finding = Finding::warning("a", "redis".into(), secret.into(), None);
+        let result =
+            || (Verdict::default(), Ending { exit: Exit::Violated, reason: secret.into() });
+        let report = FixReport {
+            fixes: vec![VerifiedFix {
+                finding: Reported::new(finding, "k8s", None),
+                migration: vec![secret.into()],
+                preparations: vec![secret.into()],
+                applied: false,
+            }],
+            remaining_findings: Vec::new(),
+            reasons_not_fixed: vec![NotFixed {
+                id: "a".into(),
+                subject: "redis".into(),
+                reason: secret.into(),
+                diff: String::new(),
+            }],
+            diff: String::new(),
+            results: [result(), result()],
+            written: Vec::new(),
+        };
+        let redactor = Redactor::default();
+        redactor.secret(secret.as_bytes());
+
+        let report = report.redacted(&redactor);
+        assert!(!format!("{report:?}").contains(secret), "{report:?}");
     }
 }

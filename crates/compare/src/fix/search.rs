@@ -202,17 +202,15 @@ impl FixSearch<'_> {
 
         let results = [(before.verdict, before.ending), (after.verdict, after.ending)];
         let diff = original.diff(&tree, &self.current_folder, &redactor);
-        Ok((
-            tree,
-            FixReport {
-                fixes,
-                remaining_findings: unfixed,
-                reasons_not_fixed: dropped,
-                diff,
-                results,
-                written: Vec::new(),
-            },
-        ))
+        let report = FixReport {
+            fixes,
+            remaining_findings: unfixed,
+            reasons_not_fixed: dropped,
+            diff,
+            results,
+            written: Vec::new(),
+        };
+        Ok((tree, report.redacted(&redactor)))
     }
 
     async fn search(
@@ -374,7 +372,7 @@ impl FixSearch<'_> {
         else {
             return Ok(false);
         };
-        // The redactor learns the secrets to hide in the diff, and the names to leave readable.
+        // The redactor learns the secrets to hide in the report, and the names to leave readable.
         let root = BaseFolder::at(&copy);
         manifests.register_secrets_under(&progress.redactor, &root);
         releases.register_secrets(&progress.redactor);
@@ -475,8 +473,8 @@ impl FixSearch<'_> {
     ) -> Result<Result<(), String>, CommandError> {
         let target = &progress.targets[index];
         let has_the_failure = index == change.owner_index;
-        let GuardedChange { before, after, accepted } = match self.apply_guard(target, change).await
-        {
+        let guarded = self.apply_guard(target, change, &progress.redactor).await;
+        let GuardedChange { before, after, accepted } = match guarded {
             Ok(guarded) => guarded,
             Err(reason) => return Ok(Err(reason)),
         };
@@ -536,6 +534,7 @@ impl FixSearch<'_> {
         &self,
         target: &FixTarget,
         change: &ChangeUnderTest<'_>,
+        redactor: &Redactor,
     ) -> Result<GuardedChange, String> {
         let old = target.load(&change.old_copy, &self.load_options).await;
         let new = target.load(&change.new_copy, &self.load_options).await;
@@ -543,7 +542,10 @@ impl FixSearch<'_> {
             return Err(reason.clone());
         }
 
-        let (before, _) = old.map_err(|error| error.to_string())?;
+        let (before, releases) = old.map_err(|error| error.to_string())?;
+        // A reason or a step may quote a deployment that has no finding of its own.
+        before.register_secrets_under(redactor, &BaseFolder::at(&change.old_copy));
+        releases.register_secrets(redactor);
         let (after, _) = new.map_err(|error| error.to_string())?;
         let accepted = guard::judge(&before, &after, &change.failure.finding.subject)?;
         Ok(GuardedChange { before, after, accepted })
