@@ -25,12 +25,16 @@ const MAX_QUOTE_LENGTH: usize = 120;
 
 /// Returns the feature for the guarantees that fit the manifests, and a summary for the user.
 /// `start_step` is the step that starts Redis.
-pub(super) fn for_manifests(guarantees: &FirstGuarantees, start_step: &str) -> (String, String) {
+pub(super) fn for_manifests(
+    guarantees: &FirstGuarantees,
+    start_step: &str,
+    image_need: Option<Need>,
+) -> (String, String) {
     let mut text = FEATURE_HEADER.to_owned();
     let mut summary = String::new();
     let mut rule_needs = Vec::new();
     for (number, FirstRule { name, scenarios, need }) in (1..).zip(&guarantees.rules) {
-        rule_needs.push((format!("REDIS-{number}"), *need));
+        rule_needs.push((format!("REDIS-{number}"), image_need.or(*need)));
         let _ = writeln!(summary, "  REDIS-{number}  {name}");
         let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {name}\n");
         for FirstScenario { name, steps } in scenarios {
@@ -60,6 +64,7 @@ pub(super) fn for_documents(
     documents: &[Markdown],
     start_step: &str,
     topology: ExampleTopology,
+    image_need: Option<Need>,
     redactor: &Redactor,
 ) -> (Option<String>, String) {
     let mut text = format!("{FEATURE_HEADER}{DRAFT_INSTRUCTIONS}");
@@ -72,7 +77,8 @@ pub(super) fn for_documents(
         for rule in &rules {
             rule_number += 1;
             let is_draft = matches!(rule.body, RuleBody::Draft(_));
-            rule_needs.push((format!("REDIS-{rule_number}"), is_draft.then_some(Need::Scenario)));
+            let need = if is_draft { Some(Need::Scenario) } else { image_need };
+            rule_needs.push((format!("REDIS-{rule_number}"), need));
             text.push_str(&render_rule(
                 rule,
                 rule_number,

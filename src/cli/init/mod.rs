@@ -39,6 +39,7 @@ use guarantees::FirstGuarantees;
 use links::ManifestLinks;
 use manifests::SystemManifests;
 use members::Members;
+use needs::Need;
 use recognize::ExampleTopology;
 use redis_conformance_base::{argument, redact::Redactor, root::BaseFolder, trust::Trust};
 use redis_conformance_manifest::{
@@ -123,6 +124,8 @@ struct ExampleRedis<'f> {
     wording: Wording,
     /// The Rules that fit its manifests.
     guarantees: FirstGuarantees,
+    /// What every Rule lacks if its image cannot run.
+    image_need: Option<Need>,
     /// The YAML lines of the key `start` of its system, which lists the workloads that start beside
     /// Redis.
     start_yaml: String,
@@ -612,6 +615,7 @@ impl<'f> ExampleRedis<'f> {
             topology: members.topology(),
             wording: Wording::of(&set.objects),
             guarantees: FirstGuarantees::new(&members, &usage),
+            image_need: Need::of_redis_image(&redis.server.id.image.to_string(), config),
             start_yaml: start::yaml_lines(set, roles),
             traffic_comment: traffic::comment(set, roles, &usage),
         })
@@ -629,10 +633,16 @@ impl<'f> ExampleRedis<'f> {
     ) -> Result<(), CommandError> {
         // As a JSON value, the name is printed in quotes.
         let start_step = format!("Given Redis {} runs", Value::from(self.name.as_str()));
-        let (drafted, mut summary) =
-            feature::for_documents(documents, &start_step, self.topology, redactor);
+        let (drafted, mut summary) = feature::for_documents(
+            documents,
+            &start_step,
+            self.topology,
+            self.image_need,
+            redactor,
+        );
         let text = drafted.unwrap_or_else(|| {
-            let (text, rules) = feature::for_manifests(&self.guarantees, &start_step);
+            let (text, rules) =
+                feature::for_manifests(&self.guarantees, &start_step, self.image_need);
             summary += &rules;
             text
         }) + &self.traffic_comment;

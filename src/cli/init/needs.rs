@@ -1,7 +1,9 @@
 //! Tells for `init` which guarantees will get a verdict, and what the others lack.
 
+use redis_conformance_images::{Programs, is_without_registries};
 use redis_conformance_plan::{
     built_in::BuiltIn,
+    config_file::Config,
     spec::{Guarantee, Property},
 };
 use redis_conformance_report::plural;
@@ -17,6 +19,7 @@ pub(super) enum Need {
     Promtool,
     ExampleApi,
     ServerImage,
+    RedisImage,
 }
 
 impl Need {
@@ -34,6 +37,14 @@ impl Need {
         }
     }
 
+    /// Returns the need of every guarantee of a Redis whose image cannot run: it has no stand-in,
+    /// and may not be pulled.
+    pub(super) fn of_redis_image(image: &str, config: &Config) -> Option<Self> {
+        let has_stand_in =
+            Programs::is_published(image) || Programs::is_configured(&config.images, image);
+        (is_without_registries() && !has_stand_in).then_some(Self::RedisImage)
+    }
+
     fn description(self) -> &'static str {
         match self {
             Self::Scenario => "a scenario in place of the draft",
@@ -41,6 +52,7 @@ impl Need {
             Self::Promtool => "promtool, which is not installed",
             Self::ExampleApi => "an application with the HTTP API of our example",
             Self::ServerImage => "the images of your servers, from a registry or from Docker",
+            Self::RedisImage => "the image of your Redis, or a program for it under `images:`",
         }
     }
 }

@@ -357,3 +357,12 @@ fn production_stands_for_the_overlays_with_the_same_redis() {
     answer.is(0, &["(manifests: k/prod)"]);
     assert!(answer.stdout.ends_with("  redis-conformance verify my-redis\n"), "{}", answer.stdout);
 }
+
+#[test]
+fn no_verdict_is_promised_for_an_image_that_cannot_run() {
+    let redis = REDIS.replace("redis:7-alpine", "goharbor/valkey-photon:v2.16.0");
+    Repository::of(&[("redis.yaml", &redis)]).run("init").is(
+        0,
+        &["0 of 2 guarantees will get a verdict", "REDIS-1, REDIS-2: the image of your Redis"],
+    );
+}
