@@ -622,6 +622,15 @@ fn what_the_fault_does_not_explain_gets_a_finding(#[case] changes: Value, #[case
     assert_eq!(found.join(", "), expected);
 }
 
+#[test]
+fn a_crash_of_a_stand_in_is_not_blamed_on_the_manifests() {
+    let crashed = json!([{"container": "redis", "count": 1, "last_exit": ["Error", 139]}]);
+    let changes = json!({"/before/view/members/0/restarted": crashed, "/faults/0/pods": ["a"]});
+    let found = findings(PASSWORD, &changes, &[]);
+    assert_eq!(ids(&found), ["unplanned-restart"]);
+    assert!(found[0].text.contains("the stand-in for its image crashed"), "{found:?}");
+}
+
 #[rstest]
 #[case("", "", "data", true)]
 #[case("", "--rdb-version-check, relaxed", "data", false)]

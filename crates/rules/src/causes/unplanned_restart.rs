@@ -3,10 +3,11 @@
 //! The rule explains a [`Sign`]: the restart.
 
 use crate::{
-    CauseRule, ManifestFacts,
+    CauseRule, ImageStandIn, ManifestFacts,
     explanation::Explanation,
     signs::{Sign, SignKind},
 };
+use redis_conformance_manifest::json::text;
 use redis_conformance_observation::wordings::Logged;
 
 pub(super) const RULE: CauseRule = CauseRule {
@@ -21,7 +22,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::FALLBACK
 };
 
-/// Explains the restart with an OOM kill, a failed probe, or else the container's exit code.
+/// The exit code after SIGSEGV.
+const SEGMENTATION_FAULT: i32 = 139;
+
+/// Explains the restart with an OOM kill, a failed probe, a crash of the server, or else the
+/// container's exit code.
 fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Restarts(restarted) = &sign.kind else { return None };
     let (exit_reason, exit_code) = &restarted.last_exit;
@@ -39,6 +44,18 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
         explain_restart(facts, sign, &format!("its {probe} probe failed"))
             .at(sign.place_of_field(facts, &format!("/{probe}Probe")))
             .fix(fix)
+    } else if *exit_code == SEGMENTATION_FAULT && sign.server().is_some() {
+        // The image itself may not have the bug of its stand-in.
+        let is_stand_in = sign.container_in_manifests(facts).is_some_and(|container| {
+            let image = text(container.json, "/image");
+            ImageStandIn::for_observed_image(sign.observation, image).is_some()
+        });
+        let (reason, fix) = if is_stand_in {
+            ("the stand-in for its image crashed (SIGSEGV)", "Test with the image itself.")
+        } else {
+            ("the server crashed (SIGSEGV)", "Read the bug report in the log of its previous run.")
+        };
+        explain_restart(facts, sign, reason).fix(fix).only_hint_if(is_stand_in)
     } else {
         let is_failed_start_of_other_container =
             !sign.is_in_redis_container() && !sign.crashed_after_being_healthy(restarted);
