@@ -351,7 +351,8 @@ impl FixSearch<'_> {
             if !state.is_thorough
                 && let Some(reason) = checkpoint.why_not_improved(index, progress, &state.required)
             {
-                self.show(&format!("trying each change with all events, because {reason}"));
+                let line = format!("trying each change with all events, because {reason}");
+                self.show(&progress.redactor.message(&line));
                 checkpoint.restore(progress, &mut state);
                 state.is_thorough = true;
             }
@@ -392,7 +393,8 @@ impl FixSearch<'_> {
         let ProvenChange { trials, migration, preparations } = match tested {
             Ok(proven) => proven,
             Err(reason) => {
-                self.show(&format!("the change for {id} is dropped: {reason}"));
+                let line = format!("the change for {id} is dropped: {reason}");
+                self.show(&progress.redactor.message(&line));
                 let diff = progress.tree.diff(&edited, &self.current_folder, &progress.redactor);
                 progress.dropped.push(NotFixed { id, subject, reason, diff });
                 return Ok(false);
