@@ -2,8 +2,7 @@
 //! equal objects.
 //!
 //! The chart is rendered twice, and a text that differs is random. Each random password or word
-//! gets a replacement of the same length, which is used in every field that has it. A certificate,
-//! a key or a password hash must stay valid, so it is replaced with that of an earlier rendering.
+//! gets a replacement of the same length, which is used in every field that has it.
 
 use crate::{
     Object,
@@ -12,29 +11,11 @@ use crate::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use std::{
-    cmp::Reverse,
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 /// A value of a Secret counts as a random password if the two renderings differ within this many
 /// bytes at its start. A URL with a random password in it begins alike in both, and does not count.
 const PASSWORD_PREFIX_LENGTH: usize = 4;
-
-const PEM_START: &str = "-----BEGIN";
-const PEM_DASHES: &str = "-----";
-/// How a hash of `htpasswd` or `bcrypt` begins, and how many bytes follow.
-const HASH_START: &str = "$2a$";
-const HASH_LENGTH: usize = 56;
-
-/// The bytes before a name in a certificate: a common name, the alternative names, and those if
-/// they are marked as critical.
-const NAME_MARKERS: [&[u8]; 3] =
-    [&[6, 3, 85, 4, 3], &[6, 3, 85, 29, 17], &[6, 3, 85, 29, 17, 1, 1, 255]];
-
-/// The certificates, keys and hashes of earlier renderings, by a digest of what they were made for.
-static CREDENTIALS: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
 
 /// A field whose text differs between two renderings.
 struct RandomField {
@@ -55,95 +36,22 @@ struct RandomField {
 /// Replaces the texts of `objects` that differ in `second_rendering`, which is of the same chart.
 ///
 /// Each `generation` gets other replacements, so that an upgrade can have new passwords.
+/// Certificates and keys stay as they are.
 pub(super) fn stabilise(objects: &mut [Object], second_rendering: &[Object], generation: u8) {
     let mut fields = Vec::new();
     for (index, (first, second)) in objects.iter().zip(second_rendering).enumerate() {
         fields.extend(random_fields(index, first, second));
     }
 
-    let (credentials, fields): (Vec<_>, Vec<_>) =
-        fields.into_iter().partition(RandomField::is_credential);
-
     // The longest come first, because a random text may contain a shorter one.
     let mut replacements = Vec::from_iter(choose_replacements(&fields, generation));
     replacements.sort_by_key(|(random, _)| Reverse(random.len()));
 
     for field in &fields {
-        field.write(objects, field.stable_text(&replacements, generation));
+        let text = field.stable_text(&replacements, generation);
+        let written = if field.is_encoded { STANDARD.encode(text) } else { text };
+        pointer::set(&mut objects[field.object_index].json, &field.pointer, written.into());
     }
-    if !credentials.is_empty() {
-        reuse_credentials(objects, &credentials, generation);
-    }
-}
-
-/// Gives the fields the texts of the first rendering that had the same Secrets and certificates for
-/// the same names. They are taken all together, because a certificate must fit its key and issuer.
-fn reuse_credentials(objects: &mut [Object], fields: &[RandomField], generation: u8) {
-    let mut purpose = vec![Value::from(generation)];
-    for field in fields {
-        let outline = credential_outline(&field.first, &field.second);
-        purpose.push(Value::from(format!("{} {outline}", field.seed)));
-        field.write(objects, String::new());
-    }
-
-    // A fixed certificate may be the issuer of a generated one.
-    for object in &*objects {
-        if object.kind() == "Secret" || object.json.to_string().contains(PEM_START) {
-            let mut content = object.json.clone();
-            content["metadata"] = Value::Null;
-            purpose.push(content);
-        }
-    }
-
-    let digest = hex::encode(Sha256::digest(Value::Array(purpose).to_string()));
-    let texts = CREDENTIALS
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .entry(digest)
-        .or_insert_with(|| fields.iter().map(|field| field.first.clone()).collect())
-        .clone();
-    for (field, text) in fields.iter().zip(texts) {
-        field.write(objects, text);
-    }
-}
-
-/// Returns the text without the keys and hashes that the `other` rendering lacks. Of such a
-/// certificate, only the names remain.
-fn credential_outline(text: &str, other: &str) -> String {
-    let mut outline = String::new();
-    for section in text.split(PEM_DASHES) {
-        if !other.contains(section)
-            && let Ok(der) = STANDARD.decode(section.split_whitespace().collect::<String>())
-        {
-            outline.push_str(&hex::encode(certificate_names(&der)));
-            continue;
-        }
-        for (number, part) in section.split(HASH_START).enumerate() {
-            let has_new_hash = number > 0 && !other.contains(part);
-            let skipped = if has_new_hash { HASH_LENGTH } else { 0 };
-            outline.push_str(part.get(skipped..).unwrap_or(part));
-        }
-    }
-    outline
-}
-
-/// Returns the bytes of the names in a certificate, which is in DER. Empty for a key.
-fn certificate_names(der: &[u8]) -> Vec<u8> {
-    let mut names = Vec::new();
-    for start in 0..der.len() {
-        for marker in NAME_MARKERS {
-            // A tag follows, and then the length in its short form or in a long one.
-            let (length, rest) = match der[start..].strip_prefix(marker) {
-                Some([_, 0x82, high, low, rest @ ..]) => (u16::from_be_bytes([*high, *low]), rest),
-                Some([_, 0x81, length, rest @ ..] | [_, length, rest @ ..]) => {
-                    (u16::from(*length), rest)
-                }
-                _ => continue,
-            };
-            names.extend_from_slice(rest.get(..usize::from(length)).unwrap_or(rest));
-        }
-    }
-    names
 }
 
 /// Returns a stable replacement for each random password, and for each random word in other texts.
@@ -177,19 +85,6 @@ fn overlaps(word: &str, texts: &[&str]) -> bool {
 }
 
 impl RandomField {
-    fn write(&self, objects: &mut [Object], text: String) {
-        let written = if self.is_encoded { STANDARD.encode(text) } else { text };
-        pointer::set(&mut objects[self.object_index].json, &self.pointer, written.into());
-    }
-
-    /// Whether the text has a certificate or a key, or differs only in password hashes.
-    fn is_credential(&self) -> bool {
-        self.first.contains(PEM_START)
-            || (self.first.contains(HASH_START)
-                && credential_outline(&self.first, &self.second)
-                    == credential_outline(&self.second, &self.first))
-    }
-
     /// Whether the whole text is random, and not only some of its words.
     fn is_password(&self) -> bool {
         let differs_at_start = self.first.len() >= PASSWORD_PREFIX_LENGTH
@@ -255,6 +150,10 @@ fn random_fields(index: usize, object: &Object, second_rendering: &Object) -> Ve
         let is_encoded = is_secret && pointer.starts_with("/data/");
         let Some(first) = decoded_text(object, &pointer, is_encoded) else { continue };
         let Some(second) = decoded_text(second_rendering, &pointer, is_encoded) else { continue };
+        let is_certificate_or_key = first.contains("-----BEGIN");
+        if is_certificate_or_key {
+            continue;
+        }
 
         let seed = format!("{} {stable_name} {pointer}", object.kind());
         fields.push(RandomField {
@@ -332,38 +231,6 @@ mod tests {
         let secret = json!({"kind": "Secret", "metadata": {"name": "a"}, "data": {"password": STANDARD.encode(password)}});
         let job = json!({"kind": "Job", "metadata": {"name": format!("job-{suffix}")}, "url": format!("redis://:{password}@redis")});
         [secret, job].map(|json| Object::made(json, Place::default()))
-    }
-
-    /// Returns a stabilised Secret. `chance` stands for what Helm generates.
-    fn with_credentials(chance: u8, host: [u8; 2], issuer: &str, generation: u8) -> Value {
-        let render = |random: u8| {
-            let der = STANDARD.encode([random, 6, 3, 85, 29, 17, 4, 2, host[0], host[1], random]);
-            let hash = if random == 1 { "a" } else { "." }.repeat(50);
-            let entries = json!({
-                "ca.crt": issuer,
-                "tls.crt": format!("-----BEGIN CERTIFICATE-----\n{der}\n-----END CERTIFICATE-----\n"),
-                "users": format!("me:$2a$10${hash}{random:03}"),
-            });
-            let secret =
-                json!({"kind": "Secret", "metadata": {"name": "a"}, "stringData": entries});
-            [Object::made(secret, Place::default())]
-        };
-        let mut objects = render(chance);
-        stabilise(&mut objects, &render(chance + 1), generation);
-        objects[0].json["stringData"].clone()
-    }
-
-    #[test]
-    fn generated_credentials_change_only_with_what_they_are_made_for() {
-        let installed = with_credentials(1, *b"db", "one", 0);
-        assert_eq!(installed["users"], format!("me:$2a$10${}001", "a".repeat(50)));
-        assert_eq!(installed, with_credentials(3, *b"db", "one", 0));
-        assert_ne!(installed["tls.crt"], with_credentials(5, *b"kv", "one", 0)["tls.crt"]);
-        assert_ne!(installed["tls.crt"], with_credentials(7, *b"db", "one", 1)["tls.crt"]);
-
-        let edited = with_credentials(9, *b"db", "other", 0);
-        assert_eq!(edited["ca.crt"], "other");
-        assert_ne!(installed["tls.crt"], edited["tls.crt"]);
     }
 
     proptest! {

@@ -33,17 +33,7 @@ use std::{
 };
 
 /// Parts of the names of the template functions whose result differs at each call.
-const RANDOM_WORDS: [&str; 9] = [
-    "rand",
-    "uuidv4",
-    "shuffle",
-    "genCA",
-    "genSelfSignedCert",
-    "genSignedCert",
-    "genPrivateKey",
-    "htpasswd",
-    "bcrypt",
-];
+const RANDOM_WORDS: [&str; 3] = ["rand", "uuidv4", "shuffle"];
 /// Words by which a template may give other objects in an upgrade than in an installation, even
 /// without random functions.
 const REVISION_WORDS: [&str; 6] =
