@@ -43,11 +43,6 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// Returns the content of a file that a pod reads, such as `redis.conf`. The byte-order mark stays,
 /// because the pod's program sees it. Invalid bytes become U+FFFD.
 pub fn with_mark(bytes: &[u8]) -> Cow<'_, str> {
-    // The standard library is optimised in every build, and the decoder is not.
-    if let Ok(text) = str::from_utf8(bytes) {
-        return Cow::Borrowed(text);
-    }
-
     let encoding = Encoding::for_bom(bytes).map_or(UTF_8, |(encoding, _)| encoding);
     encoding.decode_without_bom_handling(bytes).0
 }
