@@ -193,9 +193,11 @@ fn with_library(program: &str, bug: &str) -> TempDir {
     assert!(Command::new(installer).arg(LIBRARIES).status().expect("it starts").success());
 
     let arguments = ("redis-py, orders.py, correct", &*format!("{program}, {bug}"));
+    // After a split vote the Sentinels wait for twice this time, which must fit into ORD-1's bound.
+    let timeout = ("failover-timeout mymaster 10000", "failover-timeout mymaster 4000");
     let manifests = [
         ("orders.yaml", changed("traffic/sentinel/orders.yaml", arguments)),
-        ("redis.yaml", changed("workers/sentinel/redis.yaml", UNCHANGED)),
+        ("redis.yaml", changed("workers/sentinel/redis.yaml", timeout)),
     ];
     let feature = changed("traffic/sentinel/orders.feature", UNCHANGED);
     system(&Path::new(LIBRARIES).join("run"), &feature, &manifests)
