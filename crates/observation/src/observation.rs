@@ -163,6 +163,11 @@ impl EventObservation {
         self.event.is_some_and(Event::changes_manifests)
     }
 
+    /// Whether the last wait for recovery ended without problems; `None` if there was no such wait.
+    pub fn has_recovered(&self) -> Option<bool> {
+        self.after.as_ref().map(|after| after.problems.is_empty())
+    }
+
     /// Returns the open logins that the manifests under test cause. After an upgrade, these are
     /// only the logins that the old manifests did not have.
     pub fn own_open_logins(&self) -> &[OpenLogin] {

@@ -131,6 +131,15 @@ proptest! {
     }
 
     #[test]
+    fn a_recovery_is_the_same_with_and_without_an_event(event in select(Event::ALL), is_event: bool, has_waited: bool, is_healthy: bool) {
+        let problems = if is_healthy { Vec::new() } else { vec![problem(ProblemKind::NoMaster)] };
+        let after = has_waited.then_some(SettledState { problems, ..SettledState::default() });
+        let observation = EventObservation { event: is_event.then_some(event), after, ..observed(event, &[]) };
+        prop_assert_eq!(observation.has_recovered(), has_waited.then_some(is_healthy));
+        prop_assert_eq!(check(&observation).recovered, observation.has_recovered());
+    }
+
+    #[test]
     fn a_saved_observation_gives_the_same_result(event in select(Event::ALL), stretches in stretches()) {
         let observation = observed(event, &stretches);
         prop_assert_eq!(check(&serde_json::from_value(serde_json::to_value(&observation)?)?), check(&observation));

@@ -67,8 +67,7 @@ impl EventObservation {
     /// Returns `None` if the outage never ended, or ended only because the test undid the fault.
     pub(super) fn down_ms(&self, fault_index: usize) -> Option<u64> {
         let outage = self.outage(&self.fault_window(fault_index))?;
-        let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
-        let never_ended = outage.is_ongoing && !recovered;
+        let never_ended = outage.is_ongoing && self.has_recovered() != Some(true);
         let lasted_until_fault_was_undone = self.faults[fault_index].waits;
         if lasted_until_fault_was_undone || never_ended {
             return None;

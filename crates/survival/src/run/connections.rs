@@ -272,8 +272,7 @@ async fn obstacle_to_dial(
 
 /// Whether the deployment was unhealthy before the event, or has not recovered from it.
 fn has_recorded_problems(observation: &EventObservation) -> bool {
-    !observation.before.problems.is_empty()
-        || observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
+    !observation.before.problems.is_empty() || observation.has_recovered() == Some(false)
 }
 
 /// Starts one client pod for each policy class among the connections that will be tried.

@@ -91,7 +91,7 @@ pub async fn conclude(run: &SurvivalRun, reads_back: bool) -> Result {
     }
 
     // If a step has already waited for the recovery in vain, its result stands.
-    if run.has_faults() && !has_failed_to_recover(&run.observation()) {
+    if run.has_faults() && run.observation().has_recovered() != Some(false) {
         let after = run.await_goal(WaitGoal::Recovered, None).await?;
         run.recorder.edit().after = Some(after);
     }
@@ -104,11 +104,6 @@ pub async fn conclude(run: &SurvivalRun, reads_back: bool) -> Result {
         run.read_back().await?;
     }
     event::collect_evidence(run).await
-}
-
-/// Whether an earlier wait for recovery ended with problems.
-fn has_failed_to_recover(observation: &EventObservation) -> bool {
-    observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
 }
 
 /// Records how a wait ended, and returns the symptoms for the rules. A server that is down

@@ -205,7 +205,7 @@ impl SurvivalRun {
     /// Returns `None` if a wait is needed.
     fn known_recovery_result(&self) -> Option<bool> {
         let observation = self.observation();
-        let recovered = observation.after.as_ref()?.problems.is_empty();
+        let recovered = observation.has_recovered()?;
         // A failed recovery is final. An earlier success is checked again, except after an upgrade,
         // which has waited for its own recovery.
         let is_final = !recovered || observation.is_upgrade();

@@ -224,7 +224,8 @@ async fn finish_observation(
         world.heal().await?;
     }
     let comparison = Box::pin(event::finish(run)).await?;
-    if world.stage.case.tagged_event().is_some() && ended_healthy(run) {
+    let has_recovered = run.observation().has_recovered() == Some(true);
+    if world.stage.case.tagged_event().is_some() && has_recovered {
         // Record whether the applications could still connect with their own settings.
         Box::pin(connections::try_all(run)).await?;
     }
@@ -261,11 +262,6 @@ async fn finish_observation(
         world.record_redis_recovery();
     }
     Ok(((*observation).clone(), event_verdict))
-}
-
-/// Whether the wait for recovery has ended without problems.
-fn ended_healthy(run: &SurvivalRun) -> bool {
-    run.observation().after.as_ref().is_some_and(|after| after.problems.is_empty())
 }
 
 /// Ends the faults that still last, waits for recovery, and returns all findings for the faults so
