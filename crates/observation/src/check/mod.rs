@@ -270,6 +270,7 @@ impl EventVerdict {
 
     /// Judges the writes that were made before the event, and sets the fate of each shard.
     fn check_earlier_writes(&mut self, observation: &EventObservation, event: Event) {
+        self.lost = observation.lost_before_faults();
         let was_down_until_fault_was_undone = observation.faults.iter().any(|fault| fault.waits);
 
         for (index, shard) in observation.shards.iter().enumerate() {
@@ -311,7 +312,6 @@ impl EventVerdict {
             None => read_back.summary.clone(),
         };
         self.report(SymptomKind::Lost { shard: shard_index }, severity, text);
-        self.lost += read_back.lost;
     }
 
     fn check_rollout(&mut self, observation: &EventObservation) {

@@ -7,6 +7,7 @@ use crate::{
     view::Member,
 };
 use proptest::{prelude::*, sample::select};
+use std::time::Duration;
 
 /// A single Redis with a claim and an append-only file. After a fault at 1 s, its writes have these
 /// outcomes for so many milliseconds.
@@ -137,6 +138,20 @@ proptest! {
         let observation = EventObservation { event: is_event.then_some(event), after, ..observed(event, &[]) };
         prop_assert_eq!(observation.has_recovered(), has_waited.then_some(is_healthy));
         prop_assert_eq!(check(&observation).recovered, observation.has_recovered());
+    }
+
+    #[test]
+    fn a_bound_sees_each_loss_that_an_event_counts(event in select(Event::ALL), stretches in stretches(), earlier in 0..3usize) {
+        let mut observation = observed(event, &stretches);
+        observation.shards[0].read_back = Some(ReadBack { lost: earlier, ..ReadBack::default() });
+        let checked = check(&observation);
+        let in_flight = checked.in_flight.expect("acknowledged writes");
+        let period_ms = observation.lost_period_ms();
+
+        prop_assert_eq!(checked.lost, earlier);
+        prop_assert!(in_flight.lost_ms <= period_ms);
+        prop_assert_eq!(observation.has_lost_more_than(Duration::ZERO), earlier + in_flight.lost > 0);
+        prop_assert_eq!(observation.has_lost_more_than(Duration::from_millis(period_ms)), earlier > 0);
     }
 
     #[test]

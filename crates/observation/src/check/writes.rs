@@ -15,7 +15,7 @@ use crate::{
     result::{EventVerdict, InFlight, SymptomKind},
     view::{HealthView, RedisTopology},
 };
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// How far a healthy replica, or the append-only file with `appendfsync everysec`, may be behind.
 const NORMAL_LAG_MS: u64 = 2000;
@@ -94,16 +94,24 @@ impl EventObservation {
         losses
     }
 
-    /// Returns two measures of lost data: the number of lost writes from before the faults, and
-    /// the longest period of later writes, in milliseconds, that a single fault lost.
-    pub fn lost_count_and_period_ms(&self) -> (usize, u64) {
+    /// Whether a fault has lost the writes of a longer period than `bound`. A lost write from
+    /// before the faults exceeds any bound.
+    pub fn has_lost_more_than(&self, bound: Duration) -> bool {
+        self.lost_before_faults() > 0 || Duration::from_millis(self.lost_period_ms()) > bound
+    }
+
+    /// Counts the lost writes among those that were made in one go before the faults.
+    pub fn lost_before_faults(&self) -> usize {
         let read_backs = self.shards.iter().filter_map(|shard| shard.read_back.as_ref());
-        let lost_before_faults = read_backs.map(|read_back| read_back.lost).sum();
+        read_backs.map(|read_back| read_back.lost).sum()
+    }
+
+    /// Returns the longest period of background writes that a single fault lost.
+    pub fn lost_period_ms(&self) -> u64 {
         let shards = self.shards.iter().filter(|_| !self.redis_client_is_reference);
         let of_applications = self.applications.iter().map(|application| &application.writes);
         let of_clients = shards.map(|shard| &shard.writes).chain(of_applications);
-        let longest_ms = of_clients.filter_map(|writes| self.longest_loss_ms(writes)).max();
-        (lost_before_faults, longest_ms.unwrap_or(0))
+        of_clients.filter_map(|writes| self.longest_loss_ms(writes)).max().unwrap_or(0)
     }
 
     /// Returns the longest period from the first to the last write that one fault lost; `None` if

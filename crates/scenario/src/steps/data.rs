@@ -719,17 +719,13 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
         judge_shortened_run(world, &run, &comparison, &shortened).await?;
     }
 
-    // The first number counts lost writes from before the faults, of which none is allowed. The
-    // second is the longest span of background writes that one fault has lost.
-    let (lost_before_faults, lost_ms) = run.observation().lost_count_and_period_ms();
-    let exceeds_bound = Duration::from_millis(lost_ms) > bound;
     // A phantom is a stored value that no client sent, or whose write was refused.
     let has_phantom_values = comparison.phantom > 0;
-    if lost_before_faults > 0 || has_phantom_values || exceeds_bound {
-        let lost = if lost_before_faults > 0 {
+    if has_phantom_values || run.observation().has_lost_more_than(bound) {
+        let lost = if run.observation().lost_before_faults() > 0 {
             "writes from before the fault".to_owned()
         } else {
-            format!("{lost_ms} ms of writes")
+            format!("{} ms of writes", run.observation().lost_period_ms())
         };
         let failure =
             diagnose::lost_writes_failure(world, &run, format!("{lost} are lost: {comparison}"))

@@ -503,7 +503,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
-    let (lost_before_fault, _longest_loss_ms) = run.observation().lost_count_and_period_ms();
+    let lost_before_fault = run.observation().lost_before_faults();
     if lost_before_fault > 0 {
         let title =
             format!("{lost_before_fault} writes are lost that the replicas had before the fault");

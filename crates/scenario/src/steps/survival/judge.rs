@@ -349,7 +349,7 @@ pub(super) fn require_promised_data(world: &World, run: &SurvivalRun) -> StepRes
         return Ok(());
     }
 
-    let (lost, _) = observation.lost_count_and_period_ms();
+    let lost = observation.lost_before_faults();
     let loss = if lost > 0 { format!(", although {lost} writes were lost") } else { String::new() };
     let remedy = if plan.usage.is_explicit_cache() {
         "for a cache, write: Then Redis recovers within 60 seconds"

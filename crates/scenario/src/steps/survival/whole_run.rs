@@ -239,20 +239,18 @@ fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
     Some(bound)
 }
 
-/// Describes the loss if it exceeds the bound. A lost write from before the faults exceeds any
-/// bound.
+/// Describes the loss if it exceeds the bound.
 ///
 /// This reads the writes themselves and not the symptoms, because a loss that the Redis settings do
 /// not promise to prevent has no symptom.
 fn loss_beyond(observation: &EventObservation, bound: Duration) -> Option<String> {
-    let (lost_before_faults, lost_ms) = observation.lost_count_and_period_ms();
-    if lost_before_faults > 0 {
-        Some(format!("{lost_before_faults} acknowledged writes are lost"))
-    } else if Duration::from_millis(lost_ms) > bound {
-        Some(format!("{lost_ms} ms of acknowledged writes are lost"))
-    } else {
-        None
+    if !observation.has_lost_more_than(bound) {
+        return None;
     }
+    Some(match observation.lost_before_faults() {
+        0 => format!("{} ms of acknowledged writes are lost", observation.lost_period_ms()),
+        count => format!("{count} acknowledged writes are lost"),
+    })
 }
 
 /// Judges the writes that the observation has recorded, by the Redis settings and by the checks
@@ -272,7 +270,7 @@ fn judge_writes(mut observation: EventObservation, remaining: &RemainingChecks) 
         return WritesOutcome::Lost(loss);
     }
 
-    if remaining.may_fail_on_any_loss && loss_beyond(&observation, Duration::ZERO).is_some() {
+    if remaining.may_fail_on_any_loss && observation.has_lost_more_than(Duration::ZERO) {
         return WritesOutcome::Unknown(Doubt::UnjudgedLoss);
     }
 
