@@ -109,6 +109,12 @@ impl Comparison {
         };
     }
 
+    /// Returns the number of lost or changed writes that were acknowledged before this time.
+    #[must_use]
+    pub fn missed_before(&self, unix_ns: u64) -> usize {
+        self.missed_unix_ns.iter().filter(|acknowledged_ns| **acknowledged_ns < unix_ns).count()
+    }
+
     /// Whether writes were acknowledged, all of them are kept, and there is no phantom.
     #[must_use]
     pub fn is_whole(&self) -> bool {

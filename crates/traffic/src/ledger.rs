@@ -168,6 +168,12 @@ impl Ledger {
         self.acknowledged_writes().count()
     }
 
+    /// Returns the number of writes that were acknowledged before this time.
+    #[must_use]
+    pub fn acknowledged_before(&self, unix_ns: u64) -> usize {
+        self.acknowledged_writes().filter(|write| write.answered_unix_ns < unix_ns).count()
+    }
+
     fn acknowledged_writes(&self) -> impl Iterator<Item = &Write> {
         self.writes.iter().filter(|write| write.is_acknowledged())
     }

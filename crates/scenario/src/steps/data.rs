@@ -501,8 +501,7 @@ async fn judge_shortened_run(
     comparison: &Comparison,
     shortened: &ShortenedRun,
 ) -> StepResult {
-    let has_lost_old_writes =
-        comparison.missed_unix_ns.iter().any(|written_at| *written_at < shortened.old_until_ns);
+    let has_lost_old_writes = comparison.missed_before(shortened.old_until_ns) > 0;
     if !has_lost_old_writes {
         record_shortened_pass(world, run, shortened);
         return Ok(());
@@ -670,14 +669,8 @@ fn check_all_are_lost(
     comparison: &Comparison,
     fault_unix_ns: u64,
 ) -> StepResult {
-    let written = ledger
-        .writes
-        .iter()
-        .filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns)
-        .count();
-    let lost =
-        comparison.missed_unix_ns.iter().filter(|written_at| **written_at < fault_unix_ns).count();
-    let kept = written.saturating_sub(lost);
+    let written = ledger.acknowledged_before(fault_unix_ns);
+    let kept = written.saturating_sub(comparison.missed_before(fault_unix_ns));
 
     if kept > 0 {
         let mut failure =

@@ -263,13 +263,8 @@ fn start_since_epoch(clock: &Clock) -> Duration {
 
 /// Whether every write that was acknowledged before the fault is lost.
 fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
-    let acknowledged = ledger
-        .writes
-        .iter()
-        .filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns)
-        .count();
-    let lost = comparison.missed_unix_ns.iter().filter(|at| **at < fault_unix_ns).count();
-    comparison.is_lost() || (lost > 0 && lost == acknowledged)
+    let lost = comparison.missed_before(fault_unix_ns);
+    comparison.is_lost() || (lost > 0 && lost == ledger.acknowledged_before(fault_unix_ns))
 }
 
 impl HistorySources<'_> {
