@@ -144,33 +144,9 @@ impl KeptScenario {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::case::Subject;
-    use redis_conformance_manifest::Place;
-    use redis_conformance_plan::spec::{Scenario, System};
 
     fn case(guarantee: &str, repetition: usize) -> Case {
-        let system = System {
-            name: "shop".into(),
-            documents: Vec::new(),
-            is_generic: false,
-            tree: "k8s".into(),
-            manifests: "k8s".into(),
-        };
-        Case {
-            subject: Subject::sample(system),
-            feature: "A document".into(),
-            guarantee: guarantee.into(),
-            promise: "A promise".into(),
-            scenario: Arc::new(Scenario {
-                name: "a scenario".into(),
-                place: Place::default(),
-                steps: Vec::new().into(),
-                tags: Vec::new(),
-            }),
-            redis: None,
-            mutant: None,
-            repetition,
-        }
+        Case { guarantee: guarantee.into(), repetition, ..Case::sample("a scenario", &[]) }
     }
 
     fn failed() -> Outcome {
