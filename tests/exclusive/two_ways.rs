@@ -1,5 +1,8 @@
 //! Two ways to the same answer: an error that `verify PATH` observes under a mutant of `aikernel`
 //! is named by `verify aikernel` too.
+//!
+//! Both use the same rules, but inject different faults. So this fails if no scenario of `aikernel`
+//! provokes an error that an event does, or if the step that fails gives the rules no symptom.
 
 use crate::{alone, documents::run};
 use redis_conformance_manifest::{ManifestSet, Roles};
