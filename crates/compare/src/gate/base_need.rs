@@ -6,7 +6,10 @@
 //! A *risk* is a predicted warning. It decides no exit code, and most results repeat it. One run of
 //! the base shows whether it is new.
 
-use super::{jobs::GateJob, rules::ScenarioKey, set::ComparedSet, state::DeploymentState};
+use super::{
+    jobs::GateJob, results::SetResults, rules::ScenarioKey, set::ComparedSet,
+    state::DeploymentState,
+};
 use redis_conformance_manifest::{Object, ObjectKey, Roles};
 use redis_conformance_scenario::protocol::{RunResults, ScenarioLine};
 use redis_conformance_verdicts::{
@@ -30,8 +33,7 @@ impl CleanScenarios {
     /// Returns `None` if the whole base must run. An error may be old at any event of the base, so
     /// that is the case after any failure.
     pub(super) fn find(set: &ComparedSet, change: &RunResults) -> Option<Self> {
-        let mut verdict = change.clone().into_verdict();
-        verdict.enforce_newly_missed_limits(&Verdict::default(), |redis| set.limits_for(redis));
+        let verdict = held_to_limits(set, change);
         if verdict.scenarios.iter().any(has_failed) {
             return None;
         }
@@ -50,13 +52,7 @@ impl CleanScenarios {
     /// Completes the results of a base that has run without these scenarios. Returns `None` if the
     /// whole base must run after all: it has a fault that only its other results can explain.
     pub(super) fn complete(&self, mut base: RunResults, change: &RunResults) -> Option<RunResults> {
-        let ends_like_the_change = |old: &ScenarioResult| {
-            change.scenarios.iter().any(|new| {
-                line_of(new) == line_of(old) && new.outcome.standing() == old.outcome.standing()
-            })
-        };
-        let mut not_passed = base.scenarios.iter().filter(|old| old.outcome != Outcome::Passed);
-        if !not_passed.all(ends_like_the_change) {
+        if has_own_fault(&base, change) {
             return None;
         }
 
@@ -78,6 +74,30 @@ impl CleanScenarios {
         }
         skipped
     }
+}
+
+fn held_to_limits(set: &ComparedSet, change: &RunResults) -> Verdict {
+    let mut verdict = change.clone().into_verdict();
+    verdict.enforce_newly_missed_limits(&Verdict::default(), |redis| set.limits_for(redis));
+    verdict
+}
+
+/// Whether a scenario has not passed in the `base`, and ends otherwise in the `change`.
+fn has_own_fault(base: &RunResults, change: &RunResults) -> bool {
+    let ends_like_the_change = |old: &ScenarioResult| {
+        change.scenarios.iter().any(|new| {
+            line_of(new) == line_of(old) && new.outcome.standing() == old.outcome.standing()
+        })
+    };
+    let mut not_passed = base.scenarios.iter().filter(|old| old.outcome != Outcome::Passed);
+    !not_passed.all(ends_like_the_change)
+}
+
+/// Whether the results of the `capacity` events can be judged only with all ordinary events of the
+/// base. The reasons are those that [`CleanScenarios`] has within one job.
+pub(super) fn needs_ordinary_base(set: &ComparedSet, capacity: &SetResults) -> bool {
+    held_to_limits(set, &capacity.change).scenarios.iter().any(has_failed)
+        || has_own_fault(&capacity.base, &capacity.change)
 }
 
 /// Returns the scenarios with a result that is not clean, and the quickest ones that show each risk.
@@ -201,7 +221,7 @@ fn redis_shapes(state: &DeploymentState) -> Vec<RedisShape> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gate::{judge::ChangeJudge, request::GateRequest, results::SetResults};
+    use crate::gate::{judge::ChangeJudge, request::GateRequest};
     use proptest::{prelude::*, sample::select};
     use redis_conformance_base::capability::Capability;
     use redis_conformance_manifest::Place;
@@ -218,6 +238,7 @@ mod tests {
         None,
         None,
     ];
+    const CAPACITY_INDEX: usize = 3;
 
     #[derive(Clone, Copy, Debug)]
     enum Ending {
@@ -296,6 +317,12 @@ mod tests {
         clean.complete(base, change)
     }
 
+    /// Returns the results of the ordinary events, and those of the capacity events.
+    fn split_into_jobs(mut results: RunResults) -> [RunResults; 2] {
+        let scenarios = vec![results.scenarios.remove(CAPACITY_INDEX)];
+        [results, RunResults { scenarios, ..RunResults::default() }]
+    }
+
     fn exits(base: RunResults, change: RunResults) -> [Exit; 2] {
         let request = GateRequest::sample(Path::new("."));
         let configs = [Config::default(), Config::default()];
@@ -320,6 +347,39 @@ mod tests {
                 prop_assert_eq!(exits(partial, change.clone()), exits(base, change));
             }
         }
+
+        #[test]
+        fn skipping_it_beside_capacity_events_gives_the_same_exit_code(
+            base in proptest::array::uniform6(ending()),
+            change in proptest::array::uniform6(ending()),
+        ) {
+            let (base, change) = (run(base), run(change));
+            let [ordinary_base, old] = split_into_jobs(base.clone());
+            let [ordinary_change, new] = split_into_jobs(change.clone());
+            let capacity = SetResults { base: old, change: new, ..SetResults::default() };
+            if !needs_ordinary_base(&ComparedSet::default(), &capacity)
+                && let Some(mut partial) = partial_base(&ordinary_base, &ordinary_change)
+            {
+                partial.scenarios.extend(capacity.base.scenarios);
+                prop_assert_eq!(exits(partial, change.clone()), exits(base, change));
+            }
+        }
+    }
+
+    #[rstest::rstest]
+    #[case::clean(Ending::Clean, Ending::Clean, false)]
+    #[case::a_new_loss(Ending::Clean, Ending::Warning("out-of-memory", Fate::Loses), false)]
+    #[case::an_error(Ending::Clean, Ending::Error("out-of-memory", Fate::Loses), true)]
+    #[case::an_untried_base(Ending::Unsupported, Ending::Clean, true)]
+    fn only_a_fault_at_a_capacity_event_needs_the_ordinary_base(
+        #[case] old: Ending,
+        #[case] new: Ending,
+        #[case] expected: bool,
+    ) {
+        let [_, base] = split_into_jobs(run([old; 6]));
+        let [_, change] = split_into_jobs(run([new; 6]));
+        let capacity = SetResults { base, change, ..SetResults::default() };
+        assert_eq!(needs_ordinary_base(&ComparedSet::default(), &capacity), expected);
     }
 
     #[test]

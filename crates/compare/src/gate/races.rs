@@ -106,8 +106,16 @@ async fn run_again(
     cancel: &CancellationToken,
 ) -> Result<Vec<Changes>, CommandError> {
     let stop = &cancel.child_token();
-    let repeats = (0..REPEATS)
-        .map(|_| JobRun { runs, set, job, stop, is_repeat: true, on_scenario: &|_, _| {} }.run());
+    let repeat = JobRun {
+        runs,
+        set,
+        job,
+        stop,
+        is_repeat: true,
+        capacity_needs_base: None,
+        on_scenario: &|_, _| {},
+    };
+    let repeats = (0..REPEATS).map(|_| repeat.run());
 
     // Every run is awaited, so that it can clean up.
     let mut outcomes = join_all(repeats).await;

@@ -38,6 +38,7 @@ use redis_conformance_verdicts::{
 };
 use std::{cell::OnceCell, fs, hash::Hash, path::Path};
 use tempfile::TempPath;
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 /// The id of the generic guarantee that the upgrade event tests.
@@ -54,6 +55,7 @@ pub(super) struct GateRuns<'r> {
 }
 
 /// One execution of a job.
+#[derive(Clone, Copy)]
 pub(super) struct JobRun<'r> {
     pub(super) runs: &'r GateRuns<'r>,
     pub(super) set: &'r ComparedSet,
@@ -62,6 +64,8 @@ pub(super) struct JobRun<'r> {
     pub(super) stop: &'r CancellationToken,
     /// Whether the job is repeated to rule out a race. Then no cached verdict is used.
     pub(super) is_repeat: bool,
+    /// If the capacity events run beside this job, it learns here whether they need its whole base.
+    pub(super) capacity_needs_base: Option<&'r SetOnce<bool>>,
     /// Receives the side and the result of each scenario that ends before the job does.
     pub(super) on_scenario: &'r dyn Fn(Side, ScenarioResult),
 }
@@ -206,9 +210,13 @@ impl JobRun<'_> {
             upgrade
         };
         let run_change = async {
-            let ended = futures::join!(run_upgrade, watched.run_version(change, RunScope::Whole));
+            let (upgrade, after, ()) = futures::join!(
+                run_upgrade,
+                watched.run_version(change, RunScope::Whole),
+                self.await_capacity_events(&needs_whole_base)
+            );
             change_has_ended.cancel();
-            ended
+            (upgrade, after)
         };
         let run_whole_base = async {
             tokio::select! {
@@ -234,13 +242,23 @@ impl JobRun<'_> {
         }
     }
 
+    /// Waits until the capacity events have ended, or the whole base is known to be needed.
+    async fn await_capacity_events(&self, needs_whole_base: &CancellationToken) {
+        if let Some(answer) = self.capacity_needs_base
+            && needs_whole_base.run_until_cancelled(answer.wait()).await == Some(&true)
+        {
+            needs_whole_base.cancel();
+        }
+    }
+
     /// Whether the base may wait for the results of the change. One that is cached costs nothing.
     fn may_leave_out_base(&self) -> bool {
         // An error at a capacity event is old if the base has it at any event of the other job.
         let has_capacity_events = self.set.rules.is_none()
             && !(self.set.affected_optional_events().is_empty()
                 && self.set.required_optional_events().is_empty());
-        if self.is_repeat || has_capacity_events || !has_same_tests(self.set, self.job) {
+        let may_be_needed_unseen = has_capacity_events && self.capacity_needs_base.is_none();
+        if self.is_repeat || may_be_needed_unseen || !has_same_tests(self.set, self.job) {
             return false;
         }
 

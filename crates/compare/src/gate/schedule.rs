@@ -6,6 +6,7 @@
 
 use super::{
     account::FinishedSet,
+    base_need::needs_ordinary_base,
     early::{EarlyResults, confirmable_errors},
     jobs::{GateJob, JobKind},
     judge::{ChangeJudge, add_untested_rules},
@@ -27,7 +28,10 @@ use redis_conformance_verdicts::{
     id_order,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::{
+    SetOnce,
+    mpsc::{UnboundedSender, unbounded_channel},
+};
 use tokio_util::sync::CancellationToken;
 
 /// Runs the jobs of the plan, and adds the results to `changes`. After an error or an interrupt, it
@@ -229,13 +233,17 @@ impl<'s> Schedule<'s> {
     async fn run_round(&mut self, cancel: &CancellationToken) -> Result<(), CommandError> {
         let stop = cancel.child_token();
         let jobs = self.take_next_round();
+        let capacity_jobs = jobs.iter().filter(|(_, job)| job.kind == JobKind::CapacityEvents);
+        let capacity_answers: BTreeMap<usize, SetOnce<bool>> =
+            capacity_jobs.map(|(set_index, _)| (*set_index, SetOnce::new())).collect();
         let (sender, mut early_results) = unbounded_channel();
         let mut running = FuturesUnordered::new();
         for (set_index, job) in &jobs {
             // A job that an earlier round interrupted starts again, so forget what it has sent.
             self.sets[*set_index].early.remove(&job.kind);
             let set = self.sets[*set_index].set;
-            running.push(run_job(self.runs, *set_index, set, job, &stop, &sender));
+            let answer = capacity_answers.get(set_index);
+            running.push(run_job(self.runs, *set_index, set, job, &stop, &sender, answer));
         }
 
         // Every run is awaited, so that it can clean up.
@@ -399,6 +407,9 @@ impl<'s> Schedule<'s> {
 }
 
 /// Runs a job of the set with this `set_index`, and sends the result of each scenario as it ends.
+///
+/// `capacity_answer` is `Some` if the capacity events of the set run in this round. Their job says
+/// there whether it needs the ordinary events of the base.
 async fn run_job(
     runs: &GateRuns<'_>,
     set_index: usize,
@@ -406,13 +417,32 @@ async fn run_job(
     job: &GateJob,
     stop: &CancellationToken,
     early_results: &UnboundedSender<EarlyResult>,
+    capacity_answer: Option<&SetOnce<bool>>,
 ) -> EndedJob {
     let on_scenario = |side, result| {
         if early_results.send(EarlyResult { set_index, kind: job.kind, side, result }).is_err() {
             tracing::debug!("the round has ended before its job");
         }
     };
-    let set_results =
-        JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
+    let is_ordinary = job.kind == JobKind::Events && job.events.is_empty();
+    let capacity_needs_base = if is_ordinary { capacity_answer } else { None };
+    let run = JobRun {
+        runs,
+        set,
+        job,
+        stop,
+        is_repeat: false,
+        capacity_needs_base,
+        on_scenario: &on_scenario,
+    };
+    let set_results = run.run().await;
+
+    if job.kind == JobKind::CapacityEvents
+        && let Some(answer) = capacity_answer
+    {
+        let results = set_results.as_ref().ok();
+        let needs_base = results.is_none_or(|results| needs_ordinary_base(set, results));
+        answer.set(needs_base).expect("a set has one job of capacity events");
+    }
     EndedJob { set_index, kind: job.kind, set_results }
 }
