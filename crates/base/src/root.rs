@@ -11,6 +11,9 @@ use std::{
     sync::Arc,
 };
 
+/// The name of the folder in which runs keep their evidence.
+pub const OWN_FOLDER: &str = ".redis-conformance";
+
 /// The folder in which relative paths begin: the current folder (`None`), or its counterpart in a
 /// copy of the repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use nix::{
     fcntl::{Flock, FlockArg},
     sys::statvfs::statvfs,
 };
-use redis_conformance_base::redact::Redactor;
+use redis_conformance_base::{redact::Redactor, root::OWN_FOLDER};
 use std::{
     fs::{self, File},
     io::{self, Write as _},
@@ -68,7 +68,7 @@ pub fn replacement_for(
     let try_writing =
         |folder: &Path| fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
     let was_made_by_a_run = root.join(LATEST).is_symlink()
-        || root.ancestors().any(|folder| folder.ends_with(".redis-conformance") && folder.exists());
+        || root.ancestors().any(|folder| folder.ends_with(OWN_FOLDER) && folder.exists());
     if !was_made_by_a_run {
         return Ok(None);
     }

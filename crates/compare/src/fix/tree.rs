@@ -2,7 +2,11 @@
 //! writes the edited files over the originals.
 
 use anyhow::{Context as _, bail};
-use redis_conformance_base::{redact::Redactor, root::BaseFolder, text};
+use redis_conformance_base::{
+    redact::Redactor,
+    root::{BaseFolder, OWN_FOLDER},
+    text,
+};
 use redis_conformance_manifest::{Edit, ignored_files, normalize_path, relative};
 use similar::TextDiff;
 use std::{
@@ -60,7 +64,7 @@ impl FileTree {
         while let Some(path) = pending.pop() {
             let path = normalize_path(&current_folder.join(path));
             let unreadable = || format!("cannot read {}", path.display());
-            let is_skipped = path.ends_with(".git") || path.ends_with(".redis-conformance");
+            let is_skipped = path.ends_with(".git") || path.ends_with(OWN_FOLDER);
 
             if path.is_file() {
                 tree.contents.insert(path.clone(), fs::read(&path).with_context(unreadable)?);

@@ -16,14 +16,14 @@ use crate::{
 use redis_conformance_base::{
     products::{mentions_redis, mentions_redis_with_suffix},
     redact::names::{CREDENTIALS, names_secret_of_kind},
-    root::{BaseFolder, Under as _},
+    root::{BaseFolder, OWN_FOLDER, Under as _},
 };
 use serde_json::{Map, Value};
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 /// Hidden folders and files that belong to development tools and deploy nothing.
 const TOOL_FILES: [&str; 6] =
-    [".git", ".github", ".gitlab", ".gitlab-ci.yml", ".circleci", ".redis-conformance"];
+    [".git", ".github", ".gitlab", ".gitlab-ci.yml", ".circleci", OWN_FOLDER];
 
 /// The kinds of a *release*: a custom resource by which Flux, Argo CD or k3s installs a chart or
 /// other manifests.

@@ -5,7 +5,7 @@
 
 use super::{STEP_TAG, SpecError, is_guarantee_id, parse};
 use redis_conformance_base::{
-    root::{BaseFolder, Under as _},
+    root::{BaseFolder, OWN_FOLDER, Under as _},
     text::{self, NotText},
 };
 use redis_conformance_manifest::{Place, guard::Guard};
@@ -193,7 +193,7 @@ fn read_bytes(path: &Path, root: &BaseFolder) -> io::Result<Vec<u8>> {
 fn belongs_to_tool(entry: &Path) -> bool {
     let name = entry.file_name().unwrap_or_default();
     // An editor locks `a.feature` by creating a link named `.#a.feature`.
-    name == ".git" || name == ".redis-conformance" || name.to_string_lossy().starts_with(".#")
+    name == ".git" || name == OWN_FOLDER || name.to_string_lossy().starts_with(".#")
 }
 
 /// Whether a link leads to itself, or to a folder that holds `features_folder`.

@@ -8,6 +8,7 @@
 //! Elsewhere a block could write through such a link, so the entry is left out.
 
 use super::{Scratch, SizeBudget};
+use redis_conformance_base::root::OWN_FOLDER;
 use redis_conformance_manifest::{normalize_path, tracked_files};
 use std::{
     collections::BTreeSet,
@@ -19,8 +20,6 @@ use std::{
 
 /// The size up to which a file or an untracked folder is copied.
 pub(super) const SMALL: SizeBudget = SizeBudget { files: 2000, bytes: 32 << 20 };
-/// The folder with the evidence of runs.
-const OWN_FOLDER: &str = ".redis-conformance";
 
 /// The folders that are copied whatever their size.
 enum RequiredFolders {

@@ -23,7 +23,7 @@ use crate::{
 use flate2::read::GzDecoder;
 use futures::future::BoxFuture;
 use redis_conformance_base::{
-    root::{BaseFolder, Under as _},
+    root::{BaseFolder, OWN_FOLDER, Under as _},
     text,
 };
 use serde_json::{Value, json};
@@ -536,7 +536,7 @@ impl Chart {
             return false;
         }
         // Helm would load the evidence of our runs, and refuses a chart with a file above 5 MiB.
-        if self.folder().is_some_and(|folder| folder.join(".redis-conformance").exists()) {
+        if self.folder().is_some_and(|folder| folder.join(OWN_FOLDER).exists()) {
             return false;
         }
         if self.files.iter().any(|(name, content)| rewritten(name, content, revision).is_some()) {
@@ -593,7 +593,7 @@ impl Chart {
         let folder = absolute(folder)?;
         for entry in fs::read_dir(&folder)? {
             let name = entry?.file_name();
-            let is_left_out = [".git", ".redis-conformance", "templates", "values.yaml"]
+            let is_left_out = [".git", OWN_FOLDER, "templates", "values.yaml"]
                 .iter()
                 .any(|left_out| name == *left_out);
             if !is_left_out && !copy.join(&name).exists() {
