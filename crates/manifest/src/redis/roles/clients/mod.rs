@@ -317,6 +317,17 @@ mod tests {
     use crate::{ManifestSet, Roles};
     use rstest::rstest;
 
+    fn redis_in_namespace_a() -> RedisServices {
+        let key = ObjectKey {
+            kind: "Service".to_owned(),
+            namespace: "a".to_owned(),
+            name: "redis".to_owned(),
+        };
+        let service =
+            ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
+        RedisServices::new([service].into_iter())
+    }
+
     #[rstest]
     #[case("redis", "a", true)]
     #[case("redis", "b", false)]
@@ -332,26 +343,12 @@ mod tests {
         #[case] from: &str,
         #[case] leads: bool,
     ) {
-        let key = ObjectKey {
-            kind: "Service".to_owned(),
-            namespace: "a".to_owned(),
-            name: "redis".to_owned(),
-        };
-        let service =
-            ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
-        assert_eq!(RedisServices::new([service].into_iter()).find(host, from).is_some(), leads);
+        assert_eq!(redis_in_namespace_a().find(host, from).is_some(), leads);
     }
 
     #[test]
     fn only_the_lines_that_name_a_service_are_read() {
-        let key = ObjectKey {
-            kind: "Service".to_owned(),
-            namespace: "a".to_owned(),
-            name: "redis".to_owned(),
-        };
-        let service =
-            ServicePort { key, port: 6379, headless: false, pointer: String::new(), tls: false };
-        let services = RedisServices::new([service].into_iter());
+        let services = redis_in_namespace_a();
         let file = MountedFile {
             path: "/web/index.php".to_owned(),
             content: "start();\nuse Predis;\nconnect('Redis:6379');\nredis-cli\n".to_owned(),
